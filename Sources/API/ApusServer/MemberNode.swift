@@ -153,7 +153,7 @@ package final class MemberNode: Sendable {
         administrator.attach(control)
         access.attach(control, table: { member.control.maps.map?.access })
         service.begin(member.service)
-        peerSaver.withLock { $0 = Task { [self] in await rememberPeers(member) } }
+        peerSaver.withLock { $0 = Task { [self] in await savePeers(member) } }
     }
 
     private func start(_ membership: Membership) async throws -> ClusterMember {
@@ -200,14 +200,14 @@ package final class MemberNode: Sendable {
     }
 
     /// Stores the voters' addresses for the next start, whenever the partition map changes.
-    private func rememberPeers(_ member: ClusterMember) async {
+    private func savePeers(_ member: ClusterMember) async {
         var version: MapVersion?
         while !Task.isCancelled {
             let known = version
             let map = await member.control.maps.first { $0.version != known }
             version = map.version
             do throws(MembershipError) {
-                try administrator.directory.rememberPeers(of: map)
+                try administrator.directory.savePeers(of: map)
                 try administrator.directory.remember(map)
             } catch {
                 settings.logger.error("cannot store the partition map: \(error)")

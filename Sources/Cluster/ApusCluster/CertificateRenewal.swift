@@ -10,7 +10,7 @@ import Logging
 /// The connection authenticates the requester, so a member can only renew its own certificate. This actor
 /// does not run on the mesh event loop, because it blocks on disk I/O.
 actor CertificateRenewal {
-    private static let pauseMax = Duration.seconds(3_600)
+    private static let checkIntervalMax = Duration.seconds(3_600)
 
     private let directory: MemberDirectory
     private let transport: MeshTransport
@@ -35,7 +35,7 @@ actor CertificateRenewal {
                 do { try await requestRenewalIfDue() } catch {
                     logger.error("cannot renew the certificate: \(error)")
                 }
-                pause = min(pause * 2, Self.pauseMax)
+                pause = min(pause * 2, Self.checkIntervalMax)
             }
         }
     }

@@ -22,7 +22,7 @@ extension ClusterMember {
         var owned = 0
         var seen: (version: MapVersion, at: ContinuousClock.Instant)?
         var deadline = ContinuousClock.now + limit
-        let longest = limit + ControlDriver.tick * ControlClient.endingTicksMax
+        let longest = limit + ControlDriver.tick * ControlClient.gracePeriodTicksMax
         await wait(longest) { [control] map in
             owned = map.partitions.count { $0.owner == instance }
             if seen?.version != map.version { seen = (map.version, .now) }

@@ -316,7 +316,7 @@ extension PartitionHost {
     /// Stops the host, and returns whether it finished within `limit` plus `stopDelay`.
     fileprivate func stopped(within limit: Duration) async -> Bool {
         await withCheckedContinuation { continuation in
-            let once = Once(continuation)
+            let once = OneShotContinuation(continuation)
             Task {
                 try? await stop()
                 once.resume(true)
@@ -331,7 +331,7 @@ extension PartitionHost {
 }
 
 /// Resumes a continuation with the first value that it receives, and ignores later values.
-private final class Once: Sendable {
+private final class OneShotContinuation: Sendable {
     private let continuation: Mutex<CheckedContinuation<Bool, Never>?>
     init(_ continuation: CheckedContinuation<Bool, Never>) { self.continuation = Mutex(continuation) }
     func resume(_ value: Bool) { continuation.withLock { $0.take() }?.resume(returning: value) }

@@ -8,7 +8,7 @@ import Synchronization
 final class RoutedSubscription: Sendable {
     enum Place {
         /// Detached, and waiting for the partition to have an owner.
-        case nowhere
+        case unattached
         case attaching
         case host(SubscriptionID)
         /// Attached to another node, with this call ID.
@@ -20,7 +20,7 @@ final class RoutedSubscription: Sendable {
     let event: String
     let actor: ActorAddress
     let deliver: @Sendable (EventDelivery) -> Void
-    let place = Mutex(Place.nowhere)
+    let place = Mutex(Place.unattached)
     /// The position from which the next owner resumes, and whether the current owner is too old to support
     /// positions.
     private let progress: Mutex<(start: EventStart, isNameOnly: Bool)>
@@ -41,7 +41,7 @@ final class RoutedSubscription: Sendable {
     /// Claims the exclusive right to attach the subscription. Returns false unless it is detached.
     func beginAttaching() -> Bool {
         place.withLock { place in
-            guard case .nowhere = place else { return false }
+            guard case .unattached = place else { return false }
             place = .attaching
             return true
         }
@@ -49,7 +49,7 @@ final class RoutedSubscription: Sendable {
 
     /// Records the attachment. Returns false if the subscription has ended, in which case the caller must
     /// detach it.
-    func attached(_ new: Place) -> Bool {
+    func recordAttachment(_ new: Place) -> Bool {
         place.withLock { place in
             if case .over = place { return false }
             place = new
@@ -82,7 +82,7 @@ final class RoutedSubscription: Sendable {
     func detached() -> Bool {
         place.withLock { place in
             if case .over = place { return false }
-            place = .nowhere
+            place = .unattached
             return true
         }
     }
@@ -103,7 +103,7 @@ extension ClusterService {
         } else if !kinds.contains(actor.kind.name) {
             throw .kindNotFound(actor.kind.name, known: kinds)
         }
-        let id = SubscriptionID(rawValue: takeNumber())
+        let id = SubscriptionID(rawValue: allocateID())
         let subscription = RoutedSubscription(id, to: event, of: actor, after: position, deliver: deliver)
         subscriptions.withLock { $0[id] = subscription }
         loop.post { [self] in attach(subscription) }
@@ -123,7 +123,7 @@ extension ClusterService {
         switch place {
         case .host(let id): local.unsubscribe(id)
         case .peer(let id): loop.post { [exchange] in exchange.assumeIsolated { $0.unsubscribe(id) } }
-        case .nowhere, .attaching, .over: break
+        case .unattached, .attaching, .over: break
         }
     }
 
@@ -156,12 +156,12 @@ extension ClusterService {
                     to: subscription.event, of: subscription.actor, start: start, at: node
                 ) { [weak self] delivery in
                     guard let ending = delivery.ending else { return subscription.notify(delivery) }
-                    self?.ended(subscription, ending)
+                    self?.handleEnding(subscription, ending)
                 }.map { .peer($0) }
             }
         }
         guard let place else { return detach(subscription) }
-        if !subscription.attached(place) { detach(place) }
+        if !subscription.recordAttachment(place) { detach(place) }
     }
 
     private func attachHere(_ subscription: RoutedSubscription) -> RoutedSubscription.Place? {
@@ -169,14 +169,14 @@ extension ClusterService {
             to: subscription.event, of: subscription.actor, after: subscription.start?.after
         ) { [weak self, loop] delivery in
             guard let ending = delivery.ending else { return subscription.notify(delivery) }
-            // Post to the loop so that this runs after the pending call of `attached`.
-            loop.post { [weak self] in self?.ended(subscription, ending) }
+            // Post to the loop so that this runs after the pending call of `recordAttachment`.
+            loop.post { [weak self] in self?.handleEnding(subscription, ending) }
         }
         return id.map { .host($0) }
     }
 
     /// Reattaches or fails a subscription that the owner has ended. Must be called on the mesh event loop.
-    private func ended(_ subscription: RoutedSubscription, _ error: ActorError) {
+    private func handleEnding(_ subscription: RoutedSubscription, _ error: ActorError) {
         if case .host(let id) = subscription.place.withLock({ $0 }) { local.unsubscribe(id) }
         if error.isElsewhere || error.isMoved || error == .overloaded {
             return detach(subscription)

@@ -22,7 +22,7 @@ package final class ClusterService: ActorService {
 
     /// The retry interval of waiting requests. They are also retried after each map change.
     static let tick = Duration.milliseconds(50)
-    private static let stripes = 16
+    private static let stripeCount = 16
 
     private let host: any ActorService
     let me: NodeID
@@ -54,7 +54,7 @@ package final class ClusterService: ActorService {
         loop = exchange.loop
         self.limits = limits
         self.logger = logger
-        routers = (0..<Self.stripes).map { _ in LockedRouter(me: me, limits) }
+        routers = (0..<Self.stripeCount).map { _ in LockedRouter(me: me, limits) }
     }
 
     package var kinds: [String] { host.kinds }
@@ -75,7 +75,7 @@ package final class ClusterService: ActorService {
         return owner == me ? .here : .node(owner)
     }
 
-    func takeNumber() -> UInt64 { nextNumber.add(1, ordering: .relaxed).oldValue }
+    func allocateID() -> UInt64 { nextNumber.add(1, ordering: .relaxed).oldValue }
 
     // MARK: Requests
 
@@ -89,13 +89,13 @@ package final class ClusterService: ActorService {
             return RequestToken(rawValue: .max)
         }
         let partition = ring.partition(of: request.target)
-        let (stripe, owner) = (Int(partition.rawValue) % Self.stripes, maps.owner(of: partition))
+        let (stripe, owner) = (Int(partition.rawValue) % Self.stripeCount, maps.owner(of: partition))
         var id: UInt64 = 0
-        decide(stripe) { router, effects in
+        updateRouter(stripe) { router, effects in
             id = router.begin(
                 request, in: partition, ownedBy: owner, for: reply, now: EventLoop.now, &effects)
         }
-        return RequestToken(rawValue: id * UInt64(Self.stripes) + UInt64(stripe))
+        return RequestToken(rawValue: id * UInt64(Self.stripeCount) + UInt64(stripe))
     }
 
     /// Returns a redirect if the client routed the request with an outdated map (A60). If this node's entry
@@ -109,28 +109,28 @@ package final class ClusterService: ActorService {
     }
 
     package func abandon(_ token: RequestToken) {
-        let (id, stripe) = token.rawValue.quotientAndRemainder(dividingBy: UInt64(Self.stripes))
-        decide(Int(stripe)) { $0.abandon(id, &$1) }
+        let (id, stripe) = token.rawValue.quotientAndRemainder(dividingBy: UInt64(Self.stripeCount))
+        updateRouter(Int(stripe)) { $0.abandon(id, &$1) }
     }
 
     /// Retries the waiting requests and subscriptions. Called on the mesh event loop after a map change or a
     /// tick.
     func retry() {
         let now = EventLoop.now
-        for stripe in routers.indices { decide(stripe) { $0.retry(now: now, owner: maps.owner(of:), &$1) } }
+        for stripe in routers.indices { updateRouter(stripe) { $0.retry(now: now, owner: maps.owner(of:), &$1) } }
         retrySubscriptions()
     }
 
     /// Fails all requests that are waiting for an owner. Later requests fail instead of waiting.
     func stop() {
         isStopped.store(true, ordering: .relaxed)
-        for stripe in routers.indices { decide(stripe) { $0.stop(now: EventLoop.now, &$1) } }
+        for stripe in routers.indices { updateRouter(stripe) { $0.stop(now: EventLoop.now, &$1) } }
     }
 
     // MARK: Driving the routers
 
     /// Passes an event to a router, then performs its effects outside the lock.
-    private func decide(_ stripe: Int, _ event: (inout Router, inout [Router.Effect]) -> Void) {
+    private func updateRouter(_ stripe: Int, _ event: (inout Router, inout [Router.Effect]) -> Void) {
         let effects = routers[stripe].router.withLock { router in
             var effects: [Router.Effect] = []
             let before = router.waitingCount
@@ -148,7 +148,7 @@ package final class ClusterService: ActorService {
                 let token = host.submit(request) { [self, stream = request.stream] in
                     ended(attempt, .answered($0), stream, stripe)
                 }
-                decide(stripe) { $0.started(attempt, as: .host(token), &$1) }
+                updateRouter(stripe) { $0.started(attempt, as: .host(token), &$1) }
             case .forward(let attempt, let request, let node):
                 loop.post { [self] in forward(attempt, request, to: node, stripe) }
             case .abandon(.host(let token)): host.abandon(token)
@@ -176,14 +176,14 @@ package final class ClusterService: ActorService {
                 ended(attempt, outcome.explained(for: request, at: version), request.stream, stripe)
             }
         }
-        if let id { decide(stripe) { $0.started(attempt, as: .peer(id), &$1) } }
+        if let id { updateRouter(stripe) { $0.started(attempt, as: .peer(id), &$1) } }
     }
 
     private func ended(
         _ attempt: CallAttempt, _ outcome: CallOutcome, _ stream: (any ReplyStream)?, _ stripe: Int
     ) {
         let progress = stream?.progress ?? .none
-        decide(stripe) { $0.ended(attempt, outcome, progress: progress, now: EventLoop.now, &$1) }
+        updateRouter(stripe) { $0.ended(attempt, outcome, progress: progress, now: EventLoop.now, &$1) }
     }
 }
 

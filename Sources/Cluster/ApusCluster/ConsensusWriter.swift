@@ -38,7 +38,7 @@ final class ConsensusWriter: Sendable {
             defer { workQueue.isWorking = true }
             return !workQueue.isWorking
         }
-        if mustWake { queue.async { [self] in work() } }
+        if mustWake { queue.async { [self] in drainWrites() } }
     }
 
     /// Runs other blocking disk work on the writer's queue.
@@ -54,7 +54,7 @@ final class ConsensusWriter: Sendable {
         }
     }
 
-    private func work() {
+    private func drainWrites() {
         while true {
             let writes = workQueue.withLock { workQueue in
                 if workQueue.writes.isEmpty || workQueue.hasFailed { workQueue.isWorking = false }

@@ -61,7 +61,7 @@ extension ControlDriver {
 
     private var evidence: [NodeID: Evidence] {
         var evidence = server.evidence()
-        for node in refusing.subtracting(links) { evidence[node]?.refusesConnections = true }
+        for node in nodesRefusingConnections.subtracting(links) { evidence[node]?.refusesConnections = true }
         return evidence
     }
 

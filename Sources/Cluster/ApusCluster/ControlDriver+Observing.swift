@@ -11,7 +11,7 @@ extension ControlDriver {
                 level: meter.isStalled ? .critical : .notice,
                 meter.isStalled
                     ? """
-                    the disk has not responded for \(HealthMeter.standstill); this node stops \
+                    the disk has not responded for \(HealthMeter.stallThreshold); this node stops \
                     sending heartbeats
                     """
                     : "the disk is responding again")

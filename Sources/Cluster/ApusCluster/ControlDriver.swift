@@ -76,7 +76,7 @@ package actor ControlDriver: ControlPlane {
     /// The nodes that are currently connected on the control lane.
     var links: Set<NodeID> = []
     /// Nodes that have refused the last connection to their advertised address.
-    private(set) var refusing: Set<NodeID> = []
+    private(set) var nodesRefusingConnections: Set<NodeID> = []
     private var timer: MeshTimer?
     private(set) var hasEnded = false
     /// Whether the process is shutting down, in which case being declared down is not a failure.
@@ -132,7 +132,7 @@ package actor ControlDriver: ControlPlane {
         connect(setup.peers)
         timer = transport.assumeIsolated { transport in
             transport.schedule(after: Self.tick, every: Self.tick) { [weak self] _ in
-                self?.assumeIsolated { $0.ticked() }
+                self?.assumeIsolated { $0.handleTick() }
             }
         }
     }
@@ -175,7 +175,7 @@ package actor ControlDriver: ControlPlane {
     /// Submits commands to the leader. Calls `then` once, on the loop, with nil if the outcome is unknown.
     func propose(_ commands: [Command], then: @escaping @Sendable ([Outcome]?) -> Void) {
         guard !hasEnded else { return then(nil) }
-        let token = takeToken()
+        let token = allocateToken()
         proposals[token] = then
         take(client.handle(.propose(token: token, commands)))
         deliverLocalMessages()
@@ -185,7 +185,7 @@ package actor ControlDriver: ControlPlane {
     /// confirmed.
     func changeVoters(_ change: Raft.Change, then: @escaping @Sendable (Bool) -> Void) {
         guard !hasEnded else { return then(false) }
-        let token = takeToken()
+        let token = allocateToken()
         voterChanges[token] = then
         take(client.handle(.changeVoters(token: token, change)))
         deliverLocalMessages()
@@ -196,14 +196,14 @@ package actor ControlDriver: ControlPlane {
         deliverLocalMessages()
     }
 
-    private func takeToken() -> UInt64 {
+    private func allocateToken() -> UInt64 {
         defer { nextToken += 1 }
         return nextToken
     }
 
     // MARK: Events
 
-    private func ticked() {
+    private func handleTick() {
         guard !hasEnded else { return }
         // Report the peers to which a send failed, so that the client does not wait for their replies.
         for peer in unreachable.sorted() { take(client.handle(.gone(peer))) }
@@ -246,12 +246,12 @@ package actor ControlDriver: ControlPlane {
     /// Called when the control lane to a node connects.
     func connected(_ node: NodeID) {
         links.insert(node)
-        refusing.remove(node)
+        nodesRefusingConnections.remove(node)
     }
 
     func dialFailed(_ node: NodeID, at address: MeshAddress, _ reason: LinkCloseReason) {
         guard addresses[node].flatMap({ MeshAddress($0) }) == address else { return }
-        if reason.isConnectionRefused { refusing.insert(node) } else { refusing.remove(node) }
+        if reason.isConnectionRefused { nodesRefusingConnections.insert(node) } else { nodesRefusingConnections.remove(node) }
     }
 
     /// Called when the control lane to a node disconnects.

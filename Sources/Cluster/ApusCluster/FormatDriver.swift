@@ -38,7 +38,7 @@ package actor FormatDriver {
     func start() {
         timer = transport.assumeIsolated { transport in
             transport.schedule(after: Self.tick, every: Self.tick) { [weak self] _ in
-                self?.assumeIsolated { $0.ticked() }
+                self?.assumeIsolated { $0.handleTick() }
             }
         }
     }
@@ -63,7 +63,7 @@ package actor FormatDriver {
         FormatUpgrade.Link(store: peer.store, process: peer.process, reportsStatus: peer.version >= 2)
     }
 
-    private func ticked() {
+    private func handleTick() {
         guard let map = control.maps.map, !control.assumeIsolated({ $0.hasEnded }) else { return }
         if let lastVersion, lastVersion < map.formatVersion {
             logger.notice("the cluster's format version was raised to \(map.formatVersion)")

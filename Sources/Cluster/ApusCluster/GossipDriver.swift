@@ -20,7 +20,7 @@ package actor GossipDriver {
     private let clock = SystemClock()
     private var swim: Swim?
     private var timer: MeshTimer?
-    private var listed: [Swim.Listed] = []
+    private var listedMembers: [Swim.Listed] = []
     private var mapVersion: UInt64 = 0
     private var hasEnded = false
 
@@ -61,7 +61,7 @@ package actor GossipDriver {
         swim = Swim(instance.node, instance.incarnation, settings: settings, seed: seed, now: EventLoop.now)
         timer = transport.assumeIsolated { transport in
             transport.schedule(after: settings.tick, every: settings.tick) { [weak self] _ in
-                self?.assumeIsolated { $0.ticked() }
+                self?.assumeIsolated { $0.handleTick() }
             }
         }
         follow(map)
@@ -73,8 +73,8 @@ package actor GossipDriver {
         // List each node's persisted incarnation, because a process does not use a newly issued incarnation
         // until it has persisted it.
         let nodes = map.nodes.map { Swim.Listed($0.id, $0.disk.persisted, isUp: $0.isUp) }
-        guard nodes != listed else { return }
-        listed = nodes
+        guard nodes != listedMembers else { return }
+        listedMembers = nodes
         handle(.members(nodes))
     }
 
@@ -95,7 +95,7 @@ package actor GossipDriver {
     /// Called when the control lane to a node connects or disconnects.
     func linkChanged(_ node: NodeID) { handle(.linkChanged(node)) }
 
-    private func ticked() {
+    private func handleTick() {
         handle(.facts(mapVersion: mapVersion, health: health, backlog: backlog))
         handle(.tick)
     }
@@ -127,7 +127,7 @@ package actor GossipDriver {
         case .accused(let accuser):
             let name = accuser.map { "node \($0.rawValue)" } ?? "another node"
             logger.info("\(name) suspected this node of having failed; refuting")
-        case .loneliness(let isIsolated):
+        case .isolationChanged(let isIsolated):
             logger.warning(
                 isIsolated ? "no other node is responding" : "other nodes are responding again")
         case .stalled(let duration): logger.warning("this process was suspended for \(duration)")

@@ -13,7 +13,7 @@ extension MapCache {
     /// routing map if `version` is nil, and nil if there is no map yet.
     func routes(after version: UInt64?, within limit: Duration, teller: NodeID) async -> RoutingMap? {
         if limit > .zero {
-            let id = takeRouteWaiter()
+            let id = registerRouteWaiter()
             let timer = Task { [self] in
                 // The sleep is cancelled if the wait ends early.
                 try? await Task.sleep(for: limit)
@@ -29,7 +29,7 @@ extension MapCache {
         return routeIndex.withLock { $0.index.routes(after: version, teller: teller) }
     }
 
-    private func takeRouteWaiter() -> UInt64 {
+    private func registerRouteWaiter() -> UInt64 {
         routeIndex.withLock { state in
             state.nextWaiter += 1
             state.waiters[state.nextWaiter] = .expected
@@ -62,7 +62,7 @@ extension MapCache {
     func publishRoutes(_ map: ClusterMap) {
         let ready = routeIndex.withLock { state in
             state.index.publish(map)
-            let ready = state.waiters.filter { $0.value.isAnswered(by: state.index) }
+            let ready = state.waiters.filter { $0.value.isSatisfied(by: state.index) }
             for id in ready.keys { state.waiters[id] = nil }
             return ready.values
         }
@@ -79,7 +79,7 @@ extension MapCache {
         case expected
         case waiting(after: UInt64?, CheckedContinuation<Void, Never>)
 
-        func isAnswered(by index: RouteIndex) -> Bool {
+        func isSatisfied(by index: RouteIndex) -> Bool {
             if case .waiting(let version, _) = self { index.hasNews(after: version) } else { false }
         }
 

@@ -145,7 +145,7 @@ final class MemberEnvironment: ReplicaEnvironment {
     func answer(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool) { answer(read, isConfirmed) }
 
     /// Fails all pending confirmations.
-    func endReads() { for read in reads.keys.sorted() { answer(read, false) } }
+    func failPendingReads() { for read in reads.keys.sorted() { answer(read, false) } }
 
     private func answer(_ read: UInt64, _ isConfirmed: Bool) {
         for reply in reads.removeValue(forKey: read) ?? [] { reply(isConfirmed) }

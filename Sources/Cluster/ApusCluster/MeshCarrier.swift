@@ -11,7 +11,7 @@ actor MeshCarrier: PartitionCarrier {
     /// The maximum number of batches in flight to one node.
     static let batchesMax = 4_096
 
-    private struct Pending {
+    private struct PendingBatch {
         var node: NodeID
         var done: @Sendable (BatchResult) -> Void
     }
@@ -23,8 +23,8 @@ actor MeshCarrier: PartitionCarrier {
     private let me: NodeID
     private let logger: Logger
     private var host: (any PartitionHost)?
-    private var pending: [UInt64: Pending] = [:]
-    private var counts: [NodeID: Int] = [:]
+    private var pending: [UInt64: PendingBatch] = [:]
+    private var pendingCounts: [NodeID: Int] = [:]
     private var nextID: UInt64
     private var owners: [NodeID?] = []
 
@@ -49,20 +49,20 @@ actor MeshCarrier: PartitionCarrier {
 
     private func send(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
         guard host != nil, let node = maps.owner(of: batch.destination), node != me,
-            counts[node, default: 0] < Self.batchesMax
+            pendingCounts[node, default: 0] < Self.batchesMax
         else { return done(.unavailable) }
         nextID += 1
         let frame = Frame(ClusterFrames.messages, MailFrame(id: nextID, batch.encoded()).encoded())
         let outcome = transport.assumeIsolated { $0.send(frame, to: node, on: .data) }
         if case .invalid(let reason) = outcome { logger.error("cannot send actor messages: \(reason)") }
         guard outcome == .queued else { return done(.unavailable) }
-        pending[nextID] = Pending(node: node, done: done)
-        counts[node, default: 0] += 1
+        pending[nextID] = PendingBatch(node: node, done: done)
+        pendingCounts[node, default: 0] += 1
     }
 
     private func finish(_ id: UInt64, _ result: BatchResult) {
         guard let batch = pending.removeValue(forKey: id) else { return }
-        counts[batch.node, default: 1] -= 1
+        pendingCounts[batch.node, default: 1] -= 1
         batch.done(result)
     }
 
@@ -84,17 +84,17 @@ actor MeshCarrier: PartitionCarrier {
     private func deliver(_ batch: MessageBatch, _ id: UInt64, from node: NodeID) {
         guard let host else { return }
         host.deliver(batch) { [loop] result in
-            loop.post { self.assumeIsolated { $0.answer(id, result, to: node) } }
+            loop.post { self.assumeIsolated { $0.sendResult(id, result, to: node) } }
         }
     }
 
-    private func answer(_ id: UInt64, _ result: BatchResult, to node: NodeID) {
+    private func sendResult(_ id: UInt64, _ result: BatchResult, to node: NodeID) {
         let frame = Frame(ClusterFrames.messagesAnswer, MailFrame(id: id, result.encoded()).encoded())
         guard transport.assumeIsolated({ $0.send(frame, to: node, on: .data) }) == .full else { return }
         // The send queue is full. Retry, because the sender would otherwise wait forever.
         transport.assumeIsolated { transport in
             _ = transport.schedule(after: .milliseconds(50)) { [weak self] _ in
-                self?.assumeIsolated { $0.answer(id, result, to: node) }
+                self?.assumeIsolated { $0.sendResult(id, result, to: node) }
             }
         }
     }
@@ -107,7 +107,7 @@ actor MeshCarrier: PartitionCarrier {
     func follow(_ map: ClusterMap) {
         // Do not wait for the connection to an unresponsive node to time out. That takes seconds, during
         // which each pending batch blocks later messages between its two partitions.
-        for node in map.nodes where !node.isUp && counts[node.id, default: 0] > 0 { disconnected(node.id) }
+        for node in map.nodes where !node.isUp && pendingCounts[node.id, default: 0] > 0 { disconnected(node.id) }
         let now = map.partitions.map { $0.owner?.node }
         for (number, owner) in now.enumerated() where owner != nil && owner != me {
             if owners.count <= number || owners[number] != owner {

@@ -40,7 +40,7 @@ package struct PeerCall: Sendable {
         self.stream = stream
     }
 
-    private var neededVersion: UInt8 {
+    private var requiredVersion: UInt8 {
         switch body {
         case .request(let request): request.context == nil && request.trace == nil && stream == nil ? 1 : 2
         case .credit, .search: 2
@@ -50,13 +50,13 @@ package struct PeerCall: Sendable {
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 128)
-        writer.byte(neededVersion)
+        writer.byte(requiredVersion)
         writer.varint(id)
         switch body {
         case .request(let request):
             writer.byte(1)
             writer.request(request)
-            guard neededVersion > 1 else { break }
+            guard requiredVersion > 1 else { break }
             writer.optional(request.encodedOrigin) { $0.blob($1) }
             writer.optional(stream) { $0.streamStart($1) }
         case .abandon: writer.byte(2)
@@ -67,7 +67,7 @@ package struct PeerCall: Sendable {
             writer.varint(limit)
         case .subscribe(let event, let actor, let start):
             writer.byte(4)
-            writer.string(start?.mark(event) ?? event)
+            writer.string(start?.encodedEventName(event) ?? event)
             writer.address(actor)
         case .unsubscribe: writer.byte(5)
         case .credit(let credit):
@@ -133,7 +133,7 @@ package struct EventStart: Hashable, Sendable {
         0x30...0x39 ~= byte || byte == UInt8(ascii: ".")
     }
 
-    fileprivate func mark(_ event: String) -> String { "@\(after ?? "") \(event)" }
+    fileprivate func encodedEventName(_ event: String) -> String { "@\(after ?? "") \(event)" }
 
     fileprivate static func read(_ text: String) -> (event: String, start: EventStart?) {
         guard text.first == "@", let space = text.firstIndex(of: " ") else { return (text, nil) }

@@ -23,7 +23,7 @@ actor PeerExchange {
         var subscriptions: [UInt64: SubscriptionID] = [:]
         /// Responses that did not fit into the send queue: at most one per call or subscription, and one
         /// window of parts per stream.
-        var unsent: [PeerResponse] = []
+        var unsentResponses: [PeerResponse] = []
     }
 
     nonisolated let loop: EventLoop
@@ -33,7 +33,7 @@ actor PeerExchange {
     private let logger: Logger
     private var callTable: PeerCallTable<@Sendable (CallOutcome) -> Void>
     private var remoteSubscriptions: [UInt64: RemoteSubscription] = [:]
-    private var served: [NodeID: PeerServingState] = [:]
+    private var servingStates: [NodeID: PeerServingState] = [:]
     private var streams = PeerStreams()
     /// Credits and cancellations that did not fit into the send queue. Dropping them would stall or leak a
     /// stream.
@@ -121,8 +121,8 @@ actor PeerExchange {
     }
 
     func unsubscribe(_ id: UInt64) {
-        guard let watch = remoteSubscriptions.removeValue(forKey: id) else { return }
-        send(PeerCall(id: id, body: .unsubscribe), to: watch.node)
+        guard let remote = remoteSubscriptions.removeValue(forKey: id) else { return }
+        send(PeerCall(id: id, body: .unsubscribe), to: remote.node)
     }
 
     @discardableResult
@@ -171,27 +171,27 @@ actor PeerExchange {
                 send(PeerCall(id: answer.id, body: .abandon), to: node)
             }
         case .event(let payload, let position, let isPartial):
-            guard let watch = remoteSubscriptions[answer.id], watch.node == node else {
+            guard let remote = remoteSubscriptions[answer.id], remote.node == node else {
                 // Unsubscribe again, because the first request may have been dropped when the send queue was
                 // full.
                 send(PeerCall(id: answer.id, body: .unsubscribe), to: node)
                 return
             }
-            watch.deliver(
+            remote.deliver(
                 EventDelivery(
-                    actor: watch.actor, event: watch.event, payload: payload, position: position,
+                    actor: remote.actor, event: remote.event, payload: payload, position: position,
                     isPartial: isPartial))
         case .ending(let error):
-            guard let watch = remoteSubscriptions[answer.id], watch.node == node else { return }
+            guard let remote = remoteSubscriptions[answer.id], remote.node == node else { return }
             remoteSubscriptions[answer.id] = nil
-            watch.end(error)
+            remote.end(error)
         }
     }
 
     /// Ends all calls to and from a node after its data lane has disconnected.
     func disconnected(_ node: NodeID) {
         lose(node)
-        served[node] = nil
+        servingStates[node] = nil
         unsentCalls[node] = nil
     }
 
@@ -207,24 +207,24 @@ actor PeerExchange {
         let loss = callTable.lose(node)
         streams.lose(node)
         for then in loss.outgoing { then(.lost) }
-        for (id, watch) in remoteSubscriptions.filter({ $0.value.node == node }).sorted(by: {
+        for (id, remote) in remoteSubscriptions.filter({ $0.value.node == node }).sorted(by: {
             $0.key < $1.key
         }) {
             remoteSubscriptions[id] = nil
-            watch.end(.moved)
+            remote.end(.moved)
         }
         for (id, token) in loss.incoming {
             host.abandon(token)
             answer(id, .failure(.moved), to: node)
         }
-        for (id, subscription) in served[node]?.subscriptions ?? [:] {
+        for (id, subscription) in servingStates[node]?.subscriptions ?? [:] {
             end(id, subscription, .moved, for: node)
         }
     }
 
     /// Ends all calls and subscriptions in progress.
     func stop() {
-        let nodes = callTable.nodes.union(remoteSubscriptions.values.map(\.node)).union(served.keys)
+        let nodes = callTable.nodes.union(remoteSubscriptions.values.map(\.node)).union(servingStates.keys)
         for node in nodes.sorted() { disconnected(node) }
     }
 
@@ -242,7 +242,7 @@ actor PeerExchange {
             // The host rejects requests for partitions that this node does not own. They are not forwarded
             // again.
             let token = host.submit(request) { [weak self, loop] result in
-                loop.post { [weak self] in self?.assumeIsolated { $0.performed(id, result, for: node) } }
+                loop.post { [weak self] in self?.assumeIsolated { $0.completeIncomingCall(id, result, for: node) } }
             }
             callTable.serve(id, for: node, as: token, isConnection: isConnection)
         case .abandon:
@@ -256,29 +256,29 @@ actor PeerExchange {
         case .subscribe(let event, let actor, let start):
             subscribe(id, to: event, of: actor, start, for: node)
         case .unsubscribe:
-            guard let subscription = served[node]?.subscriptions.removeValue(forKey: id) else { return }
+            guard let subscription = servingStates[node]?.subscriptions.removeValue(forKey: id) else { return }
             host.unsubscribe(subscription)
         }
     }
 
     private func serveStream(_ id: UInt64, _ start: StreamStart, for node: NodeID) -> ReplyChannel {
         let channel = ReplyChannel(start) { [weak self, loop] part in
-            loop.post { [weak self] in self?.assumeIsolated { $0.produced(part, of: id, for: node) } }
+            loop.post { [weak self] in self?.assumeIsolated { $0.sendReplyPart(part, of: id, for: node) } }
         }
         streams.serve(id, for: node, with: channel)
         return channel
     }
 
-    private func produced(_ part: ReplyPart, of id: UInt64, for node: NodeID) {
+    private func sendReplyPart(_ part: ReplyPart, of id: UInt64, for node: NodeID) {
         if streams.channel(id, for: node) != nil { answer(id, .part(part), to: node) }
     }
 
     private func hasCapacity(for node: NodeID, isConnection: Bool = false) -> Bool {
         callTable.mayServe(
-            node, subscriptions: served[node]?.subscriptions.count ?? 0, isConnection: isConnection)
+            node, subscriptions: servingStates[node]?.subscriptions.count ?? 0, isConnection: isConnection)
     }
 
-    private func performed(_ id: UInt64, _ result: Result<ActorReply, ActorError>, for node: NodeID) {
+    private func completeIncomingCall(_ id: UInt64, _ result: Result<ActorReply, ActorError>, for node: NodeID) {
         guard callTable.endServing(id, for: node) != nil else { return }
         streams.endServed(id, for: node)
         switch result {
@@ -297,7 +297,7 @@ actor PeerExchange {
             } catch {
                 result = .failure(error)
             }
-            await self?.performed(id, result, for: node)
+            await self?.completeIncomingCall(id, result, for: node)
         }
     }
 
@@ -311,16 +311,16 @@ actor PeerExchange {
                 var delivery = delivery
                 if start == nil { delivery.position = nil }
                 let toDeliver = delivery
-                loop.post { [weak self] in self?.assumeIsolated { $0.delivered(id, toDeliver, for: node) } }
+                loop.post { [weak self] in self?.assumeIsolated { $0.forwardEvent(id, toDeliver, for: node) } }
             }
-            served[node, default: PeerServingState()].subscriptions[id] = subscription
+            servingStates[node, default: PeerServingState()].subscriptions[id] = subscription
         } catch {
             answer(id, .ending(error), to: node)
         }
     }
 
-    private func delivered(_ id: UInt64, _ delivery: EventDelivery, for node: NodeID) {
-        guard let subscription = served[node]?.subscriptions[id] else { return }
+    private func forwardEvent(_ id: UInt64, _ delivery: EventDelivery, for node: NodeID) {
+        guard let subscription = servingStates[node]?.subscriptions[id] else { return }
         if let ending = delivery.ending {
             end(id, subscription, ending, for: node)
             return
@@ -333,14 +333,14 @@ actor PeerExchange {
 
     private func end(_ id: UInt64, _ subscription: SubscriptionID, _ error: ActorError, for node: NodeID) {
         host.unsubscribe(subscription)
-        served[node]?.subscriptions[id] = nil
+        servingStates[node]?.subscriptions[id] = nil
         answer(id, .ending(error), to: node)
     }
 
     private func answer(_ id: UInt64, _ body: PeerResponse.Body, to node: NodeID) {
         let answer = PeerResponse(id: id, body: body)
-        if !(served[node]?.unsent.isEmpty ?? true) || !trySend(answer, to: node) {
-            served[node, default: PeerServingState()].unsent.append(answer)
+        if !(servingStates[node]?.unsentResponses.isEmpty ?? true) || !trySend(answer, to: node) {
+            servingStates[node, default: PeerServingState()].unsentResponses.append(answer)
         }
     }
 
@@ -353,7 +353,7 @@ actor PeerExchange {
         case .invalid(let reason):
             logger.error("cannot send a response to node \(node.rawValue): \(reason)")
             let error = ActorError.tooLarge("the response", limit: Frame.payloadBytesMax)
-            let isOfSubscription = served[node]?.subscriptions[answer.id] != nil
+            let isOfSubscription = servingStates[node]?.subscriptions[answer.id] != nil
             let body: PeerResponse.Body = isOfSubscription ? .ending(error) : .failure(error)
             return trySend(PeerResponse(id: answer.id, body: body), to: node)
         }
@@ -365,10 +365,10 @@ actor PeerExchange {
             unsentCalls[node] = nil
             for call in calls { sendReliably(call, to: node) }
         }
-        for node in served.keys.sorted() {
-            guard let unsent = served[node]?.unsent, !unsent.isEmpty else { continue }
-            let sent = unsent.prefix { trySend($0, to: node) }
-            served[node]?.unsent.removeFirst(sent.count)
+        for node in servingStates.keys.sorted() {
+            guard let unsentResponses = servingStates[node]?.unsentResponses, !unsentResponses.isEmpty else { continue }
+            let sent = unsentResponses.prefix { trySend($0, to: node) }
+            servingStates[node]?.unsentResponses.removeFirst(sent.count)
         }
     }
 }

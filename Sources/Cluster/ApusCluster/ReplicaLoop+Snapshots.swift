@@ -5,8 +5,8 @@ import ApusReplicationCore
 /// Connects the replicas to the `SnapshotDriver`.
 extension ReplicaLoop {
     func listenToSnapshots() {
-        let replicas = SnapshotDriver.Replicas(
-            wants: { [weak self] header in self?.assumeIsolated { $0.wants(header) } ?? (false, false) },
+        let replicas = SnapshotDriver.ReplicaCallbacks(
+            checkOffer: { [weak self] header in self?.assumeIsolated { $0.checkOffer(header) } ?? (false, false) },
             isComplete: { [weak self] header in self?.assumeIsolated { $0.isComplete(header) } },
             isInstalled: { [weak self] header, didSucceed in
                 self?.assumeIsolated { $0.isInstalled(header, didSucceed) }
@@ -17,7 +17,7 @@ extension ReplicaLoop {
         snapshots.assumeIsolated { $0.begin(replicas) }
     }
 
-    private func wants(_ header: SnapshotHeader) -> (isWanted: Bool, isDamaged: Bool) {
+    private func checkOffer(_ header: SnapshotHeader) -> (isWanted: Bool, isDamaged: Bool) {
         guard let replica = replication?.replicas[header.partition] else { return (false, false) }
         return (replica.wantsSnapshot(header.mark, epoch: header.epoch), replica.isDamaged)
     }

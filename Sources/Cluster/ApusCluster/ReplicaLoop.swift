@@ -44,8 +44,8 @@ actor ReplicaLoop {
     private var earlyFrames = EarlyFrames()
     private var isRoundPosted = false
     /// The batches that the journal has not synced yet, with their submission times.
-    private var unsynced: [(batch: UInt64, since: Duration)] = []
-    private var tickedAt: Duration?
+    private var unsyncedBatches: [(batch: UInt64, since: Duration)] = []
+    private var lastTickTime: Duration?
     /// The number of ticks so far, which also identifies the latest release request.
     private(set) var ticks: UInt64 = 0
     /// The responsiveness of the disk and the event loop.
@@ -82,7 +82,7 @@ actor ReplicaLoop {
     /// Starts processing the work queue. `onEvents` is called on the loop.
     nonisolated func begin(onEvents: @escaping @Sendable ([PartitionEvent]) -> Void) {
         listener.withLock { $0 = Listener(onEvents: onEvents) }
-        inbox.listen { [weak self] in self?.assumeIsolated { $0.takeWorkQueue() } }
+        inbox.listen { [weak self] in self?.assumeIsolated { $0.drainWorkQueue() } }
     }
 
     nonisolated func failed(_ error: StoreError) { onFailure(.store(error)) }
@@ -104,7 +104,7 @@ actor ReplicaLoop {
         replication = nil
         snapshots.assumeIsolated { $0.stop() }
         inbox.close()
-        environment.endReads()
+        environment.failPendingReads()
     }
 
     /// Creates the replicas after registration. It applies `map` first, so that they know the current epochs
@@ -168,10 +168,10 @@ actor ReplicaLoop {
     private func ticked() {
         let time = EventLoop.now
         health.tick(
-            late: tickedAt.map { time - $0 - Self.tick } ?? .zero,
-            waiting: unsynced.first.map { time - $0.since },
+            late: lastTickTime.map { time - $0 - Self.tick } ?? .zero,
+            waiting: unsyncedBatches.first.map { time - $0.since },
             backlogBytes: store.backlogBytes + inbox.recordBytes)
-        tickedAt = time
+        lastTickTime = time
         let health = health
         control.assumeIsolated { $0.note(health) }
         // Tick the replicas at half rate: there are hundreds of them, and their timeouts are hundreds of
@@ -185,13 +185,13 @@ actor ReplicaLoop {
 
     private func synced(_ batch: UInt64) {
         let time = EventLoop.now
-        guard let last = unsynced.lastIndex(where: { $0.batch <= batch }) else { return }
+        guard let last = unsyncedBatches.lastIndex(where: { $0.batch <= batch }) else { return }
         // These batches were synced together. Measure the first, which has waited longest.
-        health.synced(after: time - unsynced[0].since)
-        unsynced.removeSubrange(...last)
+        health.synced(after: time - unsyncedBatches[0].since)
+        unsyncedBatches.removeSubrange(...last)
     }
 
-    private func takeWorkQueue() {
+    private func drainWorkQueue() {
         let content = inbox.take()
         guard replication != nil else {
             for read in content.reads { read.reply(false) }
@@ -238,8 +238,8 @@ actor ReplicaLoop {
     func finishRound() {
         isRoundPosted = false
         while let round = replication?.nextRound(now: now) {
-            if !round.writes.isEmpty, unsynced.count < Self.unsyncedMax {
-                unsynced.append((round.batch, EventLoop.now))
+            if !round.writes.isEmpty, unsyncedBatches.count < Self.unsyncedMax {
+                unsyncedBatches.append((round.batch, EventLoop.now))
             }
             round.perform(in: environment)
         }

@@ -49,20 +49,20 @@ final class ReplicaWorkQueue: Sendable {
         let bytes = records.reduce(0) { $0 + $1.bytes.count }
         recordsTotal.add(UInt64(records.count), ordering: .relaxed)
         recordBytesTotal.add(UInt64(bytes), ordering: .relaxed)
-        change { content in
+        enqueue { content in
             content.records += records
             content.recordBytes += bytes
         }
     }
 
     func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void) {
-        if !change({ $0.reads.append((partition, reply)) }) { reply(false) }
+        if !enqueue({ $0.reads.append((partition, reply)) }) { reply(false) }
     }
 
-    func persisted(_ batch: UInt64) { change { $0.persisted = batch } }
+    func persisted(_ batch: UInt64) { enqueue { $0.persisted = batch } }
 
     func logRead(_ partition: PartitionID, _ event: ReplicaEvent) {
-        change { $0.logs.append((partition, event)) }
+        enqueue { $0.logs.append((partition, event)) }
     }
 
     func take() -> Content {
@@ -89,7 +89,7 @@ final class ReplicaWorkQueue: Sendable {
 
     /// Adds work and wakes the loop if necessary. Returns false if the queue is closed.
     @discardableResult
-    private func change(_ body: (inout Content) -> Void) -> Bool {
+    private func enqueue(_ body: (inout Content) -> Void) -> Bool {
         let (isTaken, mustWake) = state.withLock { state in
             guard !state.isClosed else { return (false, false) }
             body(&state.content)

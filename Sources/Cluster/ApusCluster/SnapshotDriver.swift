@@ -12,9 +12,9 @@ import Logging
 /// lane.
 actor SnapshotDriver {
     /// Callbacks into this node's replicas. All are called on the loop.
-    struct Replicas: Sendable {
+    struct ReplicaCallbacks: Sendable {
         /// Returns whether the local replica needs the snapshot, and whether its current data is damaged.
-        var wants: @Sendable (SnapshotHeader) -> (isWanted: Bool, isDamaged: Bool)
+        var checkOffer: @Sendable (SnapshotHeader) -> (isWanted: Bool, isDamaged: Bool)
         /// Reports a complete, verified snapshot. The replica must then call `install` or `discard`.
         var isComplete: @Sendable (SnapshotHeader) -> Void
         /// Reports whether `install` succeeded.
@@ -32,7 +32,7 @@ actor SnapshotDriver {
         /// catch up.
         var pinTicks = 1_200
         /// The delay before a failed transfer is retried.
-        var pause = Duration.seconds(1)
+        var retryDelay = Duration.seconds(1)
 
         init() {}
     }
@@ -44,13 +44,13 @@ actor SnapshotDriver {
         var epochs: [EpochStart]
     }
 
-    private struct Outgoing {
+    private struct OutgoingTransfer {
         var replica: ReplicaID
         var sender: SnapshotSender
         var reader: SnapshotReader
     }
 
-    private struct Incoming {
+    private struct IncomingTransfer {
         var node: NodeID
         var receiver: SnapshotReceiver
         var writer: SnapshotWriter
@@ -64,12 +64,12 @@ actor SnapshotDriver {
     private let store: PartitionStore
     private let limits: Limits
     private let logger: Logger
-    private var replicas: Replicas?
+    private var replicas: ReplicaCallbacks?
     private var queuedTransfers: [QueuedTransfer] = []
     /// The target replica of each export in progress. An export pins its partition's state.
-    private var exporting: [PartitionID: ReplicaID] = [:]
-    private var outgoing: [UInt64: Outgoing] = [:]
-    private var incoming: [PartitionID: Incoming] = [:]
+    private var activeExports: [PartitionID: ReplicaID] = [:]
+    private var outgoing: [UInt64: OutgoingTransfer] = [:]
+    private var incoming: [PartitionID: IncomingTransfer] = [:]
     /// The number of snapshots installed since startup.
     private(set) var receivedCount = 0
     /// The number of outgoing transfers that have ended since startup, successfully or not.
@@ -84,7 +84,7 @@ actor SnapshotDriver {
         self.logger = logger
     }
 
-    func begin(_ replicas: Replicas) { self.replicas = replicas }
+    func begin(_ replicas: ReplicaCallbacks) { self.replicas = replicas }
 
     func stop() {
         replicas = nil
@@ -111,23 +111,23 @@ actor SnapshotDriver {
     }
 
     private func exportNext() {
-        while outgoing.count + exporting.count < limits.outgoingMax,
+        while outgoing.count + activeExports.count < limits.outgoingMax,
             let place = queuedTransfers.firstIndex(where: {
-                exporting[$0.partition] == nil && isLinked($0.replica.node)
+                activeExports[$0.partition] == nil && isLinked($0.replica.node)
             })
         {
             let transfer = queuedTransfers.remove(at: place)
-            exporting[transfer.partition] = transfer.replica
+            activeExports[transfer.partition] = transfer.replica
             store.exportSnapshot(of: transfer.partition, epoch: transfer.epoch, epochs: transfer.epochs) {
                 [weak self, loop] result in
-                loop.post { [weak self] in self?.assumeIsolated { $0.exported(transfer, result) } }
+                loop.post { [weak self] in self?.assumeIsolated { $0.finishExport(transfer, result) } }
             }
         }
     }
 
-    private func exported(_ transfer: QueuedTransfer, _ result: Result<SnapshotReader, SnapshotError>) {
-        guard exporting[transfer.partition] == transfer.replica else { return }
-        exporting[transfer.partition] = nil
+    private func finishExport(_ transfer: QueuedTransfer, _ result: Result<SnapshotReader, SnapshotError>) {
+        guard activeExports[transfer.partition] == transfer.replica else { return }
+        activeExports[transfer.partition] = nil
         switch result {
         case .success(let reader):
             guard replicas != nil else { return reader.end() }
@@ -138,7 +138,7 @@ actor SnapshotDriver {
                 \(transfer.replica)
                 """,
                 metadata: ["bytes": "\(header.byteCount)"])
-            outgoing[header.id] = Outgoing(
+            outgoing[header.id] = OutgoingTransfer(
                 replica: transfer.replica, sender: SnapshotSender(header), reader: reader)
             if isLinked(transfer.replica.node) { handle(.linkUp, of: header.id) }
         case .failure(let error):
@@ -196,7 +196,7 @@ actor SnapshotDriver {
             return
         }
         transport.assumeIsolated { transport in
-            _ = transport.schedule(after: limits.pause) { [weak self] _ in
+            _ = transport.schedule(after: limits.retryDelay) { [weak self] _ in
                 self?.assumeIsolated { $0.replicas?.onTransferEnded(replica, partition) }
             }
         }
@@ -205,7 +205,7 @@ actor SnapshotDriver {
     /// Cancels the outgoing snapshots of a partition that this process no longer owns.
     func standDown(_ partition: PartitionID) {
         queuedTransfers.removeAll { $0.partition == partition }
-        exporting[partition] = nil
+        activeExports[partition] = nil
         for id in outgoing.keys.sorted() where outgoing[id]?.reader.header.partition == partition {
             guard let stream = outgoing.removeValue(forKey: id) else { continue }
             stream.reader.end()
@@ -240,7 +240,7 @@ actor SnapshotDriver {
     }
 
     private func begin(_ header: SnapshotHeader, from node: NodeID) -> SnapshotReply.Refusal? {
-        guard let need = replicas?.wants(header), need.isWanted else { return .notWanted }
+        guard let need = replicas?.checkOffer(header), need.isWanted else { return .notWanted }
         // This offer is newer or from a new owner, so the previous transfer will never complete.
         if let old = incoming[header.partition], !old.isComplete {
             incoming[header.partition] = nil
@@ -249,7 +249,7 @@ actor SnapshotDriver {
         guard incoming[header.partition] == nil, incoming.count < limits.incomingMax else { return .busy }
         do throws(SnapshotError) {
             let writer = try store.importSnapshot(header, replacingDamaged: need.isDamaged)
-            incoming[header.partition] = Incoming(
+            incoming[header.partition] = IncomingTransfer(
                 node: node, receiver: SnapshotReceiver(header), writer: writer)
             logger.info("receiving partition \(header.partition.rawValue) from node \(node.rawValue)")
             return nil
@@ -273,7 +273,7 @@ actor SnapshotDriver {
             case .write(let chunk):
                 let id = stream.receiver.header.id
                 stream.writer.write(chunk) { [weak self, loop] result in
-                    loop.post { [weak self] in self?.assumeIsolated { $0.wrote(result, partition, id) } }
+                    loop.post { [weak self] in self?.assumeIsolated { $0.handleWriteResult(result, partition, id) } }
                 }
             case .install:
                 incoming[partition]?.isComplete = true
@@ -290,7 +290,7 @@ actor SnapshotDriver {
         }
     }
 
-    private func wrote(_ result: Result<Int, SnapshotError>, _ partition: PartitionID, _ id: UInt64) {
+    private func handleWriteResult(_ result: Result<Int, SnapshotError>, _ partition: PartitionID, _ id: UInt64) {
         guard incoming[partition]?.receiver.header.id == id else { return }
         switch result {
         case .success(let next): handle(.written(next: next), of: partition)

@@ -5,7 +5,7 @@ package struct Ownership: Sendable {
     package let epoch: Epoch
     /// The end of the log when this process became the owner (R9).
     let start: LogPosition
-    var hasLed = false
+    var hasStartedEpoch = false
     /// Whether all required replicas have synced the log through the epoch's first record (R9). That record
     /// is still uncommitted if they are fewer than `inSyncMin`.
     var isEpochStartReplicated = false
@@ -87,7 +87,7 @@ package struct Progress: Sendable {
     /// the in-sync set (R9).
     var isJoining = false
     var lastSentAt: UInt64 = 0
-    var announced = LogPosition.zero
+    var announcedCommit = LogPosition.zero
     /// Whether the replica is damaged or needs records that the journal no longer has.
     var needsSnapshot = false
 

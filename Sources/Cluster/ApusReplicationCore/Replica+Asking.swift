@@ -8,7 +8,7 @@ import ApusBase
 /// owner proposes it as the next owner. This resembles Raft's election restriction (Ongaro, "Consensus:
 /// Bridging Theory and Practice", 3.6.1).
 ///
-/// A process that has caught up during its current incarnation skips the check (`isProven`).
+/// A process that has caught up during its current incarnation skips the check (`isLogKnownComplete`).
 extension Replica {
     /// A position that no log contains. An append after it makes the receiver report where its log ends.
     static let logCheckPosition = LogPosition(rawValue: 1 << 62)
@@ -18,8 +18,8 @@ extension Replica {
 
     /// Whether this process owns the epoch but has not completed the log check.
     var isCheckingLogs: Bool {
-        guard let owner, !owner.hasLed else { return false }
-        return rules.contains(.asksBeforeItBegins) && !isProven
+        guard let owner, !owner.hasStartedEpoch else { return false }
+        return rules.contains(.asksBeforeItBegins) && !isLogKnownComplete
     }
 
     /// Whether the check is unnecessary, or every other member has reported that its log is not ahead.
@@ -59,12 +59,12 @@ extension Replica {
         _ end: LogPosition, _ epochs: [EpochStart], from sender: NodeIncarnation, _ now: UInt64,
         _ effects: inout [ReplicaEffect]
     ) {
-        guard let member = owner?.inSync.first(where: { isSame($0, sender.replica) }) else { return }
+        guard let member = owner?.inSync.first(where: { isSameReplica($0, sender.replica) }) else { return }
         let (mine, theirs) = (log.end, epochs.last?.epoch ?? Epoch(rawValue: 0))
         let isAhead = (theirs, end) > (mine.epoch, mine.position)
         owner?.logCheckResults[member] = LogCheckResult(instance: sender, isAhead: isAhead)
         if isAhead { return handOverIfBehind(now, &effects) }
-        leadIfReady(&effects)
+        startEpochIfReady(&effects)
     }
 
     /// Proposes a member whose log is ahead as the next owner. The control plane verifies that it is still in

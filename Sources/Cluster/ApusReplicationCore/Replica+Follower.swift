@@ -20,18 +20,18 @@ extension Replica {
         guard !isDamaged else {
             return effects.append(.send(.damaged(epoch: append.epoch), to: sender.node))
         }
-        guard continues(append.previous, &effects) else {
+        guard checkPreviousRecord(append.previous, &effects) else {
             if !isDamaged { reportMismatch(append, sender, &effects) }
             return
         }
         var fresh: [LogRecord] = []
-        for record in append.records where !has(record.mark) {
+        for record in append.records where !containsRecord(record.mark) {
             if record.mark.position <= log.end.position {
-                guard record.mark.position > committed else { return contradicted(record.mark, &effects) }
+                guard record.mark.position > committed else { return reportCommittedConflict(record.mark, &effects) }
                 truncate(after: LogPosition(rawValue: record.mark.position.rawValue - 1), &effects)
             }
             guard record.mark.position == log.end.position.next, record.previousHash == log.end.hash else {
-                return damage("\(record.mark) does not follow \(log.end)", &effects)
+                return markDamaged("\(record.mark) does not follow \(log.end)", &effects)
             }
             var kept = record
             kept.bytes = []
@@ -52,19 +52,19 @@ extension Replica {
         commit(through: min(append.committed, matched), &effects)
         // A commit position in the owner's own epoch covers all earlier commits, so this log is complete
         // (R20).
-        if matched >= append.committed, log.epoch(at: append.committed) == promised { isProven = true }
+        if matched >= append.committed, log.epoch(at: append.committed) == promised { isLogKnownComplete = true }
     }
 
     /// Returns whether the local log contains `previous`. Marks the replica as damaged if the hash differs or
     /// committed records conflict.
-    private mutating func continues(_ previous: LogMark, _ effects: inout [ReplicaEffect]) -> Bool {
+    private mutating func checkPreviousRecord(_ previous: LogMark, _ effects: inout [ReplicaEffect]) -> Bool {
         if previous.position < log.base.position {
-            if conflictsWithTrimmedLog(previous) { contradicted(previous, &effects) }
+            if conflictsWithTrimmedLog(previous) { reportCommittedConflict(previous, &effects) }
             return !isDamaged
         }
         guard let mine = log.mark(at: previous.position), mine.epoch == previous.epoch else { return false }
         guard mine.hash == previous.hash else {
-            damage("the hash of \(mine) differs from the owner's", &effects)
+            markDamaged("the hash of \(mine) differs from the owner's", &effects)
             return false
         }
         return true
@@ -72,7 +72,7 @@ extension Replica {
 
     /// Returns whether the log contains the record. Trimmed records are committed, so they match unless the
     /// histories have diverged.
-    private func has(_ mark: LogMark) -> Bool {
+    private func containsRecord(_ mark: LogMark) -> Bool {
         mark.position <= log.base.position && !conflictsWithTrimmedLog(mark)
             || log.mark(at: mark.position) == mark
     }
@@ -88,8 +88,8 @@ extension Replica {
         return mine > 0 && mark.epoch.rawValue > 0 && mine != mark.epoch.rawValue
     }
 
-    private mutating func contradicted(_ mark: LogMark, _ effects: inout [ReplicaEffect]) {
-        damage("the owner's \(mark) contradicts a committed record", &effects)
+    private mutating func reportCommittedConflict(_ mark: LogMark, _ effects: inout [ReplicaEffect]) {
+        markDamaged("the owner's \(mark) contradicts a committed record", &effects)
     }
 
     mutating func reportMismatch(
@@ -125,7 +125,7 @@ extension Replica {
         trim()
     }
 
-    mutating func damage(_ reason: String, _ effects: inout [ReplicaEffect]) {
+    mutating func markDamaged(_ reason: String, _ effects: inout [ReplicaEffect]) {
         isDamaged = true
         effects.append(.damaged(reason))
     }
@@ -152,6 +152,6 @@ extension Replica {
     /// Returns whether this replica needs the snapshot. An intact log that contains `mark` does not.
     package func wantsSnapshot(_ mark: LogMark, epoch: Epoch) -> Bool {
         guard epoch == promised, owner == nil else { return false }
-        return isDamaged || mark.position > log.end.position || !has(mark)
+        return isDamaged || mark.position > log.end.position || !containsRecord(mark)
     }
 }

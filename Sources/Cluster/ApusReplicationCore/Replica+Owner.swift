@@ -14,16 +14,16 @@ extension Replica {
             epoch: configuration.epoch, start: log.end.position,
             inSync: configuration.inSync.filter { $0 != me.replica }, since: now)
         updatePeers(configuration, now)
-        leadIfReady(&effects)
+        startEpochIfReady(&effects)
         dropLeaving(now, &effects)
     }
 
     /// Lets the host write the epoch's first record, once the epoch and all earlier records are durable (R10,
     /// R18) and no in-sync replica is ahead (R20).
-    mutating func leadIfReady(_ effects: inout [ReplicaEffect]) {
-        guard let epoch = owner?.epoch, owner?.hasLed == false, promisedDurable >= epoch, noMemberIsAhead
+    mutating func startEpochIfReady(_ effects: inout [ReplicaEffect]) {
+        guard let epoch = owner?.epoch, owner?.hasStartedEpoch == false, promisedDurable >= epoch, noMemberIsAhead
         else { return }
-        owner?.hasLed = true
+        owner?.hasStartedEpoch = true
         effects.append(.lead(epoch, after: log.end))
     }
 
@@ -37,14 +37,14 @@ extension Replica {
         owner?.nextProposalAt = 0
         updatePeers(configuration, now)
         for index in owner?.peers.indices ?? 0..<0 { owner?.peers[index].isJoining = false }
-        leadIfReady(&effects)
+        startEpochIfReady(&effects)
         advanceCommit(&effects)
         releaseReads(&effects)
         dropLeaving(now, &effects)
     }
 
     /// Applies the configuration fields that can change without a new revision.
-    mutating func learn(
+    mutating func refreshConfiguration(
         from new: PartitionConfiguration, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
         guard let former = configuration, former != new else { return }
@@ -69,7 +69,7 @@ extension Replica {
 
     mutating func append(_ records: [LogRecord], _ effects: inout [ReplicaEffect]) {
         // The host appends only after `lead`, and has already numbered and chained the records.
-        guard owner?.hasLed == true, !records.isEmpty else { return }
+        guard owner?.hasStartedEpoch == true, !records.isEmpty else { return }
         for record in records { log.append(record) }
         write(.append(records), &effects)
         trim()
@@ -82,7 +82,7 @@ extension Replica {
         var position = durable
         if rules.contains(.allInSyncCommit) {
             for replica in owner.required {
-                let progress = owner.peers.first { isSame($0.replica, replica) }
+                let progress = owner.peers.first { isSameReplica($0.replica, replica) }
                 position = min(position, progress?.match ?? .zero)
             }
         }
@@ -99,19 +99,19 @@ extension Replica {
         }
         if !owner.isServing, committed > owner.start {
             self.owner?.isServing = true
-            isProven = true
+            isLogKnownComplete = true
             effects.append(.serve(owner.epoch))
         }
     }
 
-    func isSame(_ a: ReplicaID, _ b: ReplicaID) -> Bool {
+    func isSameReplica(_ a: ReplicaID, _ b: ReplicaID) -> Bool {
         a.node == b.node && (a.store == b.store || !rules.contains(.membersAreStores))
     }
 
     // MARK: Responses from followers
 
     private func peerIndex(_ sender: NodeIncarnation) -> Int? {
-        owner?.peers.firstIndex { isSame($0.replica, sender.replica) }
+        owner?.peers.firstIndex { isSameReplica($0.replica, sender.replica) }
     }
 
     mutating func acknowledged(
@@ -125,7 +125,7 @@ extension Replica {
         trim()
     }
 
-    mutating func mismatched(
+    mutating func handleMismatch(
         _ probe: UInt64, _ end: LogPosition, _ epochs: [EpochStart], at sender: NodeIncarnation, _ now: UInt64
     ) {
         guard let index = peerIndex(sender), var peer = owner?.peers[index], probe == peer.probes else {
@@ -173,7 +173,7 @@ extension Replica {
     mutating func confirmed(_ round: UInt64, by sender: NodeIncarnation, _ effects: inout [ReplicaEffect]) {
         var reads = owner?.reads ?? []
         for index in reads.indices where reads[index].round <= round {
-            reads[index].missing.removeAll { isSame($0, sender.replica) }
+            reads[index].missing.removeAll { isSameReplica($0, sender.replica) }
         }
         finish(reads, &effects)
     }
@@ -296,7 +296,7 @@ extension Replica {
     }
 
     /// Schedules an early retry of a request whose outcome is unknown.
-    mutating func lost(_ change: MembershipRequest, _ now: UInt64) {
+    mutating func scheduleProposalRetry(_ change: MembershipRequest, _ now: UInt64) {
         guard let owner, change.epoch == owner.epoch, change.revision == configuration?.revision else {
             return
         }

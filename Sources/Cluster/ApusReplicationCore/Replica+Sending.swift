@@ -24,7 +24,7 @@ extension Replica {
             let isBehind = peer.next <= log.end.position
             let mustProbe = peer.state == .probe
             let mustAnnounce =
-                committed > peer.announced && now >= peer.lastSentAt &+ settings.announceAfterMicros
+                committed > peer.announcedCommit && now >= peer.lastSentAt &+ settings.announceAfterMicros
             let hasRoom = peer.inFlightBytes < settings.windowBytesMax
             guard mustProbe || isBehind && hasRoom || mustAnnounce && !isBehind else { return }
             if mustProbe, !peer.hasResponded { return sendProbe(index, now, &effects) }
@@ -109,7 +109,7 @@ extension Replica {
         guard let records, let first = records.first else {
             self.owner?.peers[index].state = .probe
             self.owner?.peers[index].waitingSince = now
-            return needSnapshot(index, &effects)
+            return startSnapshot(index, &effects)
         }
         self.owner?.peers[index].state = .probe
         self.owner?.peers[index].waitingSince = nil
@@ -123,7 +123,7 @@ extension Replica {
 
     /// Starts a snapshot for a replica that is damaged or too far behind. An in-sync replica must be dropped
     /// first, because the snapshot may end before records that it has acknowledged.
-    private mutating func needSnapshot(_ index: Int, _ effects: inout [ReplicaEffect]) {
+    private mutating func startSnapshot(_ index: Int, _ effects: inout [ReplicaEffect]) {
         guard let owner else { return }
         let peer = owner.peers[index]
         self.owner?.peers[index].needsSnapshot = true
@@ -132,14 +132,14 @@ extension Replica {
         effects.append(.sendSnapshot(to: peer.replica))
     }
 
-    mutating func foundDamaged(_ sender: NodeIncarnation, _ effects: inout [ReplicaEffect]) {
+    mutating func handleDamageReport(_ sender: NodeIncarnation, _ effects: inout [ReplicaEffect]) {
         guard let index = owner?.peers.firstIndex(where: { $0.replica == sender.replica }) else { return }
         owner?.peers[index].process = sender
         guard !isCheckingLogs else {
             owner?.peers[index].needsSnapshot = true
             return
         }
-        needSnapshot(index, &effects)
+        startSnapshot(index, &effects)
     }
 
     mutating func snapshotEnded(_ replica: ReplicaID, _ now: UInt64) {
@@ -167,6 +167,6 @@ extension Progress {
         }
         if waitingSince == nil, !append.records.isEmpty || state == .probe { waitingSince = now }
         lastSentAt = now
-        announced = append.committed
+        announcedCommit = append.committed
     }
 }

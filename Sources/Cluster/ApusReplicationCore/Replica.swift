@@ -72,7 +72,7 @@ package struct Replica: Sendable {
     package internal(set) var isDamaged = false
     /// Whether this process has observed that its log contains every committed record. That remains true
     /// while it is in sync, so it can take over without a log check (R20).
-    package internal(set) var isProven = false
+    package internal(set) var isLogKnownComplete = false
     /// Whether a snapshot is being installed. Appends are dropped meanwhile, and the owner resends them.
     package internal(set) var isInstalling = false
 
@@ -121,7 +121,7 @@ package struct Replica: Sendable {
         switch event {
         case .configured(let configuration): configure(configuration, now, &effects)
         case .changeRefused(let change): refused(change, &effects)
-        case .changeLost(let change): lost(change, now)
+        case .changeLost(let change): scheduleProposalRetry(change, now)
         case .append(let records): append(records, &effects)
         case .persisted(let ticket): persisted(ticket, now, &effects)
         case .received(let message, let sender): receive(message, sender, now, &effects)
@@ -139,7 +139,7 @@ package struct Replica: Sendable {
             beginIfGranted(now, &effects)
         case .snapshotEnded(let replica): snapshotEnded(replica, now)
         case .releaseRequested: leader = nil
-        case .deletionStarted: (isInstalling, isProven) = (true, false)
+        case .deletionStarted: (isInstalling, isLogKnownComplete) = (true, false)
         case .confirmRead(let id): confirmRead(id, now, &effects)
         case .tick: tick(now, &effects)
         case .flush: flush(now, &effects)
@@ -154,7 +154,7 @@ package struct Replica: Sendable {
         if let old = configuration {
             guard (new.epoch, new.revision) >= (old.epoch, old.revision) else { return }
             if (new.epoch, new.revision) == (old.epoch, old.revision) {
-                return learn(from: new, now, &effects)
+                return refreshConfiguration(from: new, now, &effects)
             }
         }
         let isFirst = configuration == nil
@@ -244,7 +244,7 @@ package struct Replica: Sendable {
             writes.removeFirst()
         }
         if owner != nil {
-            leadIfReady(&effects)
+            startEpochIfReady(&effects)
             advanceCommit(&effects)
         } else {
             if let deferredMismatch, let leader { reportMismatch(deferredMismatch, leader, &effects) }
@@ -255,7 +255,7 @@ package struct Replica: Sendable {
 
     /// Returns the position up to which records can be released from memory. They must be committed and
     /// synced. An owner also retains up to `tailBytesMax` for lagging replicas.
-    func trimmable() -> LogPosition {
+    func trimmablePosition() -> LogPosition {
         var position = min(committed, durable)
         guard let owner else { return position }
         if log.byteCount <= settings.tailBytesMax {
@@ -265,7 +265,7 @@ package struct Replica: Sendable {
     }
 
     mutating func trim() {
-        let position = trimmable()
+        let position = trimmablePosition()
         if position > log.base.position { log.trim(through: position) }
     }
 
@@ -294,10 +294,10 @@ package struct Replica: Sendable {
         case .mismatch(let epoch, let probe, let end, let epochs):
             guard epoch == owner?.epoch else { return }
             guard !isCheckingLogs else { return receiveLogEnd(end, epochs, from: sender, now, &effects) }
-            mismatched(probe, end, epochs, at: sender, now)
+            handleMismatch(probe, end, epochs, at: sender, now)
         case .damaged(let epoch):
             guard epoch == owner?.epoch else { return }
-            foundDamaged(sender, &effects)
+            handleDamageReport(sender, &effects)
         case .confirmed(let epoch, let round):
             guard epoch == owner?.epoch else { return }
             confirmed(round, by: sender, &effects)

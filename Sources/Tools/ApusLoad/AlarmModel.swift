@@ -13,11 +13,11 @@ package struct VerifiedAlarm: Hashable, Sendable, Decodable {
 
 /// Verifies that each timer fires exactly once, and not before it is due.
 package struct AlarmModel: Sendable {
-    package enum Outcome: UInt8, Sendable { case notAsked, set, refused, unknown }
+    package enum Outcome: UInt8, Sendable { case notRequested, set, refused, unknown }
 
     private struct Record: Sendable {
         var delayMillis: UInt32 = 0
-        var outcome = Outcome.notAsked
+        var outcome = Outcome.notRequested
     }
 
     private var records: [Record] = []

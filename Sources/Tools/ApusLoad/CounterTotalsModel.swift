@@ -16,7 +16,7 @@ package struct CounterTotalsModel: Sendable {
     package private(set) var acknowledgedTotal = 0
     /// The sum of the final values of all checked counters.
     package private(set) var foundTotal = 0
-    package private(set) var countersJudged = 0
+    package private(set) var countersVerified = 0
 
     package init() {}
 
@@ -63,7 +63,7 @@ package struct CounterTotalsModel: Sendable {
         let model = counter < counters.count ? counters[counter] : Counter()
         let end = final ?? 0
         foundTotal += end
-        countersJudged += 1
+        countersVerified += 1
         let top = model.ranges.last?.upperBound ?? 0
         guard end >= top else {
             return verdict.recordLost(

@@ -23,30 +23,30 @@ package struct LoadFindings: Hashable, Sendable {
 
     mutating func recordLost(_ finding: String) {
         lost += 1
-        keep("lost: " + finding)
+        storeMessage("lost: " + finding)
     }
 
     mutating func recordDuplicate(_ finding: String) {
         doubled += 1
-        keep("doubled: " + finding)
+        storeMessage("doubled: " + finding)
     }
 
     mutating func recordEarly(_ finding: String) {
         early += 1
-        keep("early: " + finding)
+        storeMessage("early: " + finding)
     }
 
     mutating func recordNonlinearizable(_ finding: String) {
         contradictions += 1
-        keep("not linearizable: " + finding)
+        storeMessage("not linearizable: " + finding)
     }
 
     mutating func recordUndecided(_ finding: String) {
         undecided += 1
-        keep("undecided: " + finding)
+        storeMessage("undecided: " + finding)
     }
 
-    private mutating func keep(_ finding: String) {
+    private mutating func storeMessage(_ finding: String) {
         if findings.count < Self.findingsMax { findings.append(finding) }
     }
 }

@@ -49,7 +49,7 @@ package struct LoadModel: Sendable {
     package init(name: String = "load", settings: LoadSettings = LoadSettings()) {
         self.name = name
         transfers = TransferModel(
-            accountsOfBank: settings.accounts, transfersOfBank: settings.transfersOfBank)
+            accountsPerBank: settings.accounts, transfersPerBank: settings.transfersPerBank)
     }
 
     package var calls: Int { acknowledged + refused + unknown + halted }

@@ -79,7 +79,7 @@ package struct LoadSettings: Sendable {
 
     package init() {}
 
-    package var transfersOfBank: Int { accounts * 50 }
+    package var transfersPerBank: Int { accounts * 50 }
 }
 
 /// Generates the operations of a load test deterministically from its settings.
@@ -104,7 +104,7 @@ package struct LoadProgram: Sendable {
     private var alarms = 0
 
     /// The number of operations generated so far, including timers.
-    package var begun: Int { count + alarms }
+    package var generatedCount: Int { count + alarms }
 
     package init(_ settings: LoadSettings) {
         self.settings = settings
@@ -146,7 +146,7 @@ package struct LoadProgram: Sendable {
     }
 
     private mutating func nextTransfer() -> LoadOperation {
-        let first = transfers / settings.transfersOfBank * settings.accounts
+        let first = transfers / settings.transfersPerBank * settings.accounts
         let from = Int.random(in: 0..<settings.accounts, using: &random)
         let further = Int.random(in: 1..<settings.accounts, using: &random)
         let amount = Int.random(in: 1...VerifiedAccount.opening, using: &random)

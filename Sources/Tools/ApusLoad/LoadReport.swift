@@ -52,19 +52,19 @@ package struct LoadReport: Sendable {
 
     package func lines(_ style: Style) -> [String] {
         var table = TextTable([("", .left), (model.name, .right)])
-        func bad(_ title: String, _ count: Int, _ colour: Style.Colour) {
+        func addProblemRow(_ title: String, _ count: Int, _ colour: Style.Colour) {
             table.add([TextTable.Cell(title), TextTable.Cell(String(count), count > 0 ? colour : nil)])
         }
         table.add(["calls", String(model.calls)])
         table.add(["acknowledged", String(model.acknowledged)])
-        bad("errors", model.refused, .yellow)
-        bad("outcome unknown", model.unknown, .yellow)
+        addProblemRow("errors", model.refused, .yellow)
+        addProblemRow("outcome unknown", model.unknown, .yellow)
         if model.halted > 0 { table.add(["rejected by parked actors", String(model.halted)]) }
-        bad("lost", verdict.lost, .red)
-        bad("doubled", verdict.doubled, .red)
-        bad("undecided", verdict.undecided, .yellow)
-        table.add([TextTable.Cell("linearizable"), answer(verdict.isLinearizable)])
-        table.add(["counters read back", String(model.counters.countersJudged)])
+        addProblemRow("lost", verdict.lost, .red)
+        addProblemRow("doubled", verdict.doubled, .red)
+        addProblemRow("undecided", verdict.undecided, .yellow)
+        table.add([TextTable.Cell("linearizable"), yesNoCell(verdict.isLinearizable)])
+        table.add(["counters read back", String(model.counters.countersVerified)])
         table.add(["acknowledged total", String(model.counters.acknowledgedTotal)])
         table.add(["stored total", String(model.counters.foundTotal)])
         if model.transfers.count > 0 {
@@ -76,16 +76,16 @@ package struct LoadReport: Sendable {
         if model.alarms.count > 0 {
             table.add(["timers set", String(model.alarms.count(.set))])
             table.add(["timers fired", String(model.alarms.fired)])
-            bad("timers missing", model.alarms.missing, .red)
-            bad("timers fired twice", model.alarms.doubled, .red)
-            bad("timers fired early", verdict.early, .red)
+            addProblemRow("timers missing", model.alarms.missing, .red)
+            addProblemRow("timers fired twice", model.alarms.doubled, .red)
+            addProblemRow("timers fired early", verdict.early, .red)
         }
         for (percent, micros) in zip(Self.percents, latencies) {
-            table.add(["latency \(Self.rank(percent))", Self.millis(micros)])
+            table.add(["latency \(Self.percentileLabel(percent))", Self.millis(micros)])
         }
         if model.alarms.count > 0 {
             for (percent, micros) in zip(Self.percents, lateness) {
-                table.add(["timers late \(Self.rank(percent))", Self.millis(micros)])
+                table.add(["timers late \(Self.percentileLabel(percent))", Self.millis(micros)])
             }
         }
         table.add(["throughput", "\(throughput)/s"])
@@ -97,10 +97,10 @@ package struct LoadReport: Sendable {
         return lines
     }
 
-    private func answer(_ isSo: Bool) -> TextTable.Cell {
+    private func yesNoCell(_ isSo: Bool) -> TextTable.Cell {
         TextTable.Cell(isSo ? "yes" : "NO", isSo ? nil : .red)
     }
-    private static func rank(_ percent: Int) -> String { percent == 100 ? "max" : "p\(percent)" }
+    private static func percentileLabel(_ percent: Int) -> String { percent == 100 ? "max" : "p\(percent)" }
     private static func millis(_ micros: Int) -> String {
         "\(micros / 1_000).\(String(1_000 + micros % 1_000).dropFirst()) ms"
     }
@@ -112,7 +112,7 @@ package struct LoadReport: Sendable {
         let transferMembers: JSONMembers = [
             "paid": transfers.count(.paid), "overdrawn": transfers.count(.overdrawn),
             "refused": transfers.count(.refused), "unknown": transfers.count(.unknown),
-            "accounts": transfers.accountsJudged, "moneyExpected": transfers.moneyExpected,
+            "accounts": transfers.accountsVerified, "moneyExpected": transfers.moneyExpected,
             "moneyFound": transfers.moneyFound,
         ]
         let timerMembers: JSONMembers = [
@@ -129,7 +129,7 @@ package struct LoadReport: Sendable {
             "halted": model.halted,
             "lost": verdict.lost, "doubled": verdict.doubled, "early": verdict.early,
             "contradictions": verdict.contradictions, "undecided": verdict.undecided,
-            "countersRead": model.counters.countersJudged,
+            "countersRead": model.counters.countersVerified,
             "totalAcknowledged": model.counters.acknowledgedTotal,
             "totalFound": model.counters.foundTotal,
             "latencyMicrosP50": latencies[0], "latencyMicrosP99": latencies[1],

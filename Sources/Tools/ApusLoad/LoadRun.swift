@@ -25,7 +25,7 @@ package final class LoadRun: Sendable {
     /// The number of teller workflows, each of which performs one transfer at a time.
     static let tellers = 16
     /// The number of concurrent requests that set timers, in addition to `inFlight`.
-    private static let alarmsAtOnce = 256
+    private static let alarmConcurrency = 256
 
     let settings: LoadSettings
     let connection: ApusConnection
@@ -45,7 +45,7 @@ package final class LoadRun: Sendable {
         let configuration = Self.configuration(settings)
         self.init(
             settings, ApusConnection(host: host, port: port, configuration: configuration),
-            [HTTPCaller(host: host, port: port, token: NodeConnection.tokenOfEnvironment)], outside)
+            [HTTPCaller(host: host, port: port, token: NodeConnection.tokenFromEnvironment)], outside)
     }
 
     /// Creates a load test. `nodes` can be any subset of a cluster's nodes, and `outside` is the address of
@@ -59,8 +59,8 @@ package final class LoadRun: Sendable {
                 nodes: nodes.map(\.description), configuration: Self.configuration(settings)),
             nodes.map {
                 HTTPCaller(
-                    $0.address, token: NodeConnection.tokenOfEnvironment,
-                    caFile: NodeConnection.caFileOfEnvironment)
+                    $0.address, token: NodeConnection.tokenFromEnvironment,
+                    caFile: NodeConnection.caFileFromEnvironment)
             }, outside)
     }
 
@@ -80,8 +80,8 @@ package final class LoadRun: Sendable {
     private static func configuration(_ settings: LoadSettings) -> ClientConfiguration {
         var configuration = ClientConfiguration()
         configuration.timeout = settings.timeout
-        configuration.accessToken = NodeConnection.tokenOfEnvironment
-        configuration.caFile = NodeConnection.caFileOfEnvironment
+        configuration.accessToken = NodeConnection.tokenFromEnvironment
+        configuration.caFile = NodeConnection.caFileFromEnvironment
         // Reconnect quickly to a restarted node.
         configuration.backoffMax = .seconds(1)
         return configuration
@@ -98,8 +98,8 @@ package final class LoadRun: Sendable {
         }
         defer { watcher.cancel() }
         await withDiscardingTaskGroup { group in
-            for _ in 0..<settings.inFlight { group.addTask { await self.work(since: start) } }
-            for _ in 0..<min(settings.timers, Self.alarmsAtOnce) {
+            for _ in 0..<settings.inFlight { group.addTask { await self.generateLoad(since: start) } }
+            for _ in 0..<min(settings.timers, Self.alarmConcurrency) {
                 group.addTask { await self.setAlarms(since: start) }
             }
         }
@@ -110,15 +110,15 @@ package final class LoadRun: Sendable {
     }
 
     private func progress(since start: ContinuousClock.Instant) -> Progress {
-        let begun = program.withLock { $0.begun }
+        let generatedCount = program.withLock { $0.generatedCount }
         return model.withLock { model in
             Progress(
                 elapsed: ContinuousClock.now - start, calls: model.calls, acknowledged: model.acknowledged,
-                unanswered: max(0, begun - model.calls), stage: stage.withLock { $0 })
+                unanswered: max(0, generatedCount - model.calls), stage: stage.withLock { $0 })
         }
     }
 
-    private func work(since start: ContinuousClock.Instant) async {
+    private func generateLoad(since start: ContinuousClock.Instant) async {
         while settings.duration.map({ ContinuousClock.now - start < $0 }) ?? true {
             guard let operation = program.withLock({ $0.next() }) else { return }
             await perform(operation)

@@ -63,29 +63,29 @@ package struct TransferModel: Sendable {
     }
 
     /// The number of debit and credit entries for each transfer of one bank.
-    private struct Sides {
+    private struct EntryCounts {
         var debits: [UInt8]
         var credits: [UInt8]
     }
 
-    private let accountsOfBank: Int
-    private let transfersOfBank: Int
+    private let accountsPerBank: Int
+    private let transfersPerBank: Int
     private var records: [Record] = []
     package private(set) var moneyExpected = 0
     package private(set) var moneyFound = 0
-    package private(set) var accountsJudged = 0
+    package private(set) var accountsVerified = 0
 
     /// Creates a model with the given number of accounts and transfers per bank. Transfers never cross banks.
-    package init(accountsOfBank: Int, transfersOfBank: Int) {
-        self.accountsOfBank = accountsOfBank
-        self.transfersOfBank = transfersOfBank
+    package init(accountsPerBank: Int, transfersPerBank: Int) {
+        self.accountsPerBank = accountsPerBank
+        self.transfersPerBank = transfersPerBank
     }
 
     package var count: Int { records.count }
     package func count(_ outcome: Outcome) -> Int { records.count { $0.outcome == outcome } }
-    package var banks: Int { (records.count + transfersOfBank - 1) / max(1, transfersOfBank) }
+    package var banks: Int { (records.count + transfersPerBank - 1) / max(1, transfersPerBank) }
     package func accounts(ofBank bank: Int) -> Range<Int> {
-        bank * accountsOfBank..<(bank + 1) * accountsOfBank
+        bank * accountsPerBank..<(bank + 1) * accountsPerBank
     }
 
     /// Records the start of a transfer. Transfers can start slightly out of order.
@@ -101,16 +101,16 @@ package struct TransferModel: Sendable {
     package mutating func end(_ number: Int, _ outcome: Outcome) { records[number].outcome = outcome }
 
     private func transfers(ofBank bank: Int) -> Range<Int> {
-        bank * transfersOfBank..<min(records.count, (bank + 1) * transfersOfBank)
+        bank * transfersPerBank..<min(records.count, (bank + 1) * transfersPerBank)
     }
 
     /// Whether every debited or acknowledged transfer has been credited.
     package func isSettled(_ bank: Int, _ accounts: [Int: VerifiedAccount]) -> Bool {
         var ignored = LoadFindings()
-        let sides = sides(bank, accounts, "", &ignored)
+        let entryCounts = entryCounts(bank, accounts, "", &ignored)
         return transfers(ofBank: bank).enumerated().allSatisfy { index, number in
-            let wanted: UInt8 = records[number].outcome == .paid ? 1 : sides.debits[index]
-            return sides.debits[index] >= wanted && sides.credits[index] >= wanted
+            let wanted: UInt8 = records[number].outcome == .paid ? 1 : entryCounts.debits[index]
+            return entryCounts.debits[index] >= wanted && entryCounts.credits[index] >= wanted
         }
     }
 
@@ -119,15 +119,15 @@ package struct TransferModel: Sendable {
         _ bank: Int, _ accounts: [Int: VerifiedAccount], bankName: String, _ verdict: inout LoadFindings
     ) {
         let findings = (verdict.lost, verdict.doubled)
-        let sides = sides(bank, accounts, bankName, &verdict)
+        let entryCounts = entryCounts(bank, accounts, bankName, &verdict)
         for (index, number) in transfers(ofBank: bank).enumerated() {
-            judge(number, debits: sides.debits[index], credits: sides.credits[index], bankName, &verdict)
+            judge(number, debits: entryCounts.debits[index], credits: entryCounts.credits[index], bankName, &verdict)
         }
         let expected = accounts.count * VerifiedAccount.opening
         let found = accounts.values.reduce(0) { $0 + $1.balance }
         moneyExpected += expected
         moneyFound += found
-        accountsJudged += accounts.count
+        accountsVerified += accounts.count
         // Report a wrong total only if no other finding explains it.
         guard found != expected, findings == (verdict.lost, verdict.doubled) else { return }
         let sentence = "money of bank \(bank) of \(bankName): expected \(expected), found \(found)"
@@ -157,12 +157,12 @@ package struct TransferModel: Sendable {
 
     /// Counts debits and credits. Also checks that each entry belongs to a transfer, that no balance was ever
     /// negative, and that the entries add up to the balance.
-    private func sides(
+    private func entryCounts(
         _ bank: Int, _ accounts: [Int: VerifiedAccount], _ bankName: String, _ verdict: inout LoadFindings
-    ) -> Sides {
+    ) -> EntryCounts {
         let transfers = transfers(ofBank: bank)
         let none = [UInt8](repeating: 0, count: transfers.count)
-        var sides = Sides(debits: none, credits: none)
+        var entryCounts = EntryCounts(debits: none, credits: none)
         for (number, account) in accounts.sorted(by: { $0.key < $1.key }) {
             let name = "verifyAccount/\(bankName)/\(number)"
             var balance = VerifiedAccount.opening
@@ -171,9 +171,9 @@ package struct TransferModel: Sendable {
                 let record = transfers.contains(entry.transfer) ? records[entry.transfer] : nil
                 let index = entry.transfer - transfers.lowerBound
                 if let record, Int(record.from) == number, entry.amount == -Int(record.amount) {
-                    sides.debits[index] = min(100, sides.debits[index] + 1)
+                    entryCounts.debits[index] = min(100, entryCounts.debits[index] + 1)
                 } else if let record, Int(record.to) == number, entry.amount == Int(record.amount) {
-                    sides.credits[index] = min(100, sides.credits[index] + 1)
+                    entryCounts.credits[index] = min(100, entryCounts.credits[index] + 1)
                 } else {
                     verdict.recordDuplicate(
                         "\(name): expected no \(entry.amount) of transfer \(entry.transfer), found it"
@@ -191,6 +191,6 @@ package struct TransferModel: Sendable {
                 verdict.recordDuplicate(sentence)
             }
         }
-        return sides
+        return entryCounts
     }
 }

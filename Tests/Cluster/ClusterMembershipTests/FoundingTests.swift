@@ -247,7 +247,7 @@ import Testing
                         store: membership.record.store, lastIncarnation: Incarnation(rawValue: 0),
                         profile: moved, formats: .ofThisProgram))
             ])
-            try directory.rememberPeers(of: try #require(control.map))
+            try directory.savePeers(of: try #require(control.map))
         }
         #expect(
             try String(contentsOfFile: path + "/cluster/peers", encoding: .utf8)

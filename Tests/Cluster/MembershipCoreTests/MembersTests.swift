@@ -24,10 +24,10 @@ struct MembersTests {
     }
 
     @Test("D25 D33: an isolated node reports its isolation and does not spread its own suspicions")
-    func loneliness() throws {
+    func isolationChanged() throws {
         var harness = SwimHarness(8)
         while !harness.swim.isIsolated, harness.now < .seconds(200) { harness.tick(for: .milliseconds(100)) }
-        #expect(harness.effects.contains(.loneliness(true)))
+        #expect(harness.effects.contains(.isolationChanged(true)))
         // Suspicions from before the isolation was detected are already being spread.
         let later = (2...8 as ClosedRange<UInt64>).filter { harness.state($0) == .alive }
         // The node relays other nodes' suspicions without confirming them.
@@ -45,7 +45,7 @@ struct MembersTests {
         harness.tick(for: .milliseconds(100))
         #expect(harness.swim.isIsolated)
         harness.tick(for: .seconds(20), answering: [2])
-        #expect(!harness.swim.isIsolated && harness.effects.contains(.loneliness(false)))
+        #expect(!harness.swim.isIsolated && harness.effects.contains(.isolationChanged(false)))
     }
 
     @Test("One silent member does not make a node consider itself isolated")

@@ -160,19 +160,19 @@ import Darwin
         #expect(throws: CertificateError.badRequest) { try request.check(memberKey: otherToken.memberKey) }
         let forged = JoinResponse(
             issued, from: authority.certificate, to: request, memberKey: otherToken.memberKey)
-        #expect(throws: CertificateError.badAnswer) {
+        #expect(throws: CertificateError.invalidJoinResponse) {
             _ = try forged.credentials(for: key, request: sent, token: token)
         }
         // Replay a response against a different request.
         let second = try JoinRequest(with: token, key: key)
-        #expect(throws: CertificateError.badAnswer) {
+        #expect(throws: CertificateError.invalidJoinResponse) {
             _ = try answer.credentials(for: key, request: second, token: token)
         }
         // Simulate a member of another cluster that has obtained the token's key.
         let other = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
         let foreign = try other.issue(to: Self.node, for: request.request, at: Lab.time)
         let stolen = JoinResponse(foreign, from: other.certificate, to: request, memberKey: token.memberKey)
-        #expect(throws: CertificateError.badAnswer) {
+        #expect(throws: CertificateError.invalidJoinResponse) {
             _ = try stolen.credentials(for: key, request: sent, token: token)
         }
     }

@@ -62,7 +62,7 @@ import Testing
             }
         }
 
-        var hasLed: Bool {
+        var hasStartedEpoch: Bool {
             effects.contains { if case .lead = $0 { true } else { false } }
         }
 
@@ -85,11 +85,11 @@ import Testing
     func begins() {
         var owner = Owner()
         owner.handle(.configured(owner.configuration))
-        #expect(owner.probedNodes == [2, 3] && !owner.hasLed)
+        #expect(owner.probedNodes == [2, 3] && !owner.hasStartedEpoch)
         owner.answer(Owner.instance(2), epoch: 1, position: 1)
-        #expect(!owner.hasLed)
+        #expect(!owner.hasStartedEpoch)
         owner.answer(Owner.instance(3), epoch: 0, position: 0)
-        #expect(owner.hasLed && owner.handedTo.isEmpty)
+        #expect(owner.hasStartedEpoch && owner.handedTo.isEmpty)
     }
 
     @Test(
@@ -102,7 +102,7 @@ import Testing
         owner.answer(Owner.instance(3), epoch: 1, position: 2)
         #expect(owner.handedTo == [Owner.instance(3)])
         for _ in 0..<100 { owner.advanceClock(1_000_000) }
-        #expect(owner.handedTo.count > 10 && !owner.hasLed && owner.dropped.isEmpty)
+        #expect(owner.handedTo.count > 10 && !owner.hasStartedEpoch && owner.dropped.isEmpty)
         // A later epoch takes precedence over a longer log.
         var other = Owner()
         other.handle(.configured(other.configuration))
@@ -123,11 +123,11 @@ import Testing
         for _ in 0..<18 { owner.advanceClock(1_000_000) }
         #expect(owner.dropped.isEmpty)
         for _ in 0..<3 { owner.advanceClock(1_000_000) }
-        #expect(owner.dropped.first == Owner.instance(3).replica && !owner.hasLed)
+        #expect(owner.dropped.first == Owner.instance(3).replica && !owner.hasStartedEpoch)
         owner.configuration.inSync.removeLast()
         owner.configuration.revision += 1
         owner.handle(.configured(owner.configuration))
-        #expect(owner.hasLed)
+        #expect(owner.hasStartedEpoch)
     }
 
     @Test("The owner waits for a member that is down, but not for one whose disk was replaced")
@@ -146,7 +146,7 @@ import Testing
     func epochStartsImmediatelyWithoutLogCheck() {
         var owner = Owner(rules: .all.subtracting(.asksBeforeItBegins))
         owner.handle(.configured(owner.configuration))
-        #expect(owner.hasLed)
+        #expect(owner.hasStartedEpoch)
     }
 
     /// The log check is an append whose previous record the follower does not have.

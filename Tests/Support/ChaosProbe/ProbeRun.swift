@@ -41,8 +41,8 @@ package final class ProbeRun: Sendable {
         self.settings = settings
         callers = settings.nodes.map {
             HTTPCaller(
-                $0.address, token: NodeConnection.tokenOfEnvironment,
-                caFile: NodeConnection.caFileOfEnvironment,
+                $0.address, token: NodeConnection.tokenFromEnvironment,
+                caFile: NodeConnection.caFileFromEnvironment,
                 bodyBytesMax: 1 << 20)
         }
         choice = Mutex(NodeChoice(nodes: settings.nodes.count))

@@ -43,7 +43,7 @@ extension Simulation {
                     isControl: true)
             case .changed(let node, let status):
                 note("m\(index): m\(machine(node, seenBy: index)) seems \(status.state)")
-            case .accused, .loneliness, .stalled, .succeeded: break
+            case .accused, .isolationChanged, .stalled, .succeeded: break
             }
         }
     }

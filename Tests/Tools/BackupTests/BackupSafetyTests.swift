@@ -167,7 +167,7 @@ final class BackupSafetyTests {
             ]
             for (method, suffix, verb) in requests {
                 let path = address.requestPath + suffix
-                for uri in [path, try #require(ActorAddress.firstForm(of: path))] {
+                for uri in [path, try #require(ActorAddress.legacyPath(of: path))] {
                     #expect(
                         try HTTPRoute(method: method, uri: uri)
                             == .actor(address, verb, verb == .action ? ["name": "a"] : [:]))

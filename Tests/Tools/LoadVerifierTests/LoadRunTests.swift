@@ -103,7 +103,7 @@ struct LoadRunTests {
         #expect(model.acknowledged == 630, "\(model.firstRejection ?? "")")
         #expect(report.verdict == LoadFindings())
         #expect(model.orderNumbers.count > 10)
-        #expect(model.counters.countersJudged == 7)
+        #expect(model.counters.countersVerified == 7)
         #expect(model.counters.foundTotal == model.counters.acknowledgedTotal)
         let transfers = model.transfers
         #expect(transfers.banks == 2 && transfers.count(.paid) > 20 && transfers.count(.overdrawn) > 20)

@@ -8,7 +8,7 @@ struct TransferModelTests {
     private typealias Entry = VerifiedAccount.Entry
 
     private func model(_ outcome: TransferModel.Outcome, amount: Int = 30) -> TransferModel {
-        var model = TransferModel(accountsOfBank: 2, transfersOfBank: 100)
+        var model = TransferModel(accountsPerBank: 2, transfersPerBank: 100)
         model.begin(LoadTransfer(number: 0, from: 0, to: 1, amount: amount, way: .byMessage))
         model.end(0, outcome)
         return model
@@ -90,7 +90,7 @@ struct TransferModelTests {
         settings.transfersPercent = 100
         settings.operationsMax = 400
         var program = LoadProgram(settings)
-        var model = TransferModel(accountsOfBank: 3, transfersOfBank: settings.transfersOfBank)
+        var model = TransferModel(accountsPerBank: 3, transfersPerBank: settings.transfersPerBank)
         while case .transfer(let transfer) = program.next() {
             #expect(transfer.from != transfer.to && 1...VerifiedAccount.opening ~= transfer.amount)
             #expect(model.accounts(ofBank: transfer.number / 150).contains(transfer.from))
@@ -108,7 +108,7 @@ struct TransferModelTests {
             model.judge(bank, accounts, bankName: "load", &verdict)
         }
         #expect(verdict == LoadFindings())
-        #expect(model.moneyExpected == 900 && model.moneyFound == 900 && model.accountsJudged == 9)
+        #expect(model.moneyExpected == 900 && model.moneyFound == 900 && model.accountsVerified == 9)
     }
 }
 

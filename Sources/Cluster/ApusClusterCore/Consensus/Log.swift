@@ -18,7 +18,7 @@ struct Log: Sendable {
             self.entries = entries
         }
         configurations = [(snapshot.position.index, snapshot.configuration)]
-        for entry in entries where entry.index > snapshot.position.index { note(entry) }
+        for entry in entries where entry.index > snapshot.position.index { trackConfiguration(entry) }
     }
 
     var last: Raft.Position { entries.last?.position ?? base }
@@ -71,7 +71,7 @@ struct Log: Sendable {
 
     mutating func append(_ entry: Raft.Entry) {
         entries.append(entry)
-        note(entry)
+        trackConfiguration(entry)
     }
 
     /// Removes the entries starting at `index`, which must be after the snapshot.
@@ -91,7 +91,7 @@ struct Log: Sendable {
         configurations.insert((snapshot.position.index, snapshot.configuration), at: 0)
     }
 
-    private mutating func note(_ entry: Raft.Entry) {
+    private mutating func trackConfiguration(_ entry: Raft.Entry) {
         if case .configuration(let configuration) = entry.payload {
             configurations.append((entry.index, configuration))
         }

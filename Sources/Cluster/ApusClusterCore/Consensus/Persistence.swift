@@ -1,25 +1,25 @@
 /// Tracks a Raft replica's pending disk writes, and holds back the messages that depend on them.
 struct Persistence: Sendable {
-    private struct InFlight: Sendable {
+    private struct PendingWrite: Sendable {
         var number: UInt64
         /// The last log index that this write makes durable. A later truncation lowers it.
         var last: Raft.Index
     }
 
-    private struct Held: Sendable {
+    private struct HeldMessage: Sendable {
         var after: UInt64
         var message: Raft.Message
     }
 
     /// The end of the log on disk.
     private(set) var durable: Raft.Index
-    private var issued: UInt64 = 0
-    private var completed: UInt64 = 0
-    private var inFlight: [InFlight] = []
-    private var held: [Held] = []
+    private var lastIssuedWrite: UInt64 = 0
+    private var lastCompletedWrite: UInt64 = 0
+    private var inFlight: [PendingWrite] = []
+    private var held: [HeldMessage] = []
     /// The messages held back during the current event. They move to `held` once the event's write has been
     /// assigned a number.
-    private var fresh: [Raft.Message] = []
+    private var newlyHeldMessages: [Raft.Message] = []
 
     private var hardStateChanged = false
     private var snapshotChanged = false
@@ -30,7 +30,7 @@ struct Persistence: Sendable {
     init(durable: Raft.Index) { self.durable = durable }
 
     /// The number that the current event's write will have.
-    var nextNumber: UInt64 { issued + 1 }
+    var nextNumber: UInt64 { lastIssuedWrite + 1 }
 
     mutating func changeHardState() { hardStateChanged = true }
 
@@ -60,14 +60,14 @@ struct Persistence: Sendable {
         guard hardStateChanged || snapshotChanged || removeFrom != nil || unwrittenFrom != nil else {
             return nil
         }
-        issued += 1
-        var write = Raft.Write(number: issued)
+        lastIssuedWrite += 1
+        var write = Raft.Write(number: lastIssuedWrite)
         if hardStateChanged { write.hardState = hardState }
         if snapshotChanged { write.snapshot = snapshot }
         write.removeFrom = removeFrom
         write.removeThrough = removeThrough
         if let from = unwrittenFrom { write.entries = Array(log.entries(from...log.last.index)) }
-        inFlight.append(InFlight(number: issued, last: log.last.index))
+        inFlight.append(PendingWrite(number: lastIssuedWrite, last: log.last.index))
         (hardStateChanged, snapshotChanged) = (false, false)
         (removeFrom, removeThrough, unwrittenFrom) = (nil, nil, nil)
         return write
@@ -75,24 +75,24 @@ struct Persistence: Sendable {
 
     mutating func complete(_ number: UInt64) {
         // Reporting a write that was never issued is a bug in the driver.
-        precondition(number <= issued, "write \(number) was reported, but only \(issued) were requested")
-        completed = max(completed, number)
+        precondition(number <= lastIssuedWrite, "write \(number) was reported, but only \(lastIssuedWrite) were requested")
+        lastCompletedWrite = max(lastCompletedWrite, number)
         while let first = inFlight.first, first.number <= number {
             durable = first.last
             inFlight.removeFirst()
         }
     }
 
-    mutating func hold(_ message: Raft.Message) { fresh.append(message) }
+    mutating func hold(_ message: Raft.Message) { newlyHeldMessages.append(message) }
 
     /// Returns the held messages whose writes are durable. Drops new messages if `heldMax` are already
     /// waiting.
     mutating func releaseMessages(heldMax: Int) -> [Raft.Message] {
-        for message in fresh where held.count < heldMax || completed == issued {
-            held.append(Held(after: issued, message: message))
+        for message in newlyHeldMessages where held.count < heldMax || lastCompletedWrite == lastIssuedWrite {
+            held.append(HeldMessage(after: lastIssuedWrite, message: message))
         }
-        fresh = []
-        let count = held.firstIndex { $0.after > completed } ?? held.count
+        newlyHeldMessages = []
+        let count = held.firstIndex { $0.after > lastCompletedWrite } ?? held.count
         defer { held.removeFirst(count) }
         return held[..<count].map(\.message)
     }

@@ -6,14 +6,14 @@ extension Raft.HardState {
     package static let version: UInt8 = 1
 
     package func encoded() -> [UInt8] {
-        sealed(Self.version) { writer in
+        encodeWithChecksum(Self.version) { writer in
             writer.varint(term)
             writer.optional(vote) { $0.member($1) }
         }
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Self {
-        var reader = try unsealed(bytes, "raft hard state", newest: version)
+        var reader = try makeVerifiedReader(bytes, "raft hard state", newest: version)
         let state = Self(
             term: try reader.number("term"),
             vote: try reader.optional { reader throws(WireError) in try reader.member() })
@@ -26,11 +26,11 @@ extension Raft.Entry {
     package static let version: UInt8 = 1
 
     package func encoded() -> [UInt8] {
-        sealed(Self.version) { $0.entry(self) }
+        encodeWithChecksum(Self.version) { $0.entry(self) }
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Self {
-        var reader = try unsealed(bytes, "raft entry", newest: version)
+        var reader = try makeVerifiedReader(bytes, "raft entry", newest: version)
         let entry = try reader.entry()
         try reader.finish()
         return entry
@@ -41,7 +41,7 @@ extension Raft.Snapshot {
     package static let version: UInt8 = 1
 
     package func encoded() -> [UInt8] {
-        sealed(Self.version) { writer in
+        encodeWithChecksum(Self.version) { writer in
             writer.position(position)
             writer.configuration(configuration)
             writer.blob(state)
@@ -49,7 +49,7 @@ extension Raft.Snapshot {
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Self {
-        var reader = try unsealed(bytes, "raft snapshot", newest: version)
+        var reader = try makeVerifiedReader(bytes, "raft snapshot", newest: version)
         let snapshot = Self(
             position: try reader.position(), configuration: try reader.configuration(),
             state: try reader.blob())
@@ -58,7 +58,7 @@ extension Raft.Snapshot {
     }
 }
 
-private func sealed(_ version: UInt8, _ write: (inout ByteWriter) -> Void) -> [UInt8] {
+private func encodeWithChecksum(_ version: UInt8, _ write: (inout ByteWriter) -> Void) -> [UInt8] {
     var writer = ByteWriter()
     writer.byte(version)
     write(&writer)
@@ -66,7 +66,7 @@ private func sealed(_ version: UInt8, _ write: (inout ByteWriter) -> Void) -> [U
     return writer.bytes
 }
 
-private func unsealed(_ bytes: [UInt8], _ what: String, newest: UInt8) throws(WireError) -> ByteReader {
+private func makeVerifiedReader(_ bytes: [UInt8], _ what: String, newest: UInt8) throws(WireError) -> ByteReader {
     guard bytes.count > 4 else { throw .truncated }
     let end = bytes.count - 4
     var tail = try ByteReader(bytes, in: end..<bytes.count)

@@ -44,7 +44,7 @@ extension Raft {
             }
         case .election, .transfer:
             role = .candidate
-            enter(term + 1, vote: id)
+            updateHardState(term + 1, vote: id)
             ballot.write = persistence.nextNumber
             // Request votes only after the candidate's own vote is durable. Otherwise it could restart,
             // campaign in the same term with a shorter log, and win with the votes from its first campaign.
@@ -55,14 +55,14 @@ extension Raft {
         count()
     }
 
-    private mutating func enter(_ term: Term, vote: Member?) {
+    private mutating func updateHardState(_ term: Term, vote: Member?) {
         hardState = HardState(term: term, vote: vote)
         persistence.changeHardState()
     }
 
     mutating func becomeFollower(_ newTerm: Term, leader newLeader: Member?) {
         if newTerm > term {
-            enter(newTerm, vote: nil)
+            updateHardState(newTerm, vote: nil)
             incoming = nil
         }
         if role == .leader { resign(to: newLeader) }
@@ -85,7 +85,7 @@ extension Raft {
         let isGranted = (isFree || hardState.vote == candidate) && isUpToDate(last) && hasConfiguration
         if isGranted {
             restartElectionTimer()
-            if hardState.vote != candidate { enter(term, vote: candidate) }
+            if hardState.vote != candidate { updateHardState(term, vote: candidate) }
         }
         send(.voteResponse(granted: isGranted), to: candidate, afterSync: true)
     }

@@ -16,13 +16,13 @@ extension Raft {
         }
         guard log.term(at: previous.index) == previous.term else {
             let hint = log.agreement(with: previous, notBelow: commit)
-            return answer(leader, .rejected(previous: append.previous.index, hint: hint), append.round)
+            return sendAppendResponse(leader, .rejected(previous: append.previous.index, hint: hint), append.round)
         }
         add(entries)
         let match = previous.index + Index(entries.count)
         let proven = mutations.contains(.commitsUnproven) ? log.last.index : match
         commit = max(commit, min(append.commit, proven))
-        answer(leader, .accepted(match: match), append.round)
+        sendAppendResponse(leader, .accepted(match: match), append.round)
     }
 
     /// Validates the indices and terms of an append, which decoding does not check.
@@ -59,7 +59,7 @@ extension Raft {
 
     /// Responds once all pending writes are durable. This also applies to duplicates, whose originals may not
     /// be synced yet (R10).
-    mutating func answer(_ leader: Member, _ result: AppendResponse.Result, _ round: UInt64) {
+    mutating func sendAppendResponse(_ leader: Member, _ result: AppendResponse.Result, _ round: UInt64) {
         send(.appendResponse(AppendResponse(result: result, round: round)), to: leader, afterSync: true)
     }
 }

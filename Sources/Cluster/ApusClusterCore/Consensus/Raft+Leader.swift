@@ -109,7 +109,7 @@ extension Raft {
     }
 
     /// Runs after every event: advances the commit index, reads and voter changes, and sends entries.
-    mutating func lead() {
+    mutating func advanceLeader() {
         advanceCommit()
         advanceReads()
         advanceChange()

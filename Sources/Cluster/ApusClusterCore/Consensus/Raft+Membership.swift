@@ -28,26 +28,26 @@ extension Raft {
 
     /// Appends the pending change once a quorum of the new voters has responded.
     mutating func advanceChange() {
-        guard let asked = leadership.change, let next = pendingConfiguration else { return }
-        let answered = leadership.followers.count { next.isVoter($0.member) && $0.round >= asked.round }
+        guard let pending = leadership.change, let next = pendingConfiguration else { return }
+        let answered = leadership.followers.count { next.isVoter($0.member) && $0.round >= pending.round }
         guard answered + 1 >= next.quorum else { return }
         leadership.change = nil
-        if let reason = rejection(to: asked.change) { return refuse(asked.token, reason) }
-        appendConfiguration(asked.token, next)
+        if let reason = rejection(to: pending.change) { return refuse(pending.token, reason) }
+        appendConfiguration(pending.token, next)
     }
 
     /// The configuration that the pending change would produce.
     package var pendingConfiguration: Configuration? {
-        guard let asked = leadership.change, case .success(let next) = configuration.applying(asked.change)
+        guard let pending = leadership.change, case .success(let next) = configuration.applying(pending.change)
         else { return nil }
         return next
     }
 
     mutating func tickChange() {
         leadership.change?.elapsed += 1
-        guard let asked = leadership.change, asked.elapsed > settings.electionTicks else { return }
+        guard let pending = leadership.change, pending.elapsed > settings.electionTicks else { return }
         leadership.change = nil
-        refuse(asked.token, .quorumSilent)
+        refuse(pending.token, .quorumSilent)
     }
 
     private mutating func appendConfiguration(_ token: UInt64, _ next: Configuration) {

@@ -65,9 +65,9 @@ extension Raft {
     private mutating func rejectStaleMessage(_ message: Message) {
         switch message.body {
         case .append(let append):
-            answer(message.from, .rejected(previous: append.previous.index, hint: log.last), 0)
+            sendAppendResponse(message.from, .rejected(previous: append.previous.index, hint: log.last), 0)
         case .snapshot(let chunk):
-            answer(message.from, .rejected(previous: chunk.position.index, hint: log.last), 0)
+            sendAppendResponse(message.from, .rejected(previous: chunk.position.index, hint: log.last), 0)
         case .preVote:
             send(.preVoteResponse(granted: false), to: message.from, afterSync: true)
         default: break

@@ -3,7 +3,7 @@
 /// A read waits for a confirmation round to start, then for a quorum to respond, and then for its index to be
 /// applied. One round runs at a time, and covers all reads that arrived before it started.
 struct ReadQueue: Sendable {
-    struct Confirmed: Sendable {
+    struct IndexedRead: Sendable {
         var token: UInt64
         var index: Raft.Index
     }
@@ -13,11 +13,11 @@ struct ReadQueue: Sendable {
     var isRoundOpen = false
     var waiting: [UInt64] = []
     /// The reads of the open round, with the commit index at its start.
-    var asked: [Confirmed] = []
-    var confirmed: [Confirmed] = []
+    var unconfirmed: [IndexedRead] = []
+    var confirmed: [IndexedRead] = []
 
-    var all: [UInt64] { confirmed.map(\.token) + asked.map(\.token) + waiting }
-    var count: Int { waiting.count + asked.count + confirmed.count }
+    var all: [UInt64] { confirmed.map(\.token) + unconfirmed.map(\.token) + waiting }
+    var count: Int { waiting.count + unconfirmed.count + confirmed.count }
 
     mutating func takeReady(applied: Raft.Index) -> [UInt64] {
         guard !confirmed.isEmpty else { return [] }
@@ -44,8 +44,8 @@ extension Raft {
         guard hasCommittedInTerm || mutations.contains(.readsBeforeOwnTerm) else { return }
         leadership.reads.round += 1
         leadership.reads.isRoundOpen = true
-        leadership.reads.asked = leadership.reads.waiting.map {
-            ReadQueue.Confirmed(token: $0, index: commit)
+        leadership.reads.unconfirmed = leadership.reads.waiting.map {
+            ReadQueue.IndexedRead(token: $0, index: commit)
         }
         leadership.reads.waiting = []
         leadership.heartbeatDue = true
@@ -59,7 +59,7 @@ extension Raft {
             1 + leadership.followers.count { $0.round >= round && configuration.isVoter($0.member) }
         guard confirmations >= configuration.quorum || mutations.contains(.readsWithoutRound) else { return }
         leadership.reads.isRoundOpen = false
-        leadership.reads.confirmed += leadership.reads.asked
-        leadership.reads.asked = []
+        leadership.reads.confirmed += leadership.reads.unconfirmed
+        leadership.reads.unconfirmed = []
     }
 }

@@ -3,90 +3,90 @@ extension Raft {
     mutating func replicate() {
         let isHeartbeat = leadership.heartbeatDue
         if isHeartbeat { (leadership.heartbeatDue, leadership.heartbeatElapsed) = (false, 0) }
-        for place in leadership.followers.indices {
-            if log.term(at: leadership.followers[place].next - 1) == nil { beginSnapshot(place) }
-            let sent = sendPending(place)
-            if isHeartbeat, !sent { sendHeartbeat(place) }
+        for followerIndex in leadership.followers.indices {
+            if log.term(at: leadership.followers[followerIndex].next - 1) == nil { beginSnapshot(followerIndex) }
+            let sent = sendPending(followerIndex)
+            if isHeartbeat, !sent { sendHeartbeat(followerIndex) }
         }
     }
 
-    private mutating func sendPending(_ place: Int) -> Bool {
-        switch leadership.followers[place].mode {
+    private mutating func sendPending(_ followerIndex: Int) -> Bool {
+        switch leadership.followers[followerIndex].mode {
         case .snapshot(let transfer):
             guard !transfer.sent else { return false }
-            sendChunk(place, transfer)
+            sendChunk(followerIndex, transfer)
             return true
         case .probe(let sent):
             guard !sent else { return false }
-            leadership.followers[place].mode = .probe(sent: true)
-            sendAppend(place, nextEntries(place))
+            leadership.followers[followerIndex].mode = .probe(sent: true)
+            sendAppend(followerIndex, nextEntries(followerIndex))
             return true
         case .replicate(let inFlight):
-            return stream(place, inFlight)
+            return pipelineAppends(followerIndex, inFlight)
         }
     }
 
-    private mutating func stream(_ place: Int, _ before: [Index]) -> Bool {
+    private mutating func pipelineAppends(_ followerIndex: Int, _ before: [Index]) -> Bool {
         var inFlight = before
         while inFlight.count < settings.appendsInFlightMax {
-            let entries = nextEntries(place)
+            let entries = nextEntries(followerIndex)
             guard let last = entries.last else { break }
-            sendAppend(place, entries)
-            leadership.followers[place].next = last.index + 1
+            sendAppend(followerIndex, entries)
+            leadership.followers[followerIndex].next = last.index + 1
             inFlight.append(last.index)
         }
         guard inFlight.count == before.count else {
-            leadership.followers[place].mode = .replicate(inFlight: inFlight)
+            leadership.followers[followerIndex].mode = .replicate(inFlight: inFlight)
             return true
         }
         // There are no new entries. Send the new commit index, so that the follower can apply immediately.
-        let follower = leadership.followers[place]
+        let follower = leadership.followers[followerIndex]
         guard follower.commitSent < commit, follower.commitSent < follower.next - 1 else { return false }
-        sendAppend(place, [])
+        sendAppend(followerIndex, [])
         return true
     }
 
-    private func nextEntries(_ place: Int) -> [Entry] {
-        log.entries(from: leadership.followers[place].next, bytesMax: settings.appendBytesMax)
+    private func nextEntries(_ followerIndex: Int) -> [Entry] {
+        log.entries(from: leadership.followers[followerIndex].next, bytesMax: settings.appendBytesMax)
     }
 
     /// Sends an append without waiting for the leader's own disk write. This is safe because the message does
     /// not imply that the entries are durable on the leader.
-    private mutating func sendAppend(_ place: Int, _ entries: [Entry]) {
-        let follower = leadership.followers[place]
+    private mutating func sendAppend(_ followerIndex: Int, _ entries: [Entry]) {
+        let follower = leadership.followers[followerIndex]
         let previous = Position(term: log.term(at: follower.next - 1) ?? 0, index: follower.next - 1)
         let append = Append(
             previous: previous, entries: entries, commit: commit, round: leadership.reads.round)
-        leadership.followers[place].commitSent = min(commit, previous.index + Index(entries.count))
+        leadership.followers[followerIndex].commitSent = min(commit, previous.index + Index(entries.count))
         send(.append(append), to: follower.member, afterSync: false)
     }
 
-    private mutating func sendHeartbeat(_ place: Int) {
-        guard case .snapshot(var transfer) = leadership.followers[place].mode else {
-            return sendAppend(place, [])
+    private mutating func sendHeartbeat(_ followerIndex: Int) {
+        guard case .snapshot(var transfer) = leadership.followers[followerIndex].mode else {
+            return sendAppend(followerIndex, [])
         }
         transfer.heartbeats += 1
-        leadership.followers[place].mode = .snapshot(transfer)
+        leadership.followers[followerIndex].mode = .snapshot(transfer)
         send(
-            .snapshot(chunk(of: transfer, bytes: [])), to: leadership.followers[place].member,
+            .snapshot(chunk(of: transfer, bytes: [])), to: leadership.followers[followerIndex].member,
             afterSync: false)
     }
 
-    private mutating func beginSnapshot(_ place: Int) {
-        if case .snapshot = leadership.followers[place].mode { return }
-        leadership.followers[place].mode = .snapshot(Progress.Transfer(snapshot: snapshot))
+    private mutating func beginSnapshot(_ followerIndex: Int) {
+        if case .snapshot = leadership.followers[followerIndex].mode { return }
+        leadership.followers[followerIndex].mode = .snapshot(Progress.Transfer(snapshot: snapshot))
     }
 
-    private mutating func sendChunk(_ place: Int, _ before: Progress.Transfer) {
+    private mutating func sendChunk(_ followerIndex: Int, _ before: Progress.Transfer) {
         var transfer = before
         transfer.sent = true
         transfer.heartbeats = 0
-        leadership.followers[place].mode = .snapshot(transfer)
+        leadership.followers[followerIndex].mode = .snapshot(transfer)
         let state = transfer.snapshot.state
         let end = min(state.count, transfer.offset + settings.snapshotChunkBytes)
         send(
             .snapshot(chunk(of: transfer, bytes: Array(state[transfer.offset..<end]))),
-            to: leadership.followers[place].member, afterSync: false)
+            to: leadership.followers[followerIndex].member, afterSync: false)
     }
 
     private func chunk(of transfer: Progress.Transfer, bytes: [UInt8]) -> SnapshotChunk {

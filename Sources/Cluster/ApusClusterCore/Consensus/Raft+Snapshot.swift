@@ -25,7 +25,7 @@ extension Raft {
     mutating func receive(_ chunk: SnapshotChunk, from leader: Member) {
         guard chunk.position.term <= term, chunk.stateBytes <= settings.snapshotBytesMax else { return }
         guard chunk.position.index > commit else {
-            return answer(leader, .accepted(match: commit), chunk.round)
+            return sendAppendResponse(leader, .accepted(match: commit), chunk.round)
         }
         if incoming?.position != chunk.position || incoming?.stateBytes != chunk.stateBytes {
             incoming = IncomingSnapshot(
@@ -37,7 +37,7 @@ extension Raft {
         }
         if let complete = incoming, complete.state.count == complete.stateBytes {
             install(complete)
-            answer(leader, .accepted(match: chunk.position.index), chunk.round)
+            sendAppendResponse(leader, .accepted(match: chunk.position.index), chunk.round)
         } else {
             let response = SnapshotResponse(
                 position: chunk.position, receivedBytes: incoming?.state.count ?? 0, round: chunk.round)

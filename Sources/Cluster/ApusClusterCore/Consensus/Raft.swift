@@ -105,7 +105,7 @@ package struct Raft: Sendable {
 
     /// Processes an event and returns the effects to perform.
     package mutating func handle(_ event: Event) -> Output {
-        guard fault == nil else { return stopped() }
+        guard fault == nil else { return faultOutput() }
         switch event {
         case .tick: tick()
         case .message(let message): receive(message)
@@ -121,16 +121,16 @@ package struct Raft: Sendable {
 
     /// Completes the current event and collects its output.
     private mutating func finish() -> Output {
-        if role == .leader, fault == nil { lead() }
+        if role == .leader, fault == nil { advanceLeader() }
         emitCommitted()
-        if fault != nil { return stopped() }
+        if fault != nil { return faultOutput() }
         output.write = persistence.takeWrite(hardState: hardState, snapshot: snapshot, log: log)
         output.messages += persistence.releaseMessages(heldMax: settings.heldMessagesMax)
         defer { output = Output() }
         return output
     }
 
-    private func stopped() -> Output {
+    private func faultOutput() -> Output {
         var output = Output()
         output.fault = fault
         return output

@@ -14,15 +14,15 @@ package enum HandoverStage: Hashable, Sendable {
 struct HandoverProgress {
     enum State {
         /// Running steps are allowed to finish.
-        case ending
+        case draining
         /// The grace period has ended, and the remaining steps are being interrupted.
-        case insisted
+        case interrupting
         /// The grant to the successor has been proposed.
         case proposed
     }
 
     var handover: Handover
-    var state = State.ending
+    var state = State.draining
     var ticks = 0
     /// The grace period that running steps have requested, in ticks.
     var delayTicks = 0
@@ -35,9 +35,9 @@ struct HandoverProgress {
 /// or the leader forces the change.
 extension ControlClient {
     /// The default grace period for running steps.
-    static let endingTicks = 100
+    static let gracePeriodTicks = 100
     /// The longest grace period that steps can request.
-    package static let endingTicksMax = 2_400
+    package static let gracePeriodTicksMax = 2_400
     /// The timeout in ticks for each stage after the grace period: writing the host's final records, and
     /// committing the grant. The partition serves no requests during these stages.
     static let handoverTicks = 40
@@ -45,15 +45,15 @@ extension ControlClient {
     package var isHandingOver: Bool { !handovers.isEmpty }
 
     /// Whether steps have extended a grace period, so that the leader must not force the change yet.
-    package var isDelayingHandover: Bool { handovers.values.contains { $0.delayTicks > Self.endingTicks } }
+    package var isDelayingHandover: Bool { handovers.values.contains { $0.delayTicks > Self.gracePeriodTicks } }
 
     /// Extends a handover's grace period. Ignored before format version 3, because an older leader would not
     /// wait.
     mutating func delayHandover(_ partition: PartitionID, _ epoch: Epoch, _ ticks: Int) {
         guard let map, map.formatVersion >= .v3, let progress = handovers[partition],
-            progress.handover.epoch == epoch, progress.state == .ending
+            progress.handover.epoch == epoch, progress.state == .draining
         else { return }
-        handovers[partition]?.delayTicks = min(ticks, Self.endingTicksMax)
+        handovers[partition]?.delayTicks = min(ticks, Self.gracePeriodTicksMax)
     }
 
     mutating func beginHandovers(_ wanted: [Handover], _ effects: inout [Effect]) {
@@ -83,13 +83,13 @@ extension ControlClient {
             progress.ticks += 1
             handovers[partition] = progress
             switch progress.state {
-            case .ending where progress.ticks >= max(Self.endingTicks, progress.delayTicks):
-                handovers[partition]?.state = .insisted
+            case .draining where progress.ticks >= max(Self.gracePeriodTicks, progress.delayTicks):
+                handovers[partition]?.state = .interrupting
                 handovers[partition]?.ticks = 0
                 effects.append(.handOver(partition, progress.handover.epoch, .insist))
-            case .insisted, .proposed:
+            case .interrupting, .proposed:
                 if progress.ticks >= Self.handoverTicks { cancelHandover(partition, &effects) }
-            case .ending: break
+            case .draining: break
             }
         }
     }

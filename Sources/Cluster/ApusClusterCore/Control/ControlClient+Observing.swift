@@ -3,7 +3,7 @@ import ApusBase
 extension ControlClient {
     /// How long a node must be disconnected before it is reported as unreachable. A normal reconnect takes
     /// less time.
-    static let lostTicks: UInt64 = 10
+    static let unreachableAfterTicks: UInt64 = 10
 
     /// Collects this process's observations of other nodes for the next heartbeat.
     ///
@@ -22,13 +22,13 @@ extension ControlClient {
         for node in map.nodes where node.isUp && node.id != instance.node {
             var isLost = false
             if !isLinked(node.id) {
-                let since = lost[node.id] ?? ticks
+                let since = disconnectedSince[node.id] ?? ticks
                 stillLost[node.id] = since
-                isLost = ticks - since >= Self.lostTicks
+                isLost = ticks - since >= Self.unreachableAfterTicks
             }
             guard isLost || seemsDown(node.id, node.incarnation) else { continue }
             complaints.append(.init(node: node.id, incarnation: node.incarnation))
         }
-        lost = stillLost
+        disconnectedSince = stillLost
     }
 }

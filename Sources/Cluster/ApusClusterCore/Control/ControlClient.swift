@@ -73,7 +73,7 @@ package struct ControlClient: Sendable {
 
     /// The ticks after which a request times out and the client switches to another voter.
     static let replyTimeoutTicks = 30
-    static let mapTicks = 60
+    static let mapTimeoutTicks = 60
     /// The ticks without a successful reply after which this node considers itself cut off. This allows for
     /// an election and for timeouts at several voters.
     static let cutOffTicks = 200
@@ -87,10 +87,10 @@ package struct ControlClient: Sendable {
 
     package private(set) var registration: Registration
     package private(set) var follower = MapFollower()
-    private var choice: VoterChoice
+    private var voterSelector: VoterChoice
     package private(set) var phase = Phase.registering
     private var nextID: UInt64
-    private var waiting: [UInt64: Waiting] = [:]
+    private var waiting: [UInt64: PendingRequest] = [:]
 
     /// The process's condition, as reported in heartbeats. The start of a shutdown is reported at the next
     /// tick.
@@ -110,9 +110,9 @@ package struct ControlClient: Sendable {
     /// Partitions that this process is about to hand over.
     var handovers: [PartitionID: HandoverProgress] = [:]
     /// The disconnected nodes, with the tick at which each disconnection was first observed.
-    var lost: [NodeID: UInt64] = [:]
+    var disconnectedSince: [NodeID: UInt64] = [:]
 
-    private struct Waiting {
+    private struct PendingRequest {
         var purpose: Purpose
         var request: ControlRequest
         var ticksLeft: Int
@@ -125,7 +125,7 @@ package struct ControlClient: Sendable {
     /// processes.
     package init(registration: Registration, voters: [ControlPeer], seed: UInt64) {
         self.registration = registration
-        choice = VoterChoice(voters)
+        voterSelector = VoterChoice(voters)
         nextID = seed << 24
     }
 
@@ -147,7 +147,7 @@ package struct ControlClient: Sendable {
     }
 
     /// Sets the voters that receive requests and heartbeats.
-    package mutating func setVoters(_ peers: [ControlPeer]) { choice.replace(with: peers) }
+    package mutating func setVoters(_ peers: [ControlPeer]) { voterSelector.replace(with: peers) }
 
     package mutating func handle(_ event: Event) -> [Effect] {
         var effects: [Effect] = []
@@ -155,7 +155,7 @@ package struct ControlClient: Sendable {
         case .tick: tick(&effects)
         case .reply(let reply, let peer): receive(reply, peer, &effects)
         case .applied(let map): follow([.snapshot(map)], &effects)
-        case .elected(let leader): choice.elected(leader)
+        case .elected(let leader): voterSelector.elected(leader)
         case .incarnationPersisted:
             guard case .persisting(let instance, let version) = phase else { break }
             phase = .confirming(instance, version)
@@ -165,7 +165,7 @@ package struct ControlClient: Sendable {
         case .handOver(let wanted): beginHandovers(wanted, &effects)
         case .readyToHandOver(let partition, let epoch): finishHandover(partition, epoch, &effects)
         case .delayHandover(let partition, let epoch, let ticks): delayHandover(partition, epoch, ticks)
-        case .gone(let peer): retryAll(at: peer, &effects)
+        case .gone(let peer): abandonRequests(at: peer, &effects)
         }
         return effects
     }
@@ -178,7 +178,7 @@ package struct ControlClient: Sendable {
             waiting[id]?.ticksLeft -= 1
             guard let request = waiting[id] else { continue }
             if request.ticksLeft <= 0 {
-                retry(id, &effects)
+                abandonRequest(id, &effects)
             } else if request.peer == nil {
                 send(id, &effects)
             }
@@ -213,7 +213,7 @@ package struct ControlClient: Sendable {
             instance: instance, condition: condition, complaints: complaints.sorted { $0.node < $1.node },
             silences: silences)
         let request = ControlRequest(id: 0, body: .heartbeat(heartbeat))
-        for voter in choice.voters { effects.append(.send(request, to: voter)) }
+        for voter in voterSelector.voters { effects.append(.send(request, to: voter)) }
     }
 
     /// Submits commands. A removal from an in-sync set first requires a round trip to the leader.
@@ -236,17 +236,17 @@ package struct ControlClient: Sendable {
     mutating func sendRequest(
         _ purpose: Purpose, _ body: ControlRequest.Body, _ effects: inout [Effect]
     ) {
-        guard waiting.count < Self.queueMax, choice.current != nil else { return fail(purpose, &effects) }
+        guard waiting.count < Self.queueMax, voterSelector.current != nil else { return fail(purpose, &effects) }
         let request = ControlRequest(id: nextID, body: body)
         nextID += 1
         // A map request is a long poll, so it has a longer timeout.
-        let ticks = purpose == .map ? Self.mapTicks : Self.replyTimeoutTicks
-        waiting[request.id] = Waiting(purpose: purpose, request: request, ticksLeft: ticks)
+        let ticks = purpose == .map ? Self.mapTimeoutTicks : Self.replyTimeoutTicks
+        waiting[request.id] = PendingRequest(purpose: purpose, request: request, ticksLeft: ticks)
         send(request.id, &effects)
     }
 
     private mutating func send(_ id: UInt64, _ effects: inout [Effect]) {
-        guard let request = waiting[id]?.request, let peer = choice.current else { return }
+        guard let request = waiting[id]?.request, let peer = voterSelector.current else { return }
         waiting[id]?.peer = peer
         effects.append(.send(request, to: peer))
     }
@@ -257,8 +257,8 @@ package struct ControlClient: Sendable {
     /// hint is followed, because removed voters with outdated hints could redirect it in a loop.
     private mutating func redirect(_ id: UInt64, to leader: NodeID?, _ effects: inout [Effect]) {
         let isFirst = waiting[id]?.wasRedirected == false
-        let followsHint = isFirst && leader.map { choice.choose($0) } == true
-        if !followsHint { choice.turnAway(from: waiting[id]?.peer) }
+        let followsHint = isFirst && leader.map { voterSelector.choose($0) } == true
+        if !followsHint { voterSelector.switchVoter(from: waiting[id]?.peer) }
         waiting[id]?.wasRedirected = true
         waiting[id]?.peer = nil
         if followsHint { send(id, &effects) }
@@ -266,20 +266,20 @@ package struct ControlClient: Sendable {
 
     /// Abandons a request that got no reply. `tick` repeats registration and map requests; proposals are
     /// reported as unknown.
-    private mutating func retry(_ id: UInt64, _ effects: inout [Effect]) {
+    private mutating func abandonRequest(_ id: UInt64, _ effects: inout [Effect]) {
         guard let request = waiting.removeValue(forKey: id) else { return }
-        choice.turnAway(from: request.peer)
+        voterSelector.switchVoter(from: request.peer)
         fail(request.purpose, &effects)
     }
 
-    private mutating func retryAll(at peer: ControlPeer, _ effects: inout [Effect]) {
-        for id in waiting.keys.sorted() where waiting[id]?.peer == peer { retry(id, &effects) }
+    private mutating func abandonRequests(at peer: ControlPeer, _ effects: inout [Effect]) {
+        for id in waiting.keys.sorted() where waiting[id]?.peer == peer { abandonRequest(id, &effects) }
     }
 
     /// The voters that the map shows as down, except for the leader, which still responds after it is
     /// declared down.
     private var downVoters: [ControlPeer] {
-        choice.voters.filter { $0 != choice.leader && map?[NodeID(rawValue: $0.rawValue)]?.liveness == .down }
+        voterSelector.voters.filter { $0 != voterSelector.leader && map?[NodeID(rawValue: $0.rawValue)]?.liveness == .down }
     }
 
     private func fail(_ purpose: Purpose, _ effects: inout [Effect]) {
@@ -304,7 +304,7 @@ package struct ControlClient: Sendable {
             if request.peer == peer { redirect(reply.id, to: leader, &effects) }
         case .unavailable:
             waiting[reply.id] = nil
-            choice.turnAway(from: peer)
+            voterSelector.switchVoter(from: peer)
             fail(request.purpose, &effects)
         case .map(let updates):
             waiting[reply.id] = nil
@@ -314,11 +314,11 @@ package struct ControlClient: Sendable {
             if case .voters(let token) = request.purpose { effects.append(.votersChanged(token: token)) }
         case .outcomes(let outcomes, let version):
             waiting[reply.id] = nil
-            received(outcomes, version, request.purpose, &effects)
+            handleOutcomes(outcomes, version, request.purpose, &effects)
         }
     }
 
-    private mutating func received(
+    private mutating func handleOutcomes(
         _ outcomes: [Outcome], _ version: MapVersion, _ purpose: Purpose, _ effects: inout [Effect]
     ) {
         switch (purpose, phase) {
@@ -337,7 +337,7 @@ package struct ControlClient: Sendable {
             switch outcomes.first {
             case .accepted:
                 phase = .waiting(instance, version)
-                begin(&effects)
+                completeRegistration(&effects)
             case .refused(let refusal):
                 phase = .stopped
                 effects.append(.refused(refusal))
@@ -365,15 +365,15 @@ package struct ControlClient: Sendable {
         // Switch away only from voters that this update declared down. The map may be outdated, so voters
         // that were already down must still be tried.
         for voter in downVoters where !downBefore.contains(voter) {
-            choice.turnAway(from: voter)
-            retryAll(at: voter, &effects)
+            voterSelector.switchVoter(from: voter)
+            abandonRequests(at: voter, &effects)
         }
         followHandovers(&effects)
-        begin(&effects)
+        completeRegistration(&effects)
         if case .up(let instance) = phase { stopIfIncarnationEnded(instance, &effects) }
     }
 
-    private mutating func begin(_ effects: inout [Effect]) {
+    private mutating func completeRegistration(_ effects: inout [Effect]) {
         guard case .waiting(let instance, let version) = phase, follower.version >= version else { return }
         // The reply may arrive so late that the map already shows this incarnation as ended.
         guard !stopIfIncarnationEnded(instance, &effects) else { return }

@@ -40,7 +40,7 @@ package struct ControlServer: Sendable {
     /// The ticks after which a map request gets an empty reply.
     static let watchTicks = 20
     /// How long a heartbeat's reports about other nodes remain valid.
-    static let freshTicks: UInt64 = 30
+    static let reportLifetimeTicks: UInt64 = 30
 
     package private(set) var raft: Raft
     package private(set) var state: ClusterState
@@ -80,12 +80,12 @@ package struct ControlServer: Sendable {
     /// Returns this voter's evidence that nodes have failed.
     package func evidence() -> [NodeID: Evidence] {
         sessions.evidence(
-            me: raft.id.node, voters: raft.configuration.voters.map(\.node), freshTicks: Self.freshTicks)
+            me: raft.id.node, voters: raft.configuration.voters.map(\.node), reportLifetimeTicks: Self.reportLifetimeTicks)
     }
 
     /// Whether this node is the leader or is in contact with it. Only then does it learn of map changes and
     /// accept long polls for the map.
-    private var isCurrent: Bool { isLeader || raft.hasActiveLeader }
+    private var hasLeaderContact: Bool { isLeader || raft.hasActiveLeader }
 
     /// Disables safety rules, for simulations.
     package mutating func disable(_ rules: DisabledRules, _ mutations: Mutations) {
@@ -122,7 +122,7 @@ package struct ControlServer: Sendable {
         switch request.body {
         case .map(let version):
             guard let map = state.map, version < map.version else {
-                guard isCurrent, watchers.count < Self.watchersMax else {
+                guard hasLeaderContact, watchers.count < Self.watchersMax else {
                     return reply(.unavailable(nil), to: (peer, request.id), &output)
                 }
                 watchers[peer] = (request.id, version, Self.watchTicks)
@@ -146,7 +146,7 @@ package struct ControlServer: Sendable {
         _ request: ControlRequest, _ peer: ControlPeer, _ output: inout Output
     ) -> UInt64? {
         guard raft.role == .leader else {
-            reply(.notLeader(isCurrent ? raft.leader?.node : nil), to: (peer, request.id), &output)
+            reply(.notLeader(hasLeaderContact ? raft.leader?.node : nil), to: (peer, request.id), &output)
             return nil
         }
         guard pending.count < Self.pendingMax, isSenderAllowed(request, from: peer) else {
@@ -262,7 +262,7 @@ package struct ControlServer: Sendable {
             watchers[peer] = watcher
             guard watcher.ticksLeft <= 0 else { continue }
             watchers[peer] = nil
-            reply(isCurrent ? .map([]) : .unavailable(nil), to: (peer, watcher.id), &output)
+            reply(hasLeaderContact ? .map([]) : .unavailable(nil), to: (peer, watcher.id), &output)
         }
     }
 }

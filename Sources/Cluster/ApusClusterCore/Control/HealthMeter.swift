@@ -4,9 +4,9 @@
 /// them. A process whose disk stalls stops sending heartbeats, and is treated as failed.
 package struct HealthMeter: Sendable {
     /// The sync latency at which the disk counts as stalled and the process stops sending heartbeats.
-    package static let standstill = Duration.seconds(3)
+    package static let stallThreshold = Duration.seconds(3)
     /// The latency thresholds for health levels 1 to 8.
-    static let scale: [Duration] = [50, 100, 200, 300, 400, 500, 1_000, 2_000].map { .milliseconds($0) }
+    static let latencyThresholds: [Duration] = [50, 100, 200, 300, 400, 500, 1_000, 2_000].map { .milliseconds($0) }
     /// The divisor of the moving averages, which keeps a single slow sync from dominating.
     static let smoothing = 8
 
@@ -17,8 +17,8 @@ package struct HealthMeter: Sendable {
     /// The backlog at which a node stops accepting work.
     package static let backlogBytesMax = 512 << 20
 
-    private var sync = Duration.zero
-    private var lateness = Duration.zero
+    private var averageSyncLatency = Duration.zero
+    private var averageLoopDelay = Duration.zero
     private var waiting: Duration?
     /// The size of the records that wait to be synced, replicated or applied.
     package private(set) var backlogBytes = 0
@@ -27,7 +27,7 @@ package struct HealthMeter: Sendable {
 
     /// Records the latency of a completed sync.
     package mutating func synced(after duration: Duration) {
-        sync += (duration - sync) / Self.smoothing
+        averageSyncLatency += (duration - averageSyncLatency) / Self.smoothing
     }
 
     /// Records the measurements of one tick.
@@ -38,18 +38,18 @@ package struct HealthMeter: Sendable {
     ///   - backlogBytes: The size of the records that wait to be synced, replicated or applied.
     package mutating func tick(late: Duration, waiting: Duration?, backlogBytes: Int = 0) {
         self.backlogBytes = backlogBytes
-        lateness += (max(late, .zero) - lateness) / Self.smoothing
+        averageLoopDelay += (max(late, .zero) - averageLoopDelay) / Self.smoothing
         self.waiting = waiting
-        if waiting == nil { sync -= sync / Self.idleDecayDivisor }
+        if waiting == nil { averageSyncLatency -= averageSyncLatency / Self.idleDecayDivisor }
     }
 
     /// The health score, from 0 (healthy) to 8.
     package var health: UInt8 {
-        let longest = max(sync, lateness, waiting ?? .zero)
-        let slowness = Self.scale.count(where: { longest >= $0 })
-        let fullness = min(Self.scale.count, backlogBytes * Self.scale.count / Self.backlogBytesMax)
+        let longest = max(averageSyncLatency, averageLoopDelay, waiting ?? .zero)
+        let slowness = Self.latencyThresholds.count(where: { longest >= $0 })
+        let fullness = min(Self.latencyThresholds.count, backlogBytes * Self.latencyThresholds.count / Self.backlogBytesMax)
         return UInt8(max(slowness, fullness))
     }
 
-    package var isStalled: Bool { waiting.map { $0 >= Self.standstill } ?? false }
+    package var isStalled: Bool { waiting.map { $0 >= Self.stallThreshold } ?? false }
 }

@@ -92,7 +92,7 @@ extension ByteWriter {
 
 extension ByteReader {
     mutating func heartbeat() throws(WireError) -> Heartbeat {
-        let (node, incarnation) = try process()
+        let (node, incarnation) = try nodeAndIncarnation()
         let store = StoreID(high: try fixed(), low: try fixed())
         var heartbeat = Heartbeat(
             instance: NodeIncarnation(node: node, incarnation: incarnation, store: store))
@@ -105,17 +105,17 @@ extension ByteReader {
         heartbeat.condition = Heartbeat.Condition(
             health: health, isLeaving: flags & 1 != 0, isDelayingHandover: flags & 2 != 0)
         for _ in 0..<(try count("complaints", limit: Heartbeat.namesMax)) {
-            let (node, incarnation) = try process()
+            let (node, incarnation) = try nodeAndIncarnation()
             heartbeat.complaints.append(.init(node: node, incarnation: incarnation))
         }
         for _ in 0..<(try count("silences", limit: Heartbeat.namesMax)) {
-            let (node, incarnation) = try process()
+            let (node, incarnation) = try nodeAndIncarnation()
             heartbeat.silences.append(.init(node: node, incarnation: incarnation, ticks: try varint()))
         }
         return heartbeat
     }
 
-    private mutating func process() throws(WireError) -> (NodeID, Incarnation) {
+    private mutating func nodeAndIncarnation() throws(WireError) -> (NodeID, Incarnation) {
         let node = NodeID(rawValue: try varint())
         guard let incarnation = UInt32(exactly: try varint()) else { throw .integerOverflow }
         return (node, Incarnation(rawValue: incarnation))

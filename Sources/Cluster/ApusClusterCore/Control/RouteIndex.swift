@@ -9,7 +9,7 @@ package struct RouteIndex {
     /// The last version in which an owner or an address changed.
     package private(set) var changed = MapVersion(rawValue: 0)
     /// The first version that is tracked. Clients with an older version get the full map.
-    private var begin = MapVersion(rawValue: 0)
+    private var firstTrackedVersion = MapVersion(rawValue: 0)
     /// The version of the last change, indexed by partition.
     private var changedAt: [MapVersion] = []
     private var nodes: [RoutingMap.Node] = []
@@ -32,7 +32,7 @@ package struct RouteIndex {
             }
             if nodes != newNodes { changed = new.version }
         } else {
-            begin = new.version
+            firstTrackedVersion = new.version
             changed = new.version
             changedAt = Array(repeating: new.version, count: new.partitions.count)
         }
@@ -48,7 +48,7 @@ package struct RouteIndex {
     /// Returns the routing changes since `version`, or the full map if `version` is nil or too old.
     package func routes(after version: UInt64?, teller: NodeID) -> RoutingMap? {
         guard let map else { return nil }
-        let known = version.flatMap { $0 >= begin.rawValue ? MapVersion(rawValue: $0) : nil }
+        let known = version.flatMap { $0 >= firstTrackedVersion.rawValue ? MapVersion(rawValue: $0) : nil }
         var entries: [RoutingMap.Entry] = []
         for (index, partition) in map.partitions.enumerated() {
             if let known, changedAt[index] <= known { continue }

@@ -77,13 +77,13 @@ struct SessionTable: Sendable {
     }
 
     /// Returns the failure evidence for each node whose heartbeats are overdue. `voters` includes this node.
-    /// Reports older than `freshTicks` are ignored.
-    func evidence(me: NodeID, voters: [NodeID], freshTicks: UInt64) -> [NodeID: Evidence] {
+    /// Reports older than `reportLifetimeTicks` are ignored.
+    func evidence(me: NodeID, voters: [NodeID], reportLifetimeTicks: UInt64) -> [NodeID: Evidence] {
         var evidence: [NodeID: Evidence] = [:]
         for silence in silences where silence.node != me {
             var found = Evidence(incarnation: silence.incarnation, silentTicks: [silence.ticks])
             for (node, session) in sessions where node != silence.node {
-                guard let lastHeartbeat = session.lastHeartbeat, now - session.lastContactAt <= freshTicks
+                guard let lastHeartbeat = session.lastHeartbeat, now - session.lastContactAt <= reportLifetimeTicks
                 else { continue }
                 let complaint = Heartbeat.Complaint(node: silence.node, incarnation: silence.incarnation)
                 if lastHeartbeat.complaints.contains(complaint) { found.reporters.append(node) }

@@ -36,7 +36,7 @@ struct VoterChoice: Sendable {
 
     /// Advances to the next voter, but only if `peer` is the current voter. Requests to one voter often fail
     /// together, and advancing for each failure could cycle back to that voter.
-    mutating func turnAway(from peer: ControlPeer?) {
+    mutating func switchVoter(from peer: ControlPeer?) {
         guard let peer, peer == current else { return }
         index = (index + 1) % voters.count
     }

@@ -9,7 +9,7 @@ struct Suspicion: Hashable, Sendable {
     let shortest: Duration
     let longest: Duration
     /// The number of confirmations that reduces the timeout to `shortest`.
-    let confirmationsWanted: Int
+    let expectedConfirmations: Int
     private(set) var confirmations = 0
     /// The time at which this node sent its final probe, or nil if it has not yet. The suspect cannot be
     /// marked unreachable before that probe.
@@ -21,13 +21,13 @@ struct Suspicion: Hashable, Sendable {
         shortest = settings.probePeriod * factor
         // Expect confirmations only if enough nodes exist besides the suspect and the first accuser.
         let wanted = settings.suspicionMultiplier - 2
-        confirmationsWanted = clusterSize - 2 < wanted ? 0 : wanted
+        expectedConfirmations = clusterSize - 2 < wanted ? 0 : wanted
         longest = shortest * Double(settings.suspicionMaxFactor)
     }
 
     var deadline: Duration {
-        guard confirmationsWanted > 0, confirmations < confirmationsWanted else { return start + shortest }
-        let share = Logarithm.binary(confirmations + 1) / Logarithm.binary(confirmationsWanted + 1)
+        guard expectedConfirmations > 0, confirmations < expectedConfirmations else { return start + shortest }
+        let share = Logarithm.binary(confirmations + 1) / Logarithm.binary(expectedConfirmations + 1)
         return start + longest - (longest - shortest) * share
     }
 

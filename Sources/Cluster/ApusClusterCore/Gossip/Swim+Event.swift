@@ -42,7 +42,7 @@ extension Swim {
         /// This process was suspected, and has refuted the suspicion.
         case accused(by: NodeID?)
         /// All peers have stopped responding (`true`), or some respond again (`false`).
-        case loneliness(Bool)
+        case isolationChanged(Bool)
         /// The process was suspended for this long. Peers are not suspected for missing responses during that
         /// time.
         case stalled(Duration)

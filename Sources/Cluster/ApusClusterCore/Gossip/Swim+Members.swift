@@ -36,7 +36,7 @@ extension Swim {
                 suspicions[entry.node] = Suspicion(start: now, clusterSize: clusterSize, settings: settings)
             }
         }
-        if entry.incarnation > member.incarnation { enter(status, entry.node) }
+        if entry.incarnation > member.incarnation { setStatus(status, entry.node) }
     }
 
     /// Removes all state about a node.

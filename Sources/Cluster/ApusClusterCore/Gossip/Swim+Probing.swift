@@ -4,7 +4,7 @@ extension Swim {
     /// Why a node is probed.
     enum Purpose: Hashable, Sendable {
         /// The periodic round-robin probe. Only one runs at a time.
-        case turn
+        case periodic
         /// A connection to the node has opened or closed.
         case link
         /// A final check of a suspect, or a check of whether an unreachable node has recovered. It uses no
@@ -43,15 +43,15 @@ extension Swim {
         probeOneUnreachable()
         var tries = round.count
         while tries > 0 {
-            if place >= round.count {
+            if nextProbeIndex >= round.count {
                 round.shuffle(using: &random)
-                place = 0
+                nextProbeIndex = 0
             }
-            let node = round[place]
-            place += 1
+            let node = round[nextProbeIndex]
+            nextProbeIndex += 1
             tries -= 1
             guard members[node]?.isAliveOrSuspect == true else { continue }
-            return probe(node, .turn)
+            return probe(node, .periodic)
         }
     }
 
@@ -74,11 +74,11 @@ extension Swim {
     }
 
     mutating func probe(_ node: NodeID, _ purpose: Purpose) {
-        guard let member = members[node], purpose == .turn || probes.count < settings.probesMax else {
+        guard let member = members[node], purpose == .periodic || probes.count < settings.probesMax else {
             return
         }
         let stretch = localHealth + 1
-        let sequence = takeSequence()
+        let sequence = allocateSequence()
         probes[sequence] = Probe(
             target: node, incarnation: member.incarnation,
             directDeadline: now + settings.directTimeout * stretch,
@@ -86,7 +86,7 @@ extension Swim {
         send(.ping(sequence), to: node)
     }
 
-    private mutating func takeSequence() -> UInt64 {
+    private mutating func allocateSequence() -> UInt64 {
         defer { nextSequence += 1 }
         return nextSequence
     }
@@ -128,7 +128,7 @@ extension Swim {
 
     // MARK: Responses
 
-    mutating func answered(_ sequence: UInt64, by sender: NodeID) {
+    mutating func handleAck(_ sequence: UInt64, by sender: NodeID) {
         if let relay = relays[sequence], relay.target == sender {
             relays[sequence] = nil
             let status = members[sender].map { rumour(about: sender, $0) }
@@ -142,7 +142,7 @@ extension Swim {
         changeLocalHealth(by: -1)
     }
 
-    mutating func refused(_ sequence: UInt64, by sender: NodeID) {
+    mutating func handleNack(_ sequence: UInt64, by sender: NodeID) {
         guard let probe = probes[sequence], probe.helpers?.contains(sender) == true,
             !probe.nacks.contains(sender)
         else { return }
@@ -162,7 +162,7 @@ extension Swim {
         guard members[target] != nil, relays.count < settings.relaysMax else {
             return send(.nack(sequence), to: requester)
         }
-        let own = takeSequence()
+        let own = allocateSequence()
         relays[own] = Relay(
             requester: requester, sequence: sequence, target: target,
             deadline: now + settings.directTimeout)

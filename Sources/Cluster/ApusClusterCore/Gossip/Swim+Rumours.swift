@@ -8,9 +8,9 @@ extension Swim {
         for rumour in message.rumours { learn(rumour, fromExchange: isExchange) }
         switch message.body {
         case .ping(let sequence): send(.ack(sequence), to: sender)
-        case .ack(let sequence): answered(sequence, by: sender)
+        case .ack(let sequence): handleAck(sequence, by: sender)
         case .pingRequest(let sequence, let target): relayPing(sender, sequence, target)
-        case .nack(let sequence): refused(sequence, by: sender)
+        case .nack(let sequence): handleNack(sequence, by: sender)
         case .gossip: break
         case .pull:
             effects.append(
@@ -35,7 +35,7 @@ extension Swim {
     mutating func learn(_ rumour: GossipUpdate, fromExchange: Bool) {
         if rumour.node == me { return refute(against: rumour) }
         guard var member = members[rumour.node] else { return addUnlistedMember(rumour) }
-        if case .alive(let meta) = rumour.content { take(meta, of: rumour, &member) }
+        if case .alive(let meta) = rumour.content { mergeMetadata(meta, of: rumour, &member) }
         members[rumour.node] = member
         guard rumour.status > member.status else {
             if case .suspect(let accuser) = rumour.content, rumour.status == member.status {
@@ -46,7 +46,7 @@ extension Swim {
             return
         }
         switch rumour.content {
-        case .alive, .left: enter(rumour.status, rumour.node)
+        case .alive, .left: setStatus(rumour.status, rumour.node)
         case .suspect(let accuser): suspect(rumour.node, rumour.status, by: accuser)
         case .unreachable(let accuser):
             if fromExchange {
@@ -57,13 +57,13 @@ extension Swim {
                 }
                 return suspect(rumour.node, status, by: accuser)
             }
-            enter(rumour.status, rumour.node)
+            setStatus(rumour.status, rumour.node)
             _ = members[rumour.node]?.add(accuser)
         }
         queue.add(rumour)
     }
 
-    private mutating func take(_ meta: NodeMeta, of rumour: GossipUpdate, _ member: inout Member) {
+    private mutating func mergeMetadata(_ meta: NodeMeta, of rumour: GossipUpdate, _ member: inout Member) {
         let isLater = rumour.incarnation > member.incarnation
         guard
             isLater || rumour.incarnation == member.incarnation && meta.revision > member.meta.revision
@@ -97,7 +97,7 @@ extension Swim {
     }
 
     /// Sets a member's status, ends its suspicion timer, and reports the change.
-    mutating func enter(_ status: MemberStatus, _ node: NodeID) {
+    mutating func setStatus(_ status: MemberStatus, _ node: NodeID) {
         guard var member = members[node] else { return }
         if status.state != member.state || status.incarnation != member.incarnation { member.since = now }
         let wasThere = member.isAliveOrSuspect
@@ -128,11 +128,11 @@ extension Swim {
         var status = member.status
         status.state = .suspect
         suspect(node, status, by: me)
-        spread(node)
+        broadcastStatus(node)
     }
 
     private mutating func suspect(_ node: NodeID, _ status: MemberStatus, by accuser: NodeID) {
-        enter(status, node)
+        setStatus(status, node)
         _ = members[node]?.add(accuser)
         guard members[node]?.isListed == true else { return }
         suspicions[node] = Suspicion(start: now, clusterSize: clusterSize, settings: settings)
@@ -141,7 +141,7 @@ extension Swim {
     /// Records an independent confirmation of a suspicion.
     private mutating func confirm(_ node: NodeID, by accuser: NodeID) {
         guard members[node]?.add(accuser) == true, let suspicion = suspicions[node],
-            suspicion.confirmations < suspicion.confirmationsWanted
+            suspicion.confirmations < suspicion.expectedConfirmations
         else { return }
         suspicions[node]?.confirm()
         guard let member = members[node] else { return }
@@ -166,9 +166,9 @@ extension Swim {
             guard now >= max(suspicion.deadline, finalProbeSentAt + settings.probePeriod) else { continue }
             var status = member.status
             status.state = .unreachable
-            enter(status, node)
+            setStatus(status, node)
             _ = members[node]?.add(accuser)
-            spread(node)
+            broadcastStatus(node)
         }
     }
 
@@ -176,7 +176,7 @@ extension Swim {
     ///
     /// Nothing is sent while this node is isolated. The fault is then probably local, and the broadcast would
     /// only force healthy nodes to refute it (D25, D33).
-    private mutating func spread(_ node: NodeID) {
+    private mutating func broadcastStatus(_ node: NodeID) {
         guard !isIsolated, let member = members[node] else { return }
         var rumour = rumour(about: node, member)
         switch member.state {

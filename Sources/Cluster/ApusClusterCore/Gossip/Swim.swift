@@ -36,9 +36,9 @@ package struct Swim: Sendable {
     var probes: [UInt64: Probe] = [:]
     var relays: [UInt64: Relay] = [:]
     var nextSequence: UInt64
-    /// The roster in probe order. `place` is the index of the next node to probe.
+    /// The roster in probe order. `nextProbeIndex` is the index of the next node to probe.
     var round: [NodeID] = []
-    var place = 0
+    var nextProbeIndex = 0
     var nextProbe: Duration
     var nextGossip: Duration
     var nextPushPull: Duration
@@ -115,7 +115,7 @@ package struct Swim: Sendable {
         expireSuspicions()
         expireUnlisted()
         updateIsolation()
-        if now >= nextProbe, !probes.values.contains(where: { $0.purpose == .turn }) { probeNext() }
+        if now >= nextProbe, !probes.values.contains(where: { $0.purpose == .periodic }) { probeNext() }
         if now >= nextGossip { gossip() }
         if now >= nextPushPull { pushPull() }
     }
@@ -148,7 +148,7 @@ package struct Swim: Sendable {
         var meta = presence.meta
         meta.isIsolated = isIsolated
         change(to: meta)
-        effects.append(.loneliness(isIsolated))
+        effects.append(.isolationChanged(isIsolated))
     }
 
     private mutating func leave() {

@@ -20,15 +20,15 @@ package struct Backoff: Hashable, Sendable {
     package mutating func next(using random: inout some RandomNumberGenerator) -> Duration {
         let step = min(settings.longest, settings.first * (1 << min(failures, 30)))
         failures += 1
-        return Self.spread(step, using: &random)
+        return Self.addingJitter(step, using: &random)
     }
 
     /// Returns the maximum delay with jitter, for failures that only an operator can fix.
     package func longest(using random: inout some RandomNumberGenerator) -> Duration {
-        Self.spread(settings.longest, using: &random)
+        Self.addingJitter(settings.longest, using: &random)
     }
 
-    private static func spread(_ step: Duration, using random: inout some RandomNumberGenerator) -> Duration {
+    private static func addingJitter(_ step: Duration, using random: inout some RandomNumberGenerator) -> Duration {
         step * Int(random.next(upperBound: UInt64(501)) + 500) / 1000
     }
 }

@@ -1,14 +1,14 @@
 import ApusBase
 
-/// The type tag of a frame. Values below `firstForUsers` are reserved for the mesh. The others are registered
+/// The type tag of a frame. Values below `firstUnreserved` are reserved for the mesh. The others are registered
 /// in a `FrameCatalog`, and their payloads are opaque to the mesh.
 package struct FrameKind: RawRepresentable, Hashable, Comparable, Sendable {
     package var rawValue: UInt8
     package init(rawValue: UInt8) { self.rawValue = rawValue }
     package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 
-    package static let firstForUsers = FrameKind(rawValue: 16)
-    package var isReserved: Bool { self < Self.firstForUsers }
+    package static let firstUnreserved = FrameKind(rawValue: 16)
+    package var isReserved: Bool { self < Self.firstUnreserved }
 
     /// Identifies the sender.
     static let hello = FrameKind(rawValue: 1)
@@ -81,7 +81,7 @@ struct FrameHeader: Hashable, Sendable {
     var lane: UInt8 { UInt8(truncatingIfNeeded: word >> 40) }
     var flags: UInt16 { UInt16(truncatingIfNeeded: word >> 48) }
 
-    func fits(_ payload: [UInt8]) -> Bool { checksum == Self.checksum(word, payload) }
+    func checksumMatches(_ payload: [UInt8]) -> Bool { checksum == Self.checksum(word, payload) }
 
     func withBytes(_ body: (UnsafeRawBufferPointer) -> Void) {
         withUnsafeTemporaryAllocation(byteCount: Frame.headerBytes, alignment: 8) { bytes in

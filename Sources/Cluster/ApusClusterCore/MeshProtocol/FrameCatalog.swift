@@ -36,7 +36,7 @@ package struct FrameCatalog: Hashable, Sendable {
             case .reserved(let entry):
                 """
                 \(entry.name) uses frame kind \(entry.kind.rawValue), but kinds below \
-                \(FrameKind.firstForUsers.rawValue) are reserved for the mesh
+                \(FrameKind.firstUnreserved.rawValue) are reserved for the mesh
                 """
             case .taken(let entry, let other):
                 """

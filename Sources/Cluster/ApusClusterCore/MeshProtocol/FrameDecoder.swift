@@ -57,7 +57,7 @@ package struct FrameDecoder: Sendable {
             defer { current = nil }
             let whole = payload
             payload = []
-            guard header.fits(whole) else { throw MeshFrameError.checksum(header.kind) }
+            guard header.checksumMatches(whole) else { throw MeshFrameError.checksum(header.kind) }
             return Frame(header.kind, whole)
         } catch {
             failure = error

@@ -119,7 +119,7 @@ package struct Handshake: Sendable {
             return .refuse(.malformed("the nodes have no protocol version in common"))
         }
         // Check again, because the directory may have changed during the handshake.
-        if let refusal = staleness(peer.node, peer.store, peer.incarnation, directory) {
+        if let refusal = staleIdentityRejection(peer.node, peer.store, peer.incarnation, directory) {
             return .refuse(refusal)
         }
         if isDuplicate(peer) { return .refuse(.duplicate) }
@@ -166,10 +166,10 @@ package struct Handshake: Sendable {
             let isSelf = theirs.store == local.store && theirs.incarnation == local.incarnation
             return isSelf ? .oneself(local.node) : .copiedIdentity(local.node)
         }
-        return staleness(theirs.node, theirs.store, theirs.incarnation, directory)
+        return staleIdentityRejection(theirs.node, theirs.store, theirs.incarnation, directory)
     }
 
-    private func staleness(
+    private func staleIdentityRejection(
         _ node: NodeID, _ store: StoreID, _ incarnation: Incarnation, _ directory: PeerDirectory
     ) -> HandshakeRejection? {
         guard !directory.hasLeft(node) else { return .removed(node) }

@@ -51,18 +51,18 @@ package struct HandshakeRejection: Error, Hashable, Sendable, CustomStringConver
     var frame: Frame {
         var writer = ByteWriter(capacity: sentence.utf8.count + 4)
         writer.byte(code.rawValue)
-        writer.string(Self.printable(sentence))
+        writer.string(Self.sanitizedForLog(sentence))
         return Frame(.farewell, writer.bytes)
     }
 
     init(decoding payload: [UInt8]) throws(WireError) {
         var reader = ByteReader(payload)
         code = Code(rawValue: try reader.byte())
-        sentence = Self.printable(try reader.string())
+        sentence = Self.sanitizedForLog(try reader.string())
     }
 
     /// Sanitizes a peer's text for logs: removes control characters and limits the length.
-    private static func printable(_ text: String) -> String {
+    private static func sanitizedForLog(_ text: String) -> String {
         var kept = ""
         var bytes = 0
         for scalar in text.unicodeScalars {

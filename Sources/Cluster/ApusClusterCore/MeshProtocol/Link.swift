@@ -22,7 +22,7 @@ struct Link: Sendable {
         case greeting
         case open(MeshPeer)
         /// A close frame is being sent. Incoming frames are ignored.
-        case leaving
+        case closing
     }
 
     let origin: Origin
@@ -39,7 +39,7 @@ struct Link: Sendable {
 
     /// The state of the liveness probe that is sent when a second process claims the peer's identity.
     enum LivenessProbe: Hashable, Sendable {
-        case asked
+        case awaitingPong
         case answered(at: Duration)
     }
 

@@ -13,7 +13,7 @@ package enum LinkCloseReason: Hashable, Sendable, CustomStringConvertible {
     /// Writes made no progress, because the peer stopped reading.
     case notReading
     /// The peer did not close the connection after a close frame.
-    case farewellTimedOut
+    case closeTimedOut
     case peerClosed(insideFrame: Bool)
     /// The socket failed. Contains the error message.
     case transport(String)
@@ -31,7 +31,7 @@ package enum LinkCloseReason: Hashable, Sendable, CustomStringConvertible {
         case .handshakeTimedOut: "the handshake timed out"
         case .noPong: "the peer did not respond to a ping"
         case .notReading: "the peer is not reading"
-        case .farewellTimedOut: "the peer did not close the connection after a close frame"
+        case .closeTimedOut: "the peer did not close the connection after a close frame"
         case .peerClosed(let insideFrame):
             insideFrame ? "the peer closed in the middle of a frame" : "the peer closed"
         case .transport(let sentence), .security(let sentence): sentence

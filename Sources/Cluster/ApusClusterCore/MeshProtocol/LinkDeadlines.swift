@@ -22,7 +22,7 @@ package struct DeadlineSettings: Hashable, Sendable {
 /// deadlines, so it does not reschedule the timer. A timer that fires early reads `next` again.
 struct LinkDeadlines: Hashable, Sendable {
     enum Phase: Hashable, Sendable {
-        case connecting, handshaking, open, leaving
+        case connecting, handshaking, open, closing
     }
 
     enum Verdict: Hashable, Sendable {
@@ -34,7 +34,7 @@ struct LinkDeadlines: Hashable, Sendable {
     private let settings: DeadlineSettings
     private var phase: Phase
     private var since: Duration
-    private var isPinged = false
+    private var isAwaitingPong = false
     private var writingSince: Duration?
     private var isReadingPaused = false
 
@@ -54,7 +54,7 @@ struct LinkDeadlines: Hashable, Sendable {
     mutating func received(now: Duration) {
         guard phase == .open else { return }
         since = now
-        isPinged = false
+        isAwaitingPong = false
     }
 
     /// Suspends or resumes the idle timeout. The timeout does not apply while reading is paused, because no
@@ -62,7 +62,7 @@ struct LinkDeadlines: Hashable, Sendable {
     mutating func readingPaused(_ isPaused: Bool, now: Duration) {
         isReadingPaused = isPaused
         since = now
-        isPinged = false
+        isAwaitingPong = false
     }
 
     /// Records write progress. `isDone` is true if no bytes remain in flight.
@@ -72,21 +72,21 @@ struct LinkDeadlines: Hashable, Sendable {
 
     /// Starts the pong timeout for a ping that the caller sends now.
     mutating func expectPong(now: Duration) {
-        isPinged = true
+        isAwaitingPong = true
         since = now
     }
 
     var next: Duration {
-        guard let writingSince, phase == .open else { return moment }
-        return min(moment, writingSince + settings.writeProgress)
+        guard let writingSince, phase == .open else { return phaseDeadline }
+        return min(phaseDeadline, writingSince + settings.writeProgress)
     }
 
-    private var moment: Duration {
+    private var phaseDeadline: Duration {
         switch phase {
         case .connecting: since + settings.connect
         case .handshaking: since + settings.handshake
-        case .leaving: since + settings.farewell
-        case .open: since + (isPinged ? settings.pong : settings.idle)
+        case .closing: since + settings.farewell
+        case .open: since + (isAwaitingPong ? settings.pong : settings.idle)
         }
     }
 
@@ -94,16 +94,16 @@ struct LinkDeadlines: Hashable, Sendable {
         if phase == .open, let writingSince, now >= writingSince + settings.writeProgress {
             return .close(.notReading)
         }
-        guard now >= moment else { return .wait }
+        guard now >= phaseDeadline else { return .wait }
         switch phase {
         case .connecting: return .close(.connectTimedOut)
         case .handshaking: return .close(.handshakeTimedOut)
-        case .leaving: return .close(.farewellTimedOut)
+        case .closing: return .close(.closeTimedOut)
         case .open:
             since = now
             if isReadingPaused { return .wait }
-            if isPinged { return .close(.noPong) }
-            isPinged = true
+            if isAwaitingPong { return .close(.noPong) }
+            isAwaitingPong = true
             return .ping
         }
     }

@@ -16,9 +16,9 @@ extension MeshCore {
             switch link.livenessProbe {
             case .answered(let moment) where now < moment + settings.deadlines.pong:
                 return .runsElsewhere(peer.node)
-            case .asked: break
+            case .awaitingPong: break
             case .answered, nil:
-                links[id]?.livenessProbe = .asked
+                links[id]?.livenessProbe = .awaitingPong
                 probe(id, now)
             }
             return .occupied(peer.node)

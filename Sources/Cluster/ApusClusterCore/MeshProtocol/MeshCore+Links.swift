@@ -14,7 +14,7 @@ extension MeshCore {
             // A frame can close the link, in which case the remaining bytes are dropped.
             while let frame = try links[id]?.decoder.next(&input) { handleFrame(frame, on: id, now) }
         } catch {
-            leave(id, .malformed("\(error)"), sending: .malformed("\(error)"), now)
+            closeLink(id, .malformed("\(error)"), sending: .malformed("\(error)"), now)
         }
         return finishEvent(now, &random)
     }
@@ -25,12 +25,12 @@ extension MeshCore {
             if frame.kind.isReserved {
                 handleMeshFrame(frame, from: peer, on: id, now)
             } else if let rejectionReason = catalog.rejectionReason(to: frame.kind, on: peer.lane) {
-                leave(id, .malformed(rejectionReason), sending: .malformed(rejectionReason), now)
+                closeLink(id, .malformed(rejectionReason), sending: .malformed(rejectionReason), now)
             } else {
                 effects.append(.report(.frame(frame, from: peer)))
             }
         case .greeting: handleHandshake(frame, on: id, now)
-        case .leaving, .dialling, nil: break
+        case .closing, .dialling, nil: break
         }
     }
 
@@ -38,14 +38,14 @@ extension MeshCore {
     {
         switch frame.kind {
         case .ping: push(Frame(.pong), on: id, now)
-        case .pong: if links[id]?.livenessProbe == .asked { links[id]?.livenessProbe = .answered(at: now) }
+        case .pong: if links[id]?.livenessProbe == .awaitingPong { links[id]?.livenessProbe = .answered(at: now) }
         case .farewell:
             let refusal =
                 (try? HandshakeRejection(decoding: frame.payload)) ?? .malformed("a malformed close frame")
-            forget(id, .refusedByPeer(refusal))
+            abortLink(id, .refusedByPeer(refusal))
         default:
             let sentence = "a frame of kind \(frame.kind.rawValue) after the handshake"
-            leave(id, .malformed(sentence), sending: .malformed(sentence), now)
+            closeLink(id, .malformed(sentence), sending: .malformed(sentence), now)
         }
     }
 
@@ -72,8 +72,8 @@ extension MeshCore {
             establish(id, peer, now)
         case .refuse(let refusal):
             if refusal.code == .duplicate, let peer = handshake.peer { probe(peer, now) }
-            leave(id, .refused(refusal), sending: refusal, now)
-        case .refused(let refusal): forget(id, .refusedByPeer(refusal))
+            closeLink(id, .refused(refusal), sending: refusal, now)
+        case .refused(let refusal): abortLink(id, .refusedByPeer(refusal))
         }
     }
 
@@ -100,19 +100,19 @@ extension MeshCore {
 
     mutating func probe(_ id: LinkID, _ now: Duration) {
         links[id]?.deadlines.expectPong(now: now)
-        wake(at: links[id]?.deadlines.next)
+        scheduleTick(at: links[id]?.deadlines.next)
         push(Frame(.ping), on: id, now)
     }
 
     private mutating func establish(_ id: LinkID, _ peer: MeshPeer, _ now: Duration) {
         let key = LinkKey(node: peer.node, lane: peer.lane)
-        if let old = table[key] { leave(old, .refused(.superseded), sending: .superseded, now) }
+        if let old = table[key] { closeLink(old, .refused(.superseded), sending: .superseded, now) }
         let index = Int(peer.lane.rawValue)
         if let dial = targets[peer.node]?.lanes[index]?.link, dial != id { cancelDial(dial) }
         if targets[peer.node]?.lanes[index] != nil { targets[peer.node]?.lanes[index]?.link = id }
         if links[id]?.isDialler == false { handshakes -= 1 }
         links[id]?.open(peer, settings, now: now)
-        wake(at: links[id]?.deadlines.next)
+        scheduleTick(at: links[id]?.deadlines.next)
         table[key] = id
         directory.recordHandshake(peer)
         closeOutdated(peer.node, now)
@@ -141,11 +141,11 @@ extension MeshCore {
             }
             if peer.store != known.store {
                 let refusal = HandshakeRejection.otherStore(node, registered: known.store, peer: peer.store)
-                leave(id, .refused(refusal), sending: refusal, now)
+                closeLink(id, .refused(refusal), sending: refusal, now)
             } else if peer.incarnation < known.incarnation {
                 let refusal = HandshakeRejection.oldIncarnation(
                     node, known: known.incarnation, peer: peer.incarnation)
-                leave(id, .refused(refusal), sending: refusal, now)
+                closeLink(id, .refused(refusal), sending: refusal, now)
             }
         }
     }
@@ -154,7 +154,7 @@ extension MeshCore {
     mutating func closeRemoved(_ now: Duration) {
         for key in table.keys.sorted() where directory.hasLeft(key.node) {
             guard let id = table[key] else { continue }
-            leave(id, .refused(.removed(key.node)), sending: .removed(key.node), now)
+            closeLink(id, .refused(.removed(key.node)), sending: .removed(key.node), now)
         }
     }
 
@@ -162,21 +162,21 @@ extension MeshCore {
 
     /// Closes a link. It first sends `refusal` in a close frame, if one is given and the handshake has
     /// started.
-    mutating func leave(
+    mutating func closeLink(
         _ id: LinkID, _ reason: LinkCloseReason, sending refusal: HandshakeRejection?, _ now: Duration
     ) {
-        guard let link = links[id], link.phase != .leaving || refusal == nil else { return }
-        guard let refusal, link.handshake != nil else { return forget(id, reason) }
+        guard let link = links[id], link.phase != .closing || refusal == nil else { return }
+        guard let refusal, link.handshake != nil else { return abortLink(id, reason) }
         retire(id, link, reason)
-        links[id]?.phase = .leaving
+        links[id]?.phase = .closing
         links[id]?.queue.dropUnstarted()
-        links[id]?.deadlines.enter(.leaving, now: now)
-        wake(at: links[id]?.deadlines.next)
+        links[id]?.deadlines.enter(.closing, now: now)
+        scheduleTick(at: links[id]?.deadlines.next)
         push(refusal.frame, on: id, now)
     }
 
     /// Aborts a link immediately.
-    private mutating func forget(_ id: LinkID, _ reason: LinkCloseReason) {
+    private mutating func abortLink(_ id: LinkID, _ reason: LinkCloseReason) {
         guard let link = links[id] else { return }
         retire(id, link, reason)
         links.remove(id)
@@ -192,13 +192,13 @@ extension MeshCore {
 
     /// Unregisters a link and queues the report of its failure. Does nothing if the link is already closing.
     private mutating func retire(_ id: LinkID, _ link: Link, _ reason: LinkCloseReason) {
-        guard link.phase != .leaving else { return }
+        guard link.phase != .closing else { return }
         release(id, link)
         failures.append(Failure(link: link, reason: reason))
     }
 
     private mutating func remove(_ id: LinkID, _ link: Link) {
-        if link.phase != .leaving { release(id, link) }
+        if link.phase != .closing { release(id, link) }
         links.remove(id)
     }
 

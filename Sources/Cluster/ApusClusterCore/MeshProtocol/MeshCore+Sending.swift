@@ -22,7 +22,7 @@ extension MeshCore {
             return (.invalid(rejectionReason), [])
         }
         // A non-empty queue is already being flushed, and the driver drains it completely.
-        let flush = links[id]?.queue.hasUnfilled == false ? [MeshEffect.flush(id)] : []
+        let flush = links[id]?.queue.hasQueuedBytes == false ? [MeshEffect.flush(id)] : []
         switch links[id]?.queue.offer(frame) {
         case .taken: return (.queued, flush)
         case .takenToHighMark: return (.queued, flush + [.report(.backPressure(peer, isHigh: true))])
@@ -47,7 +47,7 @@ extension MeshCore {
         let count = links[id]?.queue.fill(buffer) ?? 0
         if count > 0 {
             links[id]?.deadlines.writingBegan(now: now)
-            wake(at: links[id]?.deadlines.next)
+            scheduleTick(at: links[id]?.deadlines.next)
         }
         return count
     }
@@ -66,7 +66,7 @@ extension MeshCore {
     private mutating func noteProgress(_ id: LinkID, _ now: Duration) {
         let isDone = links[id]?.queue.inFlightBytes == 0
         links[id]?.deadlines.wrote(isDone: isDone, now: now)
-        if case .leaving = links.phase(of: id), links[id]?.queue.isEmpty == true {
+        if case .closing = links.phase(of: id), links[id]?.queue.isEmpty == true {
             effects.append(.finish(id))
         }
     }
@@ -74,7 +74,7 @@ extension MeshCore {
     mutating func pauseReading(_ node: NodeID, _ lane: MeshLane, _ isPaused: Bool, _ now: Duration) {
         guard let id = table[LinkKey(node: node, lane: lane)] else { return }
         links[id]?.deadlines.readingPaused(isPaused, now: now)
-        wake(at: links[id]?.deadlines.next)
+        scheduleTick(at: links[id]?.deadlines.next)
         effects.append(.read(id, isPaused: isPaused))
     }
 }

@@ -2,7 +2,7 @@ import ApusBase
 
 /// A node to which the mesh maintains connections.
 struct Target: Sendable {
-    struct Attempts: Sendable {
+    struct DialState: Sendable {
         var backoff: Backoff
         var retryAt: Duration
         /// The number of dials so far, which selects the next address.
@@ -13,7 +13,7 @@ struct Target: Sendable {
 
     var addresses: [MeshAddress]
     /// The dial state, indexed by lane.
-    var lanes: [Attempts?]
+    var lanes: [DialState?]
 
     var nextDial: Duration? { lanes.lazy.compactMap { $0 }.filter { $0.link == nil }.map(\.retryAt).min() }
 }
@@ -24,7 +24,7 @@ extension MeshCore {
     ) {
         guard !isStopping, node != identity.node else { return }
         var target = targets[node] ?? Target(addresses: [], lanes: MeshLane.allCases.map { _ in nil })
-        let isNews = target.addresses != addresses
+        let haveAddressesChanged = target.addresses != addresses
         target.addresses = addresses
         for lane in MeshLane.allCases {
             let index = Int(lane.rawValue)
@@ -32,10 +32,10 @@ extension MeshCore {
                 target.lanes[index] = nil
                 continue
             }
-            let fresh = Target.Attempts(backoff: Backoff(settings.backoff), retryAt: now)
+            let fresh = Target.DialState(backoff: Backoff(settings.backoff), retryAt: now)
             var attempts = target.lanes[index] ?? fresh
             // Try a new address immediately, regardless of the old address's backoff.
-            if isNews { (attempts.retryAt, attempts.backoff) = (now, fresh.backoff) }
+            if haveAddressesChanged { (attempts.retryAt, attempts.backoff) = (now, fresh.backoff) }
             // The node may already have opened a connection to this node.
             attempts.link = attempts.link ?? table[LinkKey(node: node, lane: lane)]
             target.lanes[index] = attempts
@@ -48,7 +48,7 @@ extension MeshCore {
         targets[node] = nil
         for id in links.ids {
             guard let link = links[id], link.peer?.node == node || link.target?.node == node else { continue }
-            leave(id, .requested, sending: .notWanted, now)
+            closeLink(id, .requested, sending: .notWanted, now)
         }
     }
 
@@ -61,7 +61,7 @@ extension MeshCore {
                     attempts.link == nil, table[LinkKey(node: node, lane: lane)] == nil
                 else { continue }
                 guard attempts.retryAt <= now else {
-                    wake(at: attempts.retryAt)
+                    scheduleTick(at: attempts.retryAt)
                     continue
                 }
                 let address = target.addresses[attempts.count % target.addresses.count]
@@ -86,7 +86,7 @@ extension MeshCore {
     }
 
     /// Reports the links that have closed, and schedules their reconnection.
-    mutating func scheduleFailed(_ now: Duration, _ random: inout some RandomNumberGenerator) {
+    mutating func scheduleReconnections(_ now: Duration, _ random: inout some RandomNumberGenerator) {
         for failure in failures {
             let wait = schedule(failure, now, &random)
             if let peer = failure.link.peer {

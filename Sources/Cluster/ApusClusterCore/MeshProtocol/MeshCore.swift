@@ -25,7 +25,7 @@ package enum MeshInput: Hashable, Sendable {
     /// The connection has closed. `failure` is nil if the peer closed it.
     case ended(LinkID, failure: String?)
     /// The connection has closed because of a TLS error on either side.
-    case notSecured(LinkID, String)
+    case tlsFailed(LinkID, String)
     /// The timer for `nextDeadline` has fired.
     case tick
     /// Close all connections gracefully.
@@ -89,11 +89,11 @@ package struct MeshCore: Sendable {
             guard links[id]?.phase == .dialling else { break }
             links[id]?.phase = .greeting
             links[id]?.deadlines.enter(.handshaking, now: now)
-            wake(at: links[id]?.deadlines.next)
+            scheduleTick(at: links[id]?.deadlines.next)
         case .secured(let id, let certificate): startHandshake(id, certificate, now)
         case .wrote(let id, let bytes): wrote(id, bytes, now)
         case .ended(let id, let failure): ended(id, failure.map { .transport($0) })
-        case .notSecured(let id, let sentence): ended(id, .security(sentence))
+        case .tlsFailed(let id, let sentence): ended(id, .security(sentence))
         case .tick: tick(now)
         case .stop: stop(now)
         }
@@ -113,11 +113,11 @@ package struct MeshCore: Sendable {
 
     mutating func add(_ link: Link) -> LinkID {
         if !link.isDialler { handshakes += 1 }
-        wake(at: link.deadlines.next)
+        scheduleTick(at: link.deadlines.next)
         return links.insert(link)
     }
 
-    mutating func wake(at moment: Duration?) {
+    mutating func scheduleTick(at moment: Duration?) {
         guard let moment else { return }
         nextDeadline = nextDeadline.map { min($0, moment) } ?? moment
     }
@@ -127,7 +127,7 @@ package struct MeshCore: Sendable {
         for id in links.ids {
             switch links[id]?.deadlines.check(now: now) {
             case .ping: push(Frame(.ping), on: id, now)
-            case .close(let reason): leave(id, reason, sending: nil, now)
+            case .close(let reason): closeLink(id, reason, sending: nil, now)
             case .wait, nil: break
             }
         }
@@ -140,13 +140,13 @@ package struct MeshCore: Sendable {
         nextDeadline = links.reduce(nil) { earliest, link in
             earliest.map { min($0, link.deadlines.next) } ?? link.deadlines.next
         }
-        for target in targets.values { wake(at: target.nextDial) }
+        for target in targets.values { scheduleTick(at: target.nextDial) }
     }
 
     private mutating func stop(_ now: Duration) {
         isStopping = true
         targets = [:]
-        for id in links.ids { leave(id, .requested, sending: .stopping, now) }
+        for id in links.ids { closeLink(id, .requested, sending: .stopping, now) }
     }
 
     /// Adopts a new incarnation, and closes the links whose handshake has used the previous one.
@@ -154,14 +154,14 @@ package struct MeshCore: Sendable {
         guard incarnation != identity.incarnation else { return }
         identity.incarnation = incarnation
         for id in links.ids where links[id]?.handshake != nil {
-            leave(id, .requested, sending: .nextIncarnation, now)
+            closeLink(id, .requested, sending: .nextIncarnation, now)
         }
     }
 
     /// Runs after every event: schedules reconnections, starts the dials that are due, and returns the
     /// effects.
     mutating func finishEvent(_ now: Duration, _ random: inout some RandomNumberGenerator) -> [MeshEffect] {
-        if !failures.isEmpty { scheduleFailed(now, &random) }
+        if !failures.isEmpty { scheduleReconnections(now, &random) }
         if mayDial { dialDue(now) }
         if isDeadlinePast { findNextDeadline() }
         if isStopping, !reportedStopped, links.count == 0 {

@@ -59,7 +59,7 @@ package struct OutgoingQueue: Sendable {
     package var pendingBytes: Int { queuedBytes + inFlightBytes }
     package var pendingFrames: Int { entries.count - head }
     /// Whether `fill` has bytes to copy.
-    package var hasUnfilled: Bool { queuedBytes > 0 }
+    package var hasQueuedBytes: Bool { queuedBytes > 0 }
     package var isEmpty: Bool { pendingBytes == 0 }
 
     /// Appends a frame unless the queue is full.

@@ -15,7 +15,7 @@ package struct PeerDirectory: Sendable {
     private var records: [NodeID: Record] = [:]
     /// The IDs of the nodes in the latest partition map.
     private var members: Set<NodeID> = []
-    private var highest = NodeID(rawValue: 0)
+    private var highestIssuedID = NodeID(rawValue: 0)
 
     package init() {}
 
@@ -31,13 +31,13 @@ package struct PeerDirectory: Sendable {
     /// Sets the members from the partition map. All IDs up to `issued` were assigned by the time of that map.
     package mutating func learn(members nodes: some Sequence<NodeID>, issued: NodeID? = nil) {
         members = Set(nodes)
-        highest = max(highest, issued ?? highest, members.max() ?? highest)
+        highestIssuedID = max(highestIssuedID, issued ?? highestIssuedID, members.max() ?? highestIssuedID)
     }
 
     /// Returns whether the node was removed from the cluster. Its certificate remains valid, so only this
-    /// check excludes it. IDs are assigned in ascending order, so an ID above `highest` is a new node that
+    /// check excludes it. IDs are assigned in ascending order, so an ID above `highestIssuedID` is a new node that
     /// the local map does not show yet.
-    func hasLeft(_ node: NodeID) -> Bool { node <= highest && !members.contains(node) }
+    func hasLeft(_ node: NodeID) -> Bool { node <= highestIssuedID && !members.contains(node) }
 
     /// Records the peer of a completed handshake, which has already been checked against this directory.
     mutating func recordHandshake(_ peer: MeshPeer) {

@@ -35,7 +35,7 @@ extension Controller {
     ) -> (commands: [Command], spared: [NodeID]) {
         guard let failures = settings.failures else { return ([], []) }
         let up = map.nodes.count(where: \.isUp)
-        declared = declared.filter {
+        recentlyDeclaredDown = recentlyDeclaredDown.filter {
             $0.value.at + failures.breakerTicks > now && map[$0.key].map { !$0.isUp } ?? false
                 || now < $0.value.until
         }
@@ -45,12 +45,12 @@ extension Controller {
             guard let found = evidence[node.id], found.incarnation == node.incarnation,
                 let verdict = verdict(found, voters: group.voters.count, up: up, failures)
             else { continue }
-            if let declared = declared[node.id], now < declared.until { continue }
-            guard declared.count(where: { $0.key != node.id }) < allowed else {
+            if let recentlyDeclaredDown = recentlyDeclaredDown[node.id], now < recentlyDeclaredDown.until { continue }
+            guard recentlyDeclaredDown.count(where: { $0.key != node.id }) < allowed else {
                 spared.append(node.id)
                 continue
             }
-            declared[node.id] = (at: now, until: now + settings.retryTicks)
+            recentlyDeclaredDown[node.id] = (at: now, until: now + settings.retryTicks)
             commands.append(.nodeDown(node.id, node.incarnation, verdict))
         }
         return (commands + expireUnconfirmedNodes(map, failures), spared)

@@ -5,10 +5,10 @@ import ApusBase
 extension Controller {
     mutating func maintainVoters(_ map: ClusterMap, _ group: Group) -> Decision? {
         if let step = nextVoterListChange(map, group) {
-            if let waiting = pendingRecord, waiting.revision == map.voters.revision, now < waiting.until {
+            if let waiting = pendingVoterListChange, waiting.revision == map.voters.revision, now < waiting.until {
                 return nil
             }
-            pendingRecord = (map.voters.revision, now + settings.retryTicks)
+            pendingVoterListChange = (map.voters.revision, now + settings.retryTicks)
             return .propose([.changeVoters(step, map.voters.revision)])
         }
         if let waiting = pendingChange, waiting.group == group, now < waiting.until { return nil }
@@ -47,25 +47,25 @@ extension Controller {
         let learners = group.learners.filter { mayStay($0) && map.isLive($0) }
         lazy var candidate = self.candidate(map, group)
         let isFull = group.voters.count >= VoterList.votersMax
-        if voters.count < wantedVoters(map), !isFull {
+        if voters.count < desiredVoterCount(map), !isFull {
             // Add all learners before promoting any, so that the number of voters is even only briefly.
-            if voters.count + learners.count < wantedVoters(map), let candidate {
+            if voters.count + learners.count < desiredVoterCount(map), let candidate {
                 return .changeVoters(.addLearner(candidate))
             }
             if let learner = learners.first { return .changeVoters(.promote(learner)) }
         }
-        if voters == group.voters, voters.count == wantedVoters(map), !isFull,
-            let change = spread(map, group, learners)
+        if voters == group.voters, voters.count == desiredVoterCount(map), !isFull,
+            let change = spreadAcrossZones(map, group, learners)
         {
             return change
         }
         let makesRoom = isFull && (candidate != nil || !learners.isEmpty)
-        return shrink(map, group, staying: voters, makesRoom: makesRoom)
+        return nextRemoval(map, group, staying: voters, makesRoom: makesRoom)
     }
 
     /// Spreads the voters across zones. If two voters share a zone and another zone has none, it adds a voter
-    /// in that zone. `shrink` then removes one of the two.
-    private func spread(_ map: ClusterMap, _ group: Group, _ learners: [ReplicaID]) -> Decision? {
+    /// in that zone. `nextRemoval` then removes one of the two.
+    private func spreadAcrossZones(_ map: ClusterMap, _ group: Group, _ learners: [ReplicaID]) -> Decision? {
         let countsByZone = countsByZone(group.voters, map)
         func isInUnusedZone(_ member: ReplicaID?) -> Bool {
             zone(member, map).map { countsByZone[$0] == nil } ?? false
@@ -95,11 +95,11 @@ extension Controller {
     /// A voter is removed only after its replacement was added, unless the group is full. Removing one of
     /// three voters first would leave two. If one of those failed, the group would be blocked even if the
     /// removed voter returned.
-    private func shrink(
+    private func nextRemoval(
         _ map: ClusterMap, _ group: Group, staying: [ReplicaID], makesRoom: Bool
     ) -> Decision? {
         // Count the nodes that are down too, because they may return.
-        let enough = Self.roundedDownToOdd(min(target(map), usable(map).count))
+        let enough = Self.roundedDownToOdd(min(target(map), eligibleNodes(map).count))
         guard staying.count >= enough || makesRoom && !staying.isEmpty else { return nil }
         if staying.count >= enough, let learner = group.learners.first {
             return .changeVoters(.remove(learner))
@@ -118,13 +118,13 @@ extension Controller {
     }
 
     private func isAbsent(_ member: ReplicaID, _ map: ClusterMap) -> Bool {
-        member != me && map[member.node]?.liveness == .down && !isAwaited(member.node)
+        member != me && map[member.node]?.liveness == .down && !isExpectedBack(member.node)
     }
 
     /// Chooses the next voter: the node with the lowest ID in the zones with the fewest members.
     private func candidate(_ map: ClusterMap, _ group: Group) -> ReplicaID? {
         let countsByZone = countsByZone(group.members, map)
-        let free = usable(map).filter { node in
+        let free = eligibleNodes(map).filter { node in
             node.isUp && !group.members.holds(node.id)
         }
         return free.min {
@@ -132,7 +132,7 @@ extension Controller {
         }?.replica
     }
 
-    private func usable(_ map: ClusterMap) -> [NodeState] { map.nodes.filter { !$0.isDraining } }
+    private func eligibleNodes(_ map: ClusterMap) -> [NodeState] { map.nodes.filter { !$0.isDraining } }
 
     private func target(_ map: ClusterMap) -> Int {
         let isLarge = map.nodes.count >= settings.fiveVotersNodesMin
@@ -141,8 +141,8 @@ extension Controller {
 
     /// Returns the desired number of voters. The number is odd, because an even number tolerates no
     /// additional failure.
-    private func wantedVoters(_ map: ClusterMap) -> Int {
-        Self.roundedDownToOdd(min(target(map), usable(map).count { $0.isUp }))
+    private func desiredVoterCount(_ map: ClusterMap) -> Int {
+        Self.roundedDownToOdd(min(target(map), eligibleNodes(map).count { $0.isUp }))
     }
 
     private static func roundedDownToOdd(_ number: Int) -> Int { max(1, number - (number + 1) % 2) }

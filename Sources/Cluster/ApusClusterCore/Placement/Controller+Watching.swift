@@ -11,7 +11,7 @@ extension Controller {
         var outageCount: UInt64 = 0
     }
 
-    mutating func watch(_ map: ClusterMap) {
+    mutating func updateUptimes(_ map: ClusterMap) {
         if uptimes.count > map.nodes.count {
             uptimes = uptimes.filter { map[$0.key] != nil }
         }
@@ -36,14 +36,14 @@ extension Controller {
     func hints(_ map: ClusterMap) -> Planner.Hints {
         var hints = Planner.Hints()
         for node in map.nodes {
-            if !node.isUp, isAwaited(node.id) { hints.awaited.insert(node.id) }
+            if !node.isUp, isExpectedBack(node.id) { hints.awaited.insert(node.id) }
             if node.isUp, !isStable(node.id) { hints.withoutOwnership.insert(node.id) }
         }
         return hints
     }
 
     /// Whether a node that is not up is expected back soon.
-    func isAwaited(_ node: NodeID) -> Bool {
+    func isExpectedBack(_ node: NodeID) -> Bool {
         uptimes[node].map { !$0.isUp && now < $0.since + settings.awaitTicks } ?? false
     }
 

@@ -74,12 +74,12 @@ package struct Controller: Sendable {
     private var knownUnfit: Set<NodeID> = []
     /// The inputs of the last plan if that plan was empty, and otherwise nil. Planning is skipped until these
     /// inputs change.
-    private var idle: (version: MapVersion, hints: Planner.Hints)?
-    var pendingRecord: (revision: Revision, until: UInt64)?
+    private var lastEmptyPlanInputs: (version: MapVersion, hints: Planner.Hints)?
+    var pendingVoterListChange: (revision: Revision, until: UInt64)?
     var pendingChange: (group: Group, until: UInt64)?
     /// The nodes recently declared down: the tick of the proposal, and the tick after which it may be
     /// repeated.
-    var declared: [NodeID: (at: UInt64, until: UInt64)] = [:]
+    var recentlyDeclaredDown: [NodeID: (at: UInt64, until: UInt64)] = [:]
     private var spared: [NodeID] = []
 
     /// Creates the controller that runs on the voter `me`.
@@ -111,7 +111,7 @@ package struct Controller: Sendable {
             return []
         }
         now += 1
-        watch(map)
+        updateUptimes(map)
         pending = pending.filter { isPending($0.key, in: map) }
         requestedHandovers = requestedHandovers.filter { map[$0.key]?.revision == $0.value.revision }
         if !delaying.isEmpty { extendHandovers(of: delaying, in: map) }
@@ -186,9 +186,9 @@ package struct Controller: Sendable {
         hints.withoutOwnership.formUnion(unfit)
         hints.unfit = unfit
         // Skip planning if the inputs have not changed since the last empty plan.
-        if let idle, idle == (map.version, hints) { return [] }
+        if let lastEmptyPlanInputs, lastEmptyPlanInputs == (map.version, hints) { return [] }
         let plan = planner.plan(map, hints: hints)
-        idle = plan.isEmpty ? (map.version, hints) : nil
+        lastEmptyPlanInputs = plan.isEmpty ? (map.version, hints) : nil
         var commands: [Command] = []
         let waits = pendingTargets.map { $0.version == map.version && now < $0.until } ?? false
         if !plan.assignments.isEmpty, !waits {

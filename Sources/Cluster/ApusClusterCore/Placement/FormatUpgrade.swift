@@ -54,7 +54,7 @@ package struct FormatUpgrade: Sendable {
     package static let requestTicks: UInt64 = 100
 
     private let me: NodeID
-    private var own: FormatStatus
+    private var localStatus: FormatStatus
     /// The members that are connected.
     private var peers: [NodeID: Peer] = [:]
     private var now: UInt64 = 0
@@ -63,12 +63,12 @@ package struct FormatUpgrade: Sendable {
 
     package init(me: NodeID, status: FormatStatus) {
         self.me = me
-        own = status
+        localStatus = status
     }
 
     /// Returns the release that a member currently runs.
     package func program(of node: NodeState) -> Program {
-        if node.id == me { return .known(own) }
+        if node.id == me { return .known(localStatus) }
         guard node.isUp, let peer = peers[node.id], peer.link.store == node.store else { return .unknown }
         guard peer.link.reportsStatus else { return .legacy }
         return peer.status.map { .known($0) } ?? .unknown
@@ -78,10 +78,10 @@ package struct FormatUpgrade: Sendable {
     package mutating func request() { requestEnd = now + Self.requestTicks }
 
     /// Records that the data directory has been marked with `version`.
-    package mutating func marked(_ version: FormatVersion) { own.marked = max(own.marked, version) }
+    package mutating func marked(_ version: FormatVersion) { localStatus.marked = max(localStatus.marked, version) }
 
     /// Sets the disk condition that this node reports with its status.
-    package mutating func setLowOnDisk(_ isLow: Bool) { own.isLowOnDisk = isLow }
+    package mutating func setLowOnDisk(_ isLow: Bool) { localStatus.isLowOnDisk = isLow }
 
     /// Returns the connected members that are low on disk space.
     package func nodesLowOnDisk(in map: ClusterMap) -> [NodeID] {
@@ -119,19 +119,19 @@ package struct FormatUpgrade: Sendable {
 
         var effects: [Effect] = []
         let target = target(in: map, isLeader: isLeader)
-        own.requested = target ?? .v1
-        let requested = peers.values.reduce(own.requested) { max($0, $1.status?.requested ?? .v1) }
-        if requested > own.marked, requested <= own.supported { effects.append(.mark(requested)) }
+        localStatus.requested = target ?? .v1
+        let requested = peers.values.reduce(localStatus.requested) { max($0, $1.status?.requested ?? .v1) }
+        if requested > localStatus.marked, requested <= localStatus.supported { effects.append(.mark(requested)) }
         if let target, now >= nextProposal, statuses(in: map)?.allSatisfy({ $0.marked >= target }) == true {
             nextProposal = now + Self.repeatTicks
             effects.append(.propose(.raiseFormatVersion(target, members: map.nodes.map(\.replica))))
         }
         for node in map.nodes {
             guard let peer = peers[node.id], peer.link.reportsStatus,
-                peer.sent != own || now.isMultiple(of: Self.repeatTicks)
+                peer.sent != localStatus || now.isMultiple(of: Self.repeatTicks)
             else { continue }
-            peers[node.id]?.sent = own
-            effects.append(.send(own, to: node.id))
+            peers[node.id]?.sent = localStatus
+            effects.append(.send(localStatus, to: node.id))
         }
         return effects
     }
@@ -140,7 +140,7 @@ package struct FormatUpgrade: Sendable {
     /// upgrade is possible.
     private func target(in map: ClusterMap, isLeader: Bool) -> FormatVersion? {
         let isRequested = now < requestEnd
-        guard isLeader || isRequested, map.formatVersion < own.supported, let statuses = statuses(in: map)
+        guard isLeader || isRequested, map.formatVersion < localStatus.supported, let statuses = statuses(in: map)
         else { return nil }
         // A marked node can no longer be rolled back, so the leader completes an interrupted upgrade.
         let limits = statuses.map {

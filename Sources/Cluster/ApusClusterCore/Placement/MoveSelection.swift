@@ -39,7 +39,7 @@ struct MoveSelection {
 
     private mutating func nextMove(of partition: PartitionState) -> Move.Kind? {
         guard let owner = partition.owner, let wantedOwner = partition.targets.first else { return nil }
-        if let replica = missingReplica(of: partition), fits(copyTo: replica.node, from: owner.node) {
+        if let replica = missingReplica(of: partition), hasTransferCapacity(copyTo: replica.node, from: owner.node) {
             if partition.isFull { return surplusLearner(of: partition).map { .removeReplica($0) } }
             count(copyTo: replica.node, from: owner.node)
             return .addLearner(replica)
@@ -72,7 +72,7 @@ struct MoveSelection {
         return unwanted.first { !map.isPresent($0) } ?? unwanted.first
     }
 
-    private func fits(copyTo target: NodeID, from source: NodeID) -> Bool {
+    private func hasTransferCapacity(copyTo target: NodeID, from source: NodeID) -> Bool {
         copies < limits.copiesMax && copiesTo[target, default: 0] < limits.copiesPerNodeMax
             && copiesFrom[source, default: 0] < limits.copiesPerNodeMax
     }

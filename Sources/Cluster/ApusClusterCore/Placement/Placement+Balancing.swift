@@ -16,7 +16,7 @@ extension Placement {
         for node in load.indices where mayKeepReplicas[node] {
             for widening in [false, true] {
                 while load[node] > bounds(shares.copies[node]).upperBound,
-                    shed(from: node, widening: widening, &held)
+                    shedReplica(from: node, widening: widening, &held)
                 {}
             }
         }
@@ -24,8 +24,8 @@ extension Placement {
 
     /// Moves one replica to `node` from the most loaded node that can spare one.
     private mutating func pullReplica(to node: Int, widening: Bool, _ held: inout [[Int]]) -> Bool {
-        let donors = load.indices.filter { $0 != node && isFairer(from: $0, to: node) }
-            .sorted { (overload($1), $0) < (overload($0), $1) }
+        let donors = load.indices.filter { $0 != node && improvesBalance(from: $0, to: node) }
+            .sorted { (relativeLoad($1), $0) < (relativeLoad($0), $1) }
         for donor in donors where moveReplica(from: donor, to: node, widening: widening, &held) {
             return true
         }
@@ -33,9 +33,9 @@ extension Placement {
     }
 
     /// Moves one replica from `node` to the least loaded node that can accept it.
-    private mutating func shed(from node: Int, widening: Bool, _ held: inout [[Int]]) -> Bool {
-        let takers = load.indices.filter { acceptsReplicas[$0] && $0 != node && isFairer(from: node, to: $0) }
-            .sorted { (overload($0), $0) < (overload($1), $1) }
+    private mutating func shedReplica(from node: Int, widening: Bool, _ held: inout [[Int]]) -> Bool {
+        let takers = load.indices.filter { acceptsReplicas[$0] && $0 != node && improvesBalance(from: node, to: $0) }
+            .sorted { (relativeLoad($0), $0) < (relativeLoad($1), $1) }
         for taker in takers where moveReplica(from: node, to: taker, widening: widening, &held) {
             return true
         }
@@ -90,7 +90,7 @@ extension Placement {
         for node in load.indices where owned[node] < bounds(ownerShares[node]).lowerBound {
             while Double(owned[node] + 1) <= ownerShares[node] {
                 let donors = load.indices.filter { Double(owned[$0]) > ownerShares[$0] }
-                    .sorted { (ownerOverload($1), $0) < (ownerOverload($0), $1) }
+                    .sorted { (relativeOwnerLoad($1), $0) < (relativeOwnerLoad($0), $1) }
                 var hasSwapped = false
                 for donor in donors where !hasSwapped {
                     hasSwapped = swapAlongChain(from: donor, until: { $0 == node })
@@ -111,7 +111,7 @@ extension Placement {
         }
     }
 
-    private func ownerOverload(_ node: Int) -> Double { Double(owned[node]) / max(ownerShares[node], 0.001) }
+    private func relativeOwnerLoad(_ node: Int) -> Double { Double(owned[node]) / max(ownerShares[node], 0.001) }
 
     /// Finds the shortest chain of owner-to-follower edges from `start` to a node that satisfies `isEnd`, and
     /// swaps the roles along it.

@@ -36,7 +36,7 @@ extension Placement {
         var hasFairShare: Bool
         /// The node's load relative to its fair share. It is 0 for a node below its share, so that such nodes
         /// are ranked by ring order.
-        var overload: Double
+        var relativeLoad: Double
 
         static func < (a: Self, b: Self) -> Bool {
             if a.zone != b.zone { return a.zone < b.zone }
@@ -44,10 +44,10 @@ extension Placement {
             if a.isOverloaded != b.isOverloaded { return b.isOverloaded }
             if a.lacksReplica != b.lacksReplica { return b.lacksReplica }
             if a.hasFairShare != b.hasFairShare { return b.hasFairShare }
-            return a.overload < b.overload
+            return a.relativeLoad < b.relativeLoad
         }
 
-        var isNone: Bool { zone == 0 && !isOverloaded && !lacksReplica && scatter == 0 && !hasFairShare }
+        var isZero: Bool { zone == 0 && !isOverloaded && !lacksReplica && scatter == 0 && !hasFairShare }
     }
 
     /// Returns the node with the lowest cost. Ties go to the first node clockwise on the ring.
@@ -68,8 +68,8 @@ extension Placement {
                 scatter: scatterExcess(of: node, in: partition, insteadOf: old),
                 isOverloaded: load[node] >= bounds(shares.copies[node]).upperBound,
                 lacksReplica: spare && !state.holds(map.nodes[node].id),
-                hasFairShare: hasFairShare, overload: hasFairShare ? overload(node) : 0)
-            if cost.isNone { return node }
+                hasFairShare: hasFairShare, relativeLoad: hasFairShare ? relativeLoad(node) : 0)
+            if cost.isZero { return node }
             if let best, !(cost < best.cost) { continue }
             best = (node, cost)
         }

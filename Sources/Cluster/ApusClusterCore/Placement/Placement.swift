@@ -28,7 +28,7 @@ struct Placement {
     /// The number of replicas assigned to each node.
     private(set) var load: [Int]
     private(set) var owned: [Int]
-    private var shared: [[Int: Int]]
+    private var sharedPartitionCounts: [[Int: Int]]
 
     init(_ map: ClusterMap, limits: Planner.Limits, hints: Planner.Hints) {
         self.map = map
@@ -56,7 +56,7 @@ struct Placement {
 
         load = Array(repeating: 0, count: nodes.count)
         owned = load
-        shared = Array(repeating: [:], count: nodes.count)
+        sharedPartitionCounts = Array(repeating: [:], count: nodes.count)
         (targets, isSettled) = ([], [])
         isFrozen = map.partitions.map(map.isOffline)
         for (number, partition) in map.partitions.enumerated() {
@@ -99,8 +99,8 @@ struct Placement {
 
     mutating func place(_ node: Int, in partition: Int) {
         for other in targets[partition] {
-            shared[other][node, default: 0] += 1
-            shared[node][other, default: 0] += 1
+            sharedPartitionCounts[other][node, default: 0] += 1
+            sharedPartitionCounts[node][other, default: 0] += 1
         }
         if targets[partition].isEmpty { owned[node] += 1 }
         targets[partition].append(node)
@@ -112,11 +112,11 @@ struct Placement {
         guard let role = targets[partition].firstIndex(of: old) else { return }
         for other in targets[partition] where other != old {
             for (a, b) in [(old, other), (other, old)] {
-                shared[a][b, default: 0] -= 1
-                if shared[a][b] == 0 { shared[a][b] = nil }
+                sharedPartitionCounts[a][b, default: 0] -= 1
+                if sharedPartitionCounts[a][b] == 0 { sharedPartitionCounts[a][b] = nil }
             }
-            shared[other][new, default: 0] += 1
-            shared[new][other, default: 0] += 1
+            sharedPartitionCounts[other][new, default: 0] += 1
+            sharedPartitionCounts[new][other, default: 0] += 1
         }
         targets[partition][role] = new
         if role == 0 {
@@ -146,11 +146,11 @@ struct Placement {
         return Int(max(0, low))...Int(max(0, share > 0 ? high : 0))
     }
 
-    func overload(_ node: Int) -> Double { Double(load[node]) / max(shares.copies[node], 0.001) }
+    func relativeLoad(_ node: Int) -> Double { Double(load[node]) / max(shares.copies[node], 0.001) }
 
     /// Returns whether `from` would still be at least as loaded as `to`, relative to their shares, after
     /// moving one replica.
-    func isFairer(from: Int, to: Int) -> Bool {
+    func improvesBalance(from: Int, to: Int) -> Bool {
         Double(load[from] - 1) * shares.copies[to] >= Double(load[to] + 1) * shares.copies[from]
     }
 
@@ -165,10 +165,10 @@ struct Placement {
         guard limitsScatter else { return 0 }
         var excess = 0
         var newPeers = 0
-        for other in targets[partition] where other != old && shared[node][other] == nil {
+        for other in targets[partition] where other != old && sharedPartitionCounts[node][other] == nil {
             newPeers += 1
-            if shared[other].count >= limits.scatterWidthMax { excess += 1 }
+            if sharedPartitionCounts[other].count >= limits.scatterWidthMax { excess += 1 }
         }
-        return excess + max(0, min(newPeers, shared[node].count + newPeers - limits.scatterWidthMax))
+        return excess + max(0, min(newPeers, sharedPartitionCounts[node].count + newPeers - limits.scatterWidthMax))
     }
 }

@@ -112,7 +112,7 @@ extension Transition {
     /// Without this second step, R15 could not distinguish a rolled-back disk from a process that crashed
     /// before it stored its incarnation.
     mutating func confirm(_ instance: NodeIncarnation) throws(Refusal) {
-        let index = try check(instance.node, instance.incarnation)
+        let index = try validatedIndex(instance.node, instance.incarnation)
         let node = map.nodes[index]
         guard node.instance == instance else { throw .staleIncarnation(node.instance) }
         if node.isUp { return }
@@ -132,7 +132,7 @@ extension Transition {
     mutating func nodeDown(
         _ id: NodeID, _ incarnation: Incarnation, _ evidence: DownEvidence
     ) throws(Refusal) {
-        let index = try check(id, incarnation)
+        let index = try validatedIndex(id, incarnation)
         guard map.nodes[index].liveness != .down else { throw .notUp }
         let now = time
         changeNode(at: index) {
@@ -152,7 +152,7 @@ extension Transition {
     }
 
     mutating func drain(_ id: NodeID, _ incarnation: Incarnation, _ isDraining: Bool) throws(Refusal) {
-        let index = try check(id, incarnation)
+        let index = try validatedIndex(id, incarnation)
         guard map.nodes[index].isDraining != isDraining else { return }
         let now = time
         changeNode(at: index) {
@@ -163,7 +163,7 @@ extension Transition {
     }
 
     mutating func leave(_ id: NodeID, _ incarnation: Incarnation) throws(Refusal) {
-        let index = try check(id, incarnation)
+        let index = try validatedIndex(id, incarnation)
         guard !map.partitions.contains(where: { $0.holds(id) || $0.targets.contains(id) }) else {
             throw .holdsReplicas
         }
@@ -173,7 +173,7 @@ extension Transition {
     }
 
     /// Returns the node's index. Throws unless `incarnation` is its current incarnation.
-    private func check(_ id: NodeID, _ incarnation: Incarnation) throws(Refusal) -> Int {
+    private func validatedIndex(_ id: NodeID, _ incarnation: Incarnation) throws(Refusal) -> Int {
         guard let index = map.index(of: id) else { throw .unknownNode }
         guard map.nodes[index].incarnation == incarnation else {
             throw .staleIncarnation(map.nodes[index].instance)

@@ -15,7 +15,7 @@ extension Transition {
     ) throws(Refusal) {
         var skipsRevisionCheck = false
         if case .add = change, disabled.contains(.identitiesInChanges) { skipsRevisionCheck = true }
-        let number = try check(id, skipsRevisionCheck ? map[id]?.revision ?? revision : revision)
+        let number = try validatedIndex(id, skipsRevisionCheck ? map[id]?.revision ?? revision : revision)
         let partition = map.partitions[number]
         guard partition.epoch == epoch else { throw .staleEpoch(partition.epoch) }
         guard let owner = partition.owner else { throw .noOwner }
@@ -49,7 +49,7 @@ extension Transition {
     mutating func promote(
         _ id: PartitionID, _ revision: Revision, to instance: NodeIncarnation
     ) throws(Refusal) {
-        let number = try check(id, revision)
+        let number = try validatedIndex(id, revision)
         try checkGrantee(instance)
         var members = map.partitions[number].inSync
         if !members.contains(instance.replica) {
@@ -70,7 +70,7 @@ extension Transition {
     mutating func forcePromote(
         _ id: PartitionID, _ revision: Revision, to instance: NodeIncarnation, acceptsDataLoss: Bool
     ) throws(Refusal) {
-        let number = try check(id, revision)
+        let number = try validatedIndex(id, revision)
         guard acceptsDataLoss else { throw .dataLossNotAccepted }
         guard map.isOffline(map.partitions[number]) else { throw .notOffline }
         try checkGrantee(instance)
@@ -92,7 +92,7 @@ extension Transition {
     }
 
     mutating func addLearner(_ id: PartitionID, _ revision: Revision, _ replica: ReplicaID) throws(Refusal) {
-        let number = try check(id, revision)
+        let number = try validatedIndex(id, revision)
         let partition = map.partitions[number]
         guard let node = map[replica.node] else { throw .unknownNode }
         guard node.store == replica.store else { throw .staleIncarnation(node.instance) }
@@ -105,7 +105,7 @@ extension Transition {
     mutating func removeReplica(
         _ id: PartitionID, _ revision: Revision, _ replica: ReplicaID
     ) throws(Refusal) {
-        let number = try check(id, revision)
+        let number = try validatedIndex(id, revision)
         let partition = map.partitions[number]
         guard !partition.inSync.contains(replica) else { throw .isInSync }
         guard partition.learners.contains(replica) else { throw .notLearner }
@@ -127,7 +127,7 @@ extension Transition {
     }
 
     /// Returns the partition's index. Throws unless `revision` is its current revision.
-    private func check(_ id: PartitionID, _ revision: Revision) throws(Refusal) -> Int {
+    private func validatedIndex(_ id: PartitionID, _ revision: Revision) throws(Refusal) -> Int {
         guard let partition = map[id] else { throw .unknownPartition }
         guard partition.revision == revision else { throw .staleRevision(partition.revision) }
         return Int(id.rawValue)

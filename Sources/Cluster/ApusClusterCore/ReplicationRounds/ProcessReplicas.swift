@@ -105,7 +105,7 @@ package struct ProcessReplicas: Sendable {
         _ mark: LogMark, epochs: [EpochStart], epoch: Epoch, time: UInt64, of partition: PartitionID,
         now: UInt64
     ) {
-        note(time, of: partition)
+        recordLatestTime(time, of: partition)
         replication.handle(
             .snapshotInstalled(mark, epochs: epochs, epoch: epoch), of: partition, now: now)
     }
@@ -117,7 +117,7 @@ package struct ProcessReplicas: Sendable {
         let round = replication.finishRound(now: now)
         guard !round.isEmpty else { return nil }
         for case (let partition, .append(let records)) in round.writes {
-            if let last = records.last { note(timeOf(last), of: partition) }
+            if let last = records.last { recordLatestTime(timeOf(last), of: partition) }
         }
         return ReplicaRound(
             batch: round.batch, writes: round.writes, frames: round.frames,
@@ -132,7 +132,7 @@ package struct ProcessReplicas: Sendable {
         return action
     }
 
-    private mutating func note(_ time: UInt64, of partition: PartitionID) {
+    private mutating func recordLatestTime(_ time: UInt64, of partition: PartitionID) {
         let index = Int(partition.rawValue)
         times[index] = max(times[index], time)
     }

@@ -14,7 +14,7 @@ final class ConsensusDatabase {
     private let path: String
 
     /// Creates the database with a replica's initial state. The caller must sync the directory.
-    static func create(path: String, _ write: RecordedWrite, seal: Seal) throws(ConsensusStoreError) {
+    static func create(path: String, _ write: EncodedRaftWrite, seal: Seal) throws(ConsensusStoreError) {
         do {
             let connection = try Connection(path: path, create: true)
             try connection.pragma("page_size=4096")
@@ -64,7 +64,7 @@ final class ConsensusDatabase {
     // MARK: Writing
 
     /// Stores a write in one transaction, which is durable on return.
-    func commit(_ write: RecordedWrite, seal: Seal) throws(ConsensusStoreError) {
+    func commit(_ write: EncodedRaftWrite, seal: Seal) throws(ConsensusStoreError) {
         do {
             try Self.store(write, seal: seal, to: connection)
         } catch {
@@ -81,7 +81,7 @@ final class ConsensusDatabase {
     var logBytes: Int { connection.logPages * 4_096 }
 
     private static func store(
-        _ write: RecordedWrite, seal: Seal, to connection: Connection
+        _ write: EncodedRaftWrite, seal: Seal, to connection: Connection
     ) throws(SQLiteError) {
         try connection.transaction { () throws(SQLiteError) in
             func run(_ sql: String, _ number: UInt64, _ bytes: ArraySlice<UInt8>? = nil) throws(SQLiteError) {
@@ -125,7 +125,7 @@ final class ConsensusDatabase {
         } catch {
             throw ConsensusStoreError(error, path: path)
         }
-        guard answer == "ok" else { throw damage(answer ?? "SQLite's integrity check returned no result") }
+        guard answer == "ok" else { throw corruptionError(answer ?? "SQLite's integrity check returned no result") }
     }
 
     func readSeal() throws(ConsensusStoreError) -> Seal {
@@ -135,7 +135,7 @@ final class ConsensusDatabase {
 
     /// Reads the whole state and verifies it against the seal, which detects missing and outdated rows.
     func readState(_ seal: Seal) throws(ConsensusStoreError) -> (Raft.PersistentState, Ledger) {
-        var write = RecordedWrite(Raft.PersistentState())
+        var write = EncodedRaftWrite(Raft.PersistentState())
         let hardState = try row("SELECT id, record FROM hard_state", "the hard state")
         var snapshot: [UInt8] = []
         var chunks: UInt64 = 0
@@ -149,10 +149,10 @@ final class ConsensusDatabase {
             write.entries.append((index, record))
         }
         guard XXH64.hash(hardState) == seal.hardStateHash else {
-            throw damage("the hard state is outdated")
+            throw corruptionError("the hard state is outdated")
         }
         guard !misplaced, XXH64.hash(snapshot) == seal.snapshotHash else {
-            throw damage("the snapshot is outdated")
+            throw corruptionError("the snapshot is outdated")
         }
         var state = Raft.PersistentState()
         state.hardState = try decode("the hard state") { () throws(WireError) in try .decode(hardState) }
@@ -160,7 +160,7 @@ final class ConsensusDatabase {
         for (index, record) in write.entries {
             let entry = try decode("entry \(index)") { () throws(WireError) in try Raft.Entry.decode(record) }
             guard entry.index == index else {
-                throw damage("entry \(index) has the index \(entry.index)")
+                throw corruptionError("entry \(index) has the index \(entry.index)")
             }
             state.entries.append(entry)
         }
@@ -168,8 +168,8 @@ final class ConsensusDatabase {
             try state.check()
         } catch {
             switch error {
-            case .gap(let index): throw damage("an entry before \(index) is missing")
-            case .termOutOfOrder(let index): throw damage("the term of entry \(index) is out of order")
+            case .gap(let index): throw corruptionError("an entry before \(index) is missing")
+            case .termOutOfOrder(let index): throw corruptionError("the term of entry \(index) is out of order")
             }
         }
         (write.hardState, write.snapshot) = (hardState, snapshot)
@@ -177,7 +177,7 @@ final class ConsensusDatabase {
         var ledger = Ledger(replica: seal.replica, sequence: seal.sequence)
         try ledger.apply(write)
         guard ledger.seal == seal else {
-            throw damage(
+            throw corruptionError(
                 "found \(state.entries.count) entries, but \(seal.entryCount) were written")
         }
         return (state, ledger)
@@ -186,7 +186,7 @@ final class ConsensusDatabase {
     private func row(_ sql: String, _ what: String) throws(ConsensusStoreError) -> [UInt8] {
         var found: [[UInt8]] = []
         try forEachRow(sql) { _, bytes in found.append(bytes) }
-        guard found.count == 1 else { throw damage("\(what) is missing") }
+        guard found.count == 1 else { throw corruptionError("\(what) is missing") }
         return found[0]
     }
 
@@ -209,9 +209,9 @@ final class ConsensusDatabase {
             return try read()
         } catch {
             if case .version = error { throw .newerFormat(path: path, detail: "\(error)") }
-            throw damage("\(what): \(error)")
+            throw corruptionError("\(what): \(error)")
         }
     }
 
-    private func damage(_ detail: String) -> ConsensusStoreError { .damaged(path: path, detail: detail) }
+    private func corruptionError(_ detail: String) -> ConsensusStoreError { .damaged(path: path, detail: detail) }
 }

@@ -94,7 +94,7 @@ package final class ConsensusStore {
             for suffix in ["", "-wal", "-shm"] { try ConsensusFile.remove(file + suffix) }
         }
         var ledger = Ledger(replica: replica)
-        let write = RecordedWrite(initial)
+        let write = EncodedRaftWrite(initial)
         try ledger.apply(write)
         try ConsensusDatabase.create(path: temporary, write, seal: ledger.seal)
         try WitnessFile.create(path: witnessPath, ledger.seal)
@@ -110,7 +110,7 @@ package final class ConsensusStore {
     package func apply(_ write: Raft.Write) throws(ConsensusStoreError) {
         if let failure { throw failure }
         do throws(ConsensusStoreError) {
-            let recorded = RecordedWrite(write)
+            let recorded = EncodedRaftWrite(write)
             let next = try ledger.following(recorded)
             try database.commit(recorded, seal: next.seal)
             try witness.write(next.seal)

@@ -2,7 +2,7 @@ import ApusBase
 import ApusClusterCore
 
 /// A Raft write, encoded as database rows. The `Seal` hashes these encoded bytes.
-struct RecordedWrite {
+struct EncodedRaftWrite {
     var hardState: [UInt8]?
     var snapshot: [UInt8]?
     /// The snapshot's last index, after which an empty log continues.
@@ -46,7 +46,7 @@ struct Ledger {
     }
 
     /// Updates the hashes for a write. The steps and their order must match `Raft.PersistentState.apply`.
-    mutating func apply(_ write: RecordedWrite) throws(ConsensusStoreError) {
+    mutating func apply(_ write: EncodedRaftWrite) throws(ConsensusStoreError) {
         if let record = write.hardState { seal.hardStateHash = XXH64.hash(record) }
         if let record = write.snapshot { seal.snapshotHash = XXH64.hash(record) }
         snapshotIndex = write.snapshotIndex ?? snapshotIndex
@@ -76,7 +76,7 @@ struct Ledger {
     }
 
     /// Returns the ledger after one more transaction.
-    func following(_ write: RecordedWrite) throws(ConsensusStoreError) -> Ledger {
+    func following(_ write: EncodedRaftWrite) throws(ConsensusStoreError) -> Ledger {
         var next = self
         try next.apply(write)
         next.seal.sequence += 1

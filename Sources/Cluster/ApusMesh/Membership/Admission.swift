@@ -15,7 +15,7 @@ struct Admission: Sendable {
     /// Once the node has started, the control plane rejects replays (R15).
     func admit(_ bytes: [UInt8], at now: Timestamp) async throws(ActorError) -> [UInt8] {
         guard let authority = directory.authority else { throw await notFounder }
-        let (request, details, memberKey) = try checked(bytes)
+        let (request, details, memberKey) = try verifyRequest(bytes)
         guard let map = await control.currentMap() else { throw .noMap }
         guard details.formats.canRead(map.constants.formats) else {
             throw .notAdmitted("\(Refusal.oldProgram)")
@@ -25,7 +25,7 @@ struct Admission: Sendable {
         try changeTokens { table in
             _ = try table.use(request.tokenID, by: details.store, at: now)
         }
-        let node = try await assign(details, map)
+        let node = try await assignNodeID(details, map)
         let certificate: Certificate
         do throws(CertificateError) {
             certificate = try authority.issue(to: node, for: request.request, at: now)
@@ -40,7 +40,7 @@ struct Admission: Sendable {
     }
 
     /// Decodes a join request and verifies that its sender knows the token.
-    private func checked(
+    private func verifyRequest(
         _ bytes: [UInt8]
     ) throws(ActorError) -> (JoinRequest, JoinDetails, memberKey: [UInt8]) {
         let request: JoinRequest
@@ -71,7 +71,7 @@ struct Admission: Sendable {
             : "\(Refusal.oldProgram)"
     }
 
-    private func assign(
+    private func assignNodeID(
         _ details: JoinDetails, _ map: ClusterMap
     ) async throws(ActorError) -> NodeID {
         let registration = Registration(

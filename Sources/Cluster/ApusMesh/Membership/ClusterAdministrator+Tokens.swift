@@ -9,10 +9,10 @@ extension ClusterAdministrator {
     static let defaultTokenUses = 1
 
     func createToken(
-        _ wanted: ClusterRequest.CreateToken, _ admission: Admission
+        _ request: ClusterRequest.CreateToken, _ admission: Admission
     ) async throws(ActorError) -> TokensDocument.Token {
-        let seconds = wanted.validSeconds ?? Self.defaultTokenSeconds
-        let uses = wanted.uses ?? Self.defaultTokenUses
+        let seconds = request.validSeconds ?? Self.defaultTokenSeconds
+        let uses = request.uses ?? Self.defaultTokenUses
         guard 1...Self.tokenSecondsMax ~= seconds, 1...JoinTokenTable.usesMax ~= uses else {
             throw .invalidCommand(
                 """

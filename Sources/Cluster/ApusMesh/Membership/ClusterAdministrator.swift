@@ -189,35 +189,35 @@ package final class ClusterAdministrator: ClusterAdministration {
         return document
     }
 
-    private func initialize(_ wanted: ClusterRequest.Initialize) throws(ActorError) {
+    private func initialize(_ request: ClusterRequest.Initialize) throws(ActorError) {
         var founding = BootstrapOptions()
-        founding.partitions = wanted.partitions ?? founding.partitions
+        founding.partitions = request.partitions ?? founding.partitions
         // Start from the settings of a staged backup, if there is one. Read errors are ignored here, because
         // the bootstrap below reports them.
         if let restored = try? StagedBackup(directory: directory.path).origin()?.settings {
             founding.settings = founding.settings.applying(try Self.read(Payload(restored)))
-            founding.settings.inSyncMin = min(founding.settings.inSyncMin, wanted.replicationFactor ?? .max)
+            founding.settings.inSyncMin = min(founding.settings.inSyncMin, request.replicationFactor ?? .max)
         }
         founding.settings = founding.settings.applying(
             .init(
-                replicationFactor: wanted.replicationFactor, inSyncMin: wanted.inSyncMin,
-                voters: wanted.voters))
+                replicationFactor: request.replicationFactor, inSyncMin: request.inSyncMin,
+                voters: request.voters))
         do throws(MembershipError) { _ = try found(founding) } catch { throw ActorError(error) }
     }
 
-    private func join(_ wanted: ClusterRequest.Join) async throws(ActorError) {
+    private func join(_ request: ClusterRequest.Join) async throws(ActorError) {
         do throws(MembershipError) {
             let token = try mappingCertificateError { () throws(CertificateError) in
-                try JoinToken(text: wanted.token)
+                try JoinToken(text: request.token)
             }
-            _ = try await join(wanted.seed, with: token)
+            _ = try await join(request.seed, with: token)
         } catch { throw ActorError(error) }
     }
 
     private func admit(
-        _ wanted: ClusterRequest.Admission, _ admission: Admission
+        _ request: ClusterRequest.Admission, _ admission: Admission
     ) async throws(ActorError) -> ClusterRequest.Admission {
-        guard let data = Data(base64Encoded: wanted.data) else {
+        guard let data = Data(base64Encoded: request.data) else {
             throw .invalidCommand("the join request is not base64")
         }
         let answer = try await admission.admit(Array(data), at: clock())

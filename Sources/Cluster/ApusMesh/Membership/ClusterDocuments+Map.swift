@@ -90,10 +90,10 @@ extension PartitionsDocument {
 
 extension ClusterSettings {
     /// Returns these settings with the specified values replaced.
-    func applying(_ wanted: ClusterRequest.Settings) -> ClusterSettings {
+    func applying(_ request: ClusterRequest.Settings) -> ClusterSettings {
         ClusterSettings(
-            replicationFactor: wanted.replicationFactor ?? replicationFactor,
-            inSyncMin: wanted.inSyncMin ?? inSyncMin, voterTarget: wanted.voters ?? voterTarget)
+            replicationFactor: request.replicationFactor ?? replicationFactor,
+            inSyncMin: request.inSyncMin ?? inSyncMin, voterTarget: request.voters ?? voterTarget)
     }
 
     /// The JSON form, which backups store.

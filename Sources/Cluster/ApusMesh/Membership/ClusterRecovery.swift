@@ -93,15 +93,15 @@ package struct ClusterRecovery: Sendable {
         if let bytes = try StoreFile.read(MemberFiles(directory).mapPath),
             case .snapshot(let saved)? = try? MapUpdate.decode(bytes)
         {
-            consider(saved)
+            adoptIfNewer(saved)
         }
-        do { consider(try Self.replayControlLog(in: directory, of: identity)) } catch {
+        do { adoptIfNewer(try Self.replayControlLog(in: directory, of: identity)) } catch {
             warnings.append("cannot read the control log in \(directory): \(error)")
         }
         return found
     }
 
-    private mutating func consider(_ other: ClusterMap?) {
+    private mutating func adoptIfNewer(_ other: ClusterMap?) {
         if let other, map.map({ $0.version < other.version }) ?? true { map = other }
     }
 

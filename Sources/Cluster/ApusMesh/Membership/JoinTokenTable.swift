@@ -55,7 +55,7 @@ package struct JoinTokenTable: Hashable, Sendable {
     package init() {}
 
     package mutating func add(_ entry: Entry, at now: Timestamp) throws(Refusal) {
-        forgetExpired(at: now)
+        removeExpired(at: now)
         guard entries.count < Self.tokensMax else { throw .full }
         entries.append(entry)
     }
@@ -88,7 +88,7 @@ package struct JoinTokenTable: Hashable, Sendable {
     }
 
     /// Removes tokens one day after they expire. Until then, they are reported as expired instead of unknown.
-    private mutating func forgetExpired(at now: Timestamp) {
+    private mutating func removeExpired(at now: Timestamp) {
         entries.removeAll { $0.expiresAt + .seconds(86_400) <= now }
     }
 }

@@ -5,10 +5,10 @@ import ApusProtocol
 /// Draining and removing nodes, and changing the replication settings (`docs/operating/cluster.md`).
 extension MapCommands {
     /// Starts or cancels draining a node. The controller moves a draining node's replicas elsewhere.
-    func drain(_ wanted: ClusterRequest.Drain) async throws(ActorError) -> DoneDocument {
-        let id = NodeID(rawValue: wanted.node)
-        let drains = wanted.undo != true
-        return try await change { (map) throws(ActorError) in
+    func drain(_ request: ClusterRequest.Drain) async throws(ActorError) -> DoneDocument {
+        let id = NodeID(rawValue: request.node)
+        let drains = request.undo != true
+        return try await proposeChange { (map) throws(ActorError) in
             guard let node = map[id] else { throw Self.unknown(id) }
             guard node.isDraining != drains else {
                 return .done(
@@ -37,9 +37,9 @@ extension MapCommands {
     }
 
     /// Changes the replication settings. The controller then adds or removes replicas and voters.
-    func configure(_ wanted: ClusterRequest.Settings) async throws(ActorError) -> DoneDocument {
-        try await change { (map) throws(ActorError) in
-            let (old, new) = (map.settings, map.settings.applying(wanted))
+    func configure(_ request: ClusterRequest.Settings) async throws(ActorError) -> DoneDocument {
+        try await proposeChange { (map) throws(ActorError) in
+            let (old, new) = (map.settings, map.settings.applying(request))
             guard new.isValid else { throw .invalidCommand(MemberDirectory.invalidSettingsMessage) }
             let usable = map.nodes.count { $0.isUp && !$0.isDraining && $0.profile.weight > 0 }
             guard new.replicationFactor <= max(usable, old.replicationFactor) else {
@@ -66,9 +66,9 @@ extension MapCommands {
     }
 
     /// Removes a drained node from the cluster.
-    func leave(_ wanted: ClusterRequest.Leave) async throws(ActorError) -> DoneDocument {
-        let id = NodeID(rawValue: wanted.node)
-        return try await change { (map) throws(ActorError) in
+    func leave(_ request: ClusterRequest.Leave) async throws(ActorError) -> DoneDocument {
+        let id = NodeID(rawValue: request.node)
+        return try await proposeChange { (map) throws(ActorError) in
             guard let node = map[id] else { throw Self.unknown(id) }
             let held = map.partitions.count { $0.holds(id) || $0.targets.contains(id) }
             if node.liveness == .down, held > 0 || map.voters.holds(id) {

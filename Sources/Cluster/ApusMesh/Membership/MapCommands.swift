@@ -33,14 +33,14 @@ struct MapCommands: Sendable {
     }
 
     /// Declares a node down at the operator's request. The controller then reassigns its partitions.
-    func down(_ wanted: ClusterRequest.Down) async throws(ActorError) -> DoneDocument {
-        let id = NodeID(rawValue: wanted.node)
-        return try await change { (map) throws(ActorError) in
+    func down(_ request: ClusterRequest.Down) async throws(ActorError) -> DoneDocument {
+        let id = NodeID(rawValue: request.node)
+        return try await proposeChange { (map) throws(ActorError) in
             guard let node = map[id] else { throw Self.unknown(id) }
             guard node.liveness != .down else {
                 return .done("node \(id.rawValue) is already declared down")
             }
-            guard map.voters.voters != [node.replica] || wanted.onlyVoter == true else {
+            guard map.voters.voters != [node.replica] || request.onlyVoter == true else {
                 throw .refused(
                     """
                     node \(id.rawValue) is the only voter and is still responding; if you declare it \
@@ -67,9 +67,9 @@ struct MapCommands: Sendable {
 
     /// Makes a node the owner of a partition. The node needs an in-sync replica unless the operator accepts
     /// data loss.
-    func promote(_ wanted: ClusterRequest.Promote) async throws(ActorError) -> DoneDocument {
-        let (id, target) = (PartitionID(rawValue: wanted.partition), NodeID(rawValue: wanted.node))
-        return try await change { (map) throws(ActorError) in
+    func promote(_ request: ClusterRequest.Promote) async throws(ActorError) -> DoneDocument {
+        let (id, target) = (PartitionID(rawValue: request.partition), NodeID(rawValue: request.node))
+        return try await proposeChange { (map) throws(ActorError) in
             guard let partition = map[id] else { throw Self.unknown(id, in: map) }
             guard let node = map[target] else { throw Self.unknown(target) }
             if partition.owner == node.instance {
@@ -80,7 +80,7 @@ struct MapCommands: Sendable {
             {
                 return .propose(command, sentence)
             }
-            guard wanted.acceptDataLoss == true else {
+            guard request.acceptDataLoss == true else {
                 let members = partition.inSync.map { "\($0.node.rawValue)" }.joined(separator: ", ")
                 throw .refused(
                     """
@@ -98,10 +98,10 @@ struct MapCommands: Sendable {
     }
 
     /// Sets the target nodes of a partition. The controller then moves its replicas.
-    func move(_ wanted: ClusterRequest.Move) async throws(ActorError) -> DoneDocument {
-        let id = PartitionID(rawValue: wanted.partition)
-        let targets = wanted.nodes.map { NodeID(rawValue: $0) }
-        return try await change { (map) throws(ActorError) in
+    func move(_ request: ClusterRequest.Move) async throws(ActorError) -> DoneDocument {
+        let id = PartitionID(rawValue: request.partition)
+        let targets = request.nodes.map { NodeID(rawValue: $0) }
+        return try await proposeChange { (map) throws(ActorError) in
             guard let partition = map[id] else { throw Self.unknown(id, in: map) }
             guard targets.count == Set(targets).count, targets.count == map.settings.replicationFactor else {
                 throw .invalidCommand(
@@ -148,7 +148,7 @@ struct MapCommands: Sendable {
     }
 
     /// Builds a command from the latest map and proposes it. Retries if the map changed in the meantime.
-    func change(
+    func proposeChange(
         _ make: (ClusterMap) throws(ActorError) -> Step
     ) async throws(ActorError) -> DoneDocument {
         for attempt in 1... {

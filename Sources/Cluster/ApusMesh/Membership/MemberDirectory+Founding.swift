@@ -26,11 +26,11 @@ extension MemberDirectory {
         _ founding: BootstrapOptions, profile: NodeProfile, at now: Timestamp
     ) throws(MembershipError) -> Membership {
         try withExclusiveAttempt { () throws(MembershipError) in
-            let address = try Self.checked(profile)
+            let address = try Self.validatedMeshAddress(profile)
             guard founding.settings.isValid else { throw .invalid(Self.invalidSettingsMessage) }
             var generator = SystemRandomNumberGenerator()
             let seed: (UInt64, UInt64) = (generator.next(), generator.next())
-            let restored = try stored { () throws(StoreError) in try StagedBackup(directory: path).origin()
+            let restored = try mappingStoreError { () throws(StoreError) in try StagedBackup(directory: path).origin()
             }
             guard let ring = restored?.ring ?? HashRing(partitionCount: founding.partitions, seed: seed)
             else {
@@ -45,7 +45,7 @@ extension MemberDirectory {
             let store = try files.beginDraft()
             let constants = ClusterConstants(
                 cluster: restored?.cluster ?? .random(using: &generator), ring: ring, formats: .ofThisProgram)
-            let first = try Self.firstState(
+            let first = try Self.initialRaftState(
                 constants, founding.settings, store, profile, grants: try restoredGrants(), at: now)
             let record = MembershipRecord(
                 origin: .founded, constants: constants, node: first.node, store: store)
@@ -72,7 +72,7 @@ extension MemberDirectory {
         """
 
     /// Validates the profile and returns its mesh address.
-    static func checked(_ profile: NodeProfile) throws(MembershipError) -> MeshAddress {
+    static func validatedMeshAddress(_ profile: NodeProfile) throws(MembershipError) -> MeshAddress {
         guard profile.isValid else {
             throw .invalid("an address or the zone exceeds the limit of \(NodeProfile.textBytesMax) bytes")
         }
@@ -88,7 +88,7 @@ extension MemberDirectory {
 
     /// Returns the access tokens of the backup that is being restored into this directory.
     private func restoredGrants() throws(MembershipError) -> [AccessGrant] {
-        let bytes = try stored { () throws(StoreError) in try StagedBackup(directory: path).accessTokens() }
+        let bytes = try mappingStoreError { () throws(StoreError) in try StagedBackup(directory: path).accessTokens() }
         guard let bytes else { return [] }
         do { return try AccessTable.decode(bytes).grants } catch {
             throw .invalid("cannot read the restored access tokens in \(path): \(error)")
@@ -96,7 +96,7 @@ extension MemberDirectory {
     }
 
     /// Builds the initial Raft state of the first voter.
-    private static func firstState(
+    private static func initialRaftState(
         _ constants: ClusterConstants, _ settings: ClusterSettings, _ store: StoreID,
         _ profile: NodeProfile, grants: [AccessGrant], at now: Timestamp
     ) throws(MembershipError) -> (node: NodeID, state: Raft.PersistentState) {
@@ -147,7 +147,7 @@ extension MemberDirectory {
             _ = try ConsensusStore.open(
                 directory: consensusDirectory, replica: replica, creating: consensus)
         } catch { throw .consensus(error) }
-        try stored { () throws(StoreError) in
+        try mappingStoreError { () throws(StoreError) in
             try PartitionStore.format(directory: path, as: record.storeIdentity, holding: lock)
         }
     }

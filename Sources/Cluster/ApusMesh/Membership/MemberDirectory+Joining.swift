@@ -32,8 +32,8 @@ extension MemberDirectory {
     package func join(
         with token: JoinToken, at seed: String, profile: NodeProfile, over caller: some SeedCaller
     ) async throws(MembershipError) -> Membership {
-        _ = try Self.checked(profile)
-        let restored = try stored { () throws(StoreError) in try StagedBackup(directory: path).origin() }
+        _ = try Self.validatedMeshAddress(profile)
+        let restored = try mappingStoreError { () throws(StoreError) in try StagedBackup(directory: path).origin() }
         guard restored == nil else {
             throw .invalid(
                 """
@@ -77,14 +77,14 @@ extension MemberDirectory {
             let body = ClusterRequest.Admission(data: Data(request.encoded).base64EncodedString())
             reply = try await caller.post(
                 Array(try JSONEncoder().encode(body)), to: "/cluster/admit", at: seed)
-        } catch { throw .seed(seed, reason: Self.printable("\(error)")) }
+        } catch { throw .seed(seed, reason: Self.sanitizedForLog("\(error)")) }
         guard reply.status == 200 else {
             guard let failure = try? JSONDecoder().decode(ErrorResponseBody.self, from: Data(reply.body))
             else {
                 throw .seed(
                     seed, reason: "it returned status \(reply.status) and does not appear to be an Apus node")
             }
-            let sentence = Self.printable(failure.error.message)
+            let sentence = Self.sanitizedForLog(failure.error.message)
             guard reply.status < 500, reply.status != 429 else { throw .unavailable(seed, reason: sentence) }
             throw .refused(sentence)
         }
@@ -115,7 +115,7 @@ extension MemberDirectory {
     }
 
     /// Sanitizes untrusted text for logs and terminals: removes control characters and limits the length.
-    private static func printable(_ text: String) -> String {
+    private static func sanitizedForLog(_ text: String) -> String {
         String(
             text.prefix(600).map {
                 $0.unicodeScalars.contains { $0.value < 0x20 || $0.value == 0x7F } ? " " : $0

@@ -35,7 +35,7 @@ package final class MemberDirectory: Sendable {
     ///
     /// - Throws: `.inUse` if the directory has data but no membership, such as the data of a single node.
     package static func open(_ path: String) throws(MembershipError) -> MemberDirectory {
-        let lock = try stored { () throws(StoreError) in
+        let lock = try mappingStoreError { () throws(StoreError) in
             try StoreFile.createDirectory(path)
             try StoreFile.createDirectory(path + "/cluster")
             return try DirectoryLock(directory: path)
@@ -70,7 +70,7 @@ package final class MemberDirectory: Sendable {
     }
 
     /// Saves the voters' addresses for the next startup. Blocks on disk I/O if they have changed.
-    package func rememberPeers(of map: ClusterMap) throws(MembershipError) {
+    package func savePeers(of map: ClusterMap) throws(MembershipError) {
         let peers = map.peers
         try state.withLock { (state) throws(MembershipError) in
             guard let known = state.membership?.peers, !peers.isEmpty, peers != known else { return }
@@ -82,7 +82,7 @@ package final class MemberDirectory: Sendable {
     /// Saves the map for an offline recovery, unless this node has it in its control log. Blocks on disk I/O.
     package func remember(_ map: ClusterMap) throws(MembershipError) {
         guard let node = membership?.record.node, !map.voters.holds(node) else { return }
-        try stored { () throws(StoreError) in
+        try mappingStoreError { () throws(StoreError) in
             try StoreFile.replace(MemberFiles(path).mapPath, with: MapUpdate.snapshot(map).encoded())
         }
     }

@@ -102,6 +102,6 @@ func mappingCertificateError<Value>(
     do { return try body() } catch { throw .certificate(error) }
 }
 
-func stored<Value>(_ body: () throws(StoreError) -> Value) throws(MembershipError) -> Value {
+func mappingStoreError<Value>(_ body: () throws(StoreError) -> Value) throws(MembershipError) -> Value {
     do { return try body() } catch { throw .store(error) }
 }

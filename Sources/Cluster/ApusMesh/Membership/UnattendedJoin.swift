@@ -48,7 +48,7 @@ package struct UnattendedJoin: Sendable {
         _ administrator: ClusterAdministrator, _ announce: @Sendable (String) -> Void,
         _ sleep: @Sendable (Duration) async throws -> Void
     ) async throws -> JoinToken? {
-        for look in 0... {
+        for poll in 0... {
             if administrator.directory.membership != nil { return nil }
             if let text = try? String(contentsOfFile: tokenFile, encoding: .utf8) {
                 let word = text.trimmingCharacters(in: .whitespacesAndNewlines)
@@ -59,7 +59,7 @@ package struct UnattendedJoin: Sendable {
                     }
                 }
             }
-            if look % Self.pollsPerMessage == 0 {
+            if poll % Self.pollsPerMessage == 0 {
                 announce("waiting for the join token in \(tokenFile); create one with `apus cluster token`")
             }
             try await sleep(Self.pause)

@@ -71,7 +71,7 @@ final class MeshConnection {
         sendOutput(of: session, plainBytes: 0)
         switch progress {
         case .waiting: break
-        case .failed: fail(TLSFailure.sentence(session.handle), isTLSError: true)
+        case .failed: fail(TLSFailure.message(session.handle), isTLSError: true)
         case .done:
             guard state == .securing else { return }
             guard let identity = Certificate.identity(ofPeerIn: session) else {
@@ -139,15 +139,15 @@ final class MeshConnection {
 
     // MARK: Closing
 
-    /// Closes the connection and notifies the transport. `sentence` is the error message, or nil if the peer
+    /// Closes the connection and notifies the transport. `message` is the error message, or nil if the peer
     /// closed it.
-    private func fail(_ sentence: String?, isTLSError: Bool = false) {
+    private func fail(_ message: String?, isTLSError: Bool = false) {
         guard state != .closing, let transport else { return }
         close()
-        if isTLSError, let sentence {
-            transport.linkNotSecured(id, sentence)
+        if isTLSError, let message {
+            transport.linkTLSFailed(id, message)
         } else {
-            transport.linkEnded(id, sentence)
+            transport.linkEnded(id, message)
         }
     }
 
@@ -165,11 +165,11 @@ extension MeshConnection: TCPSocketOwner {
         if state == .connecting { begin() }
     }
 
-    func socketSpace() -> UnsafeMutableRawBufferPointer { buffers.incoming }
+    func socketReadBuffer() -> UnsafeMutableRawBufferPointer { buffers.incoming }
 
     func socketEnded() { fail(nil) }
 
-    func socketFailed(_ sentence: String) { fail(sentence) }
+    func socketFailed(_ message: String) { fail(message) }
 
     func socketReceived(_ bytes: UnsafeRawBufferPointer) {
         guard let session else {
@@ -188,9 +188,9 @@ extension MeshConnection: TCPSocketOwner {
                 return
             case .closed: return fail(nil)
             case .failed:
-                let sentence = TLSFailure.sentence(session.handle)
+                let message = TLSFailure.message(session.handle)
                 sendOutput(of: session, plainBytes: 0)
-                return fail(sentence, isTLSError: true)
+                return fail(message, isTLSError: true)
             }
         }
     }

@@ -17,8 +17,8 @@ extension MeshTransport {
 
     nonisolated func linkWrote(_ id: LinkID, _ bytes: Int) { assumeIsolated { $0.wrote(id, bytes) } }
 
-    nonisolated func linkNotSecured(_ id: LinkID, _ sentence: String) {
-        assumeIsolated { $0.notSecured(id, sentence) }
+    nonisolated func linkTLSFailed(_ id: LinkID, _ message: String) {
+        assumeIsolated { $0.tlsFailed(id, message) }
     }
 
     nonisolated func linkEnded(_ id: LinkID, _ failure: String?) { assumeIsolated { $0.ended(id, failure) } }
@@ -32,7 +32,7 @@ extension MeshTransport: TCPListenerOwner {
     ) {
         // Safe: the pointer is used only during this synchronous call, on the same thread.
         nonisolated(unsafe) let stream = stream
-        assumeIsolated { $0.arrived(on: stream) }
+        assumeIsolated { $0.acceptConnection(on: stream) }
     }
 
     package nonisolated func listenerClosed() { handleClosed() }

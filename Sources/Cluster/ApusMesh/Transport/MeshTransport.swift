@@ -28,11 +28,11 @@ package actor MeshTransport {
     private var listener: TCPListener?
     private let buffers = SharedBuffers()
     /// Links with bytes to write at the end of this round.
-    private var unflushed: [LinkID] = []
-    private var waiting: [MeshEffect] = []
+    private var linksToFlush: [LinkID] = []
+    private var deferredEffects: [MeshEffect] = []
     private var isPerforming = false
     private var deadlineTimer: LoopTimer?
-    private var armedFor: Duration?
+    private var armedDeadline: Duration?
     private var timers: [MeshTimer: LoopTimer] = [:]
     private var lastTimer = MeshTimer(rawValue: 0)
     /// The number of sockets that libuv has not released yet.
@@ -187,18 +187,18 @@ package actor MeshTransport {
 
     func handle(_ input: MeshInput) {
         perform(core.handle(input, now: EventLoop.now, random: &random))
-        arm()
+        armDeadlineTimer()
     }
 
     /// Performs effects in order. Effects from reentrant calls are deferred until the current ones are done.
     private func perform(_ effects: [MeshEffect]) {
         if effects.isEmpty { return }
-        guard !isPerforming else { return waiting.append(contentsOf: effects) }
+        guard !isPerforming else { return deferredEffects.append(contentsOf: effects) }
         isPerforming = true
         for effect in effects { perform(effect) }
-        while !waiting.isEmpty {
-            let next = waiting
-            waiting = []
+        while !deferredEffects.isEmpty {
+            let next = deferredEffects
+            deferredEffects = []
             for effect in next { perform(effect) }
         }
         isPerforming = false
@@ -211,7 +211,7 @@ package actor MeshTransport {
             if event == .stopped { closeIfDone() }
         case .flush(let id): scheduleFlush(id)
         case .dial(let id, let address):
-            switch make(isDialler: true) {
+            switch makeConnection(isDialler: true) {
             case .success(let connection):
                 connection.id = id
                 connections[id] = connection
@@ -224,7 +224,7 @@ package actor MeshTransport {
         }
     }
 
-    private func make(isDialler: Bool) -> Result<MeshConnection, CertificateError> {
+    private func makeConnection(isDialler: Bool) -> Result<MeshConnection, CertificateError> {
         do throws(CertificateError) {
             let connection = try MeshConnection(
                 of: self, context: context, isDialler: isDialler, buffers: buffers)
@@ -237,20 +237,20 @@ package actor MeshTransport {
     private func scheduleFlush(_ id: LinkID) {
         guard let connection = connections[id], !connection.isFlushScheduled else { return }
         connection.isFlushScheduled = true
-        unflushed.append(id)
-        guard unflushed.count == 1 else { return }
+        linksToFlush.append(id)
+        guard linksToFlush.count == 1 else { return }
         loop.thread.atEndOfRound { [self] in assumeIsolated { $0.flush() } }
     }
 
     private func flush() {
-        let ids = unflushed
-        unflushed = []
+        let ids = linksToFlush
+        linksToFlush = []
         for id in ids {
             guard let connection = connections[id] else { continue }
             connection.isFlushScheduled = false
             flush(connection)
         }
-        arm()
+        armDeadlineTimer()
     }
 
     private func flush(_ connection: MeshConnection) {
@@ -267,16 +267,16 @@ package actor MeshTransport {
     }
 
     /// Sets the deadline timer to the core's next deadline.
-    private func arm() {
-        guard core.nextDeadline != armedFor else { return }
-        armedFor = core.nextDeadline
-        guard let deadline = armedFor else { return }
+    private func armDeadlineTimer() {
+        guard core.nextDeadline != armedDeadline else { return }
+        armedDeadline = core.nextDeadline
+        guard let deadline = armedDeadline else { return }
         let timer =
             deadlineTimer
             ?? LoopTimer(on: loop.thread) { [self] in
                 assumeIsolated { transport in
                     // libuv's cached time lags, so the timer can fire early. The tick then only rearms it.
-                    transport.armedFor = nil
+                    transport.armedDeadline = nil
                     transport.handle(.tick)
                 }
             }
@@ -297,7 +297,7 @@ package actor MeshTransport {
 
     func received(_ id: LinkID, _ bytes: UnsafeRawBufferPointer) {
         perform(core.received(bytes, on: id, now: EventLoop.now, random: &random))
-        arm()
+        armDeadlineTimer()
     }
 
     func ended(_ id: LinkID, _ failure: String?) {
@@ -305,9 +305,9 @@ package actor MeshTransport {
         handle(.ended(id, failure: failure))
     }
 
-    func notSecured(_ id: LinkID, _ sentence: String) {
+    func tlsFailed(_ id: LinkID, _ message: String) {
         connections[id] = nil
-        handle(.notSecured(id, sentence))
+        handle(.tlsFailed(id, message))
     }
 
     func wrote(_ id: LinkID, _ bytes: Int) {
@@ -315,15 +315,15 @@ package actor MeshTransport {
         scheduleFlush(id)
     }
 
-    func arrived(on stream: UnsafeMutablePointer<uv_stream_t>) {
-        guard case .success(let connection) = make(isDialler: false) else { return }
+    func acceptConnection(on stream: UnsafeMutablePointer<uv_stream_t>) {
+        guard case .success(let connection) = makeConnection(isDialler: false) else { return }
         guard connection.accept(from: stream),
             let id = core.accept(from: connection.peerAddress, now: EventLoop.now)
         else { return connection.close() }
         connection.id = id
         connections[id] = connection
         connection.begin()
-        arm()
+        armDeadlineTimer()
     }
 
     func handleReleased() {

@@ -42,7 +42,7 @@ package struct SnapshotReceiver: Hashable, Sendable {
     private let settings: SnapshotSettings
     private var quietTicks = 0
     /// The index of the next chunk to accept.
-    private var expected = 0
+    private var nextChunkIndex = 0
     package private(set) var written = 0
     private var isInstalling = false
     private var hasEnded = false
@@ -60,9 +60,9 @@ package struct SnapshotReceiver: Hashable, Sendable {
         case .message(let message):
             guard message.partition == header.partition, message.id == header.id else { return [] }
             quietTicks = 0
-            return take(message)
+            return handleMessage(message)
         case .written(let next):
-            guard next > written, next <= expected else { return [] }
+            guard next > written, next <= nextChunkIndex else { return [] }
             written = next
             let answer = [answer(.received(next: next))]
             guard written == header.chunkCount else { return answer }
@@ -80,13 +80,13 @@ package struct SnapshotReceiver: Hashable, Sendable {
         }
     }
 
-    private mutating func take(_ message: SnapshotMessage) -> [Effect] {
+    private mutating func handleMessage(_ message: SnapshotMessage) -> [Effect] {
         switch message {
-        case .offer: return [answer(.accepted(next: expected))]
+        case .offer: return [answer(.accepted(next: nextChunkIndex))]
         case .chunk(_, _, let chunk):
             // Ignore out-of-order chunks from around a reconnection. The sender resends any that are missing.
-            guard chunk.index == expected, !isInstalling else { return [] }
-            expected += 1
+            guard chunk.index == nextChunkIndex, !isInstalling else { return [] }
+            nextChunkIndex += 1
             return [.write(chunk)]
         case .end: return isInstalling ? [] : end(.abandoned, replying: nil)
         }

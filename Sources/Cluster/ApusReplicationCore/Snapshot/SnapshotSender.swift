@@ -71,7 +71,7 @@ package struct SnapshotSender: Hashable, Sendable {
         case .answer(let answer):
             guard answer.partition == header.partition, answer.id == header.id, isLinked else { return [] }
             quietTicks = 0
-            return take(answer.body)
+            return handleReply(answer.body)
         case .chunk(let chunk): return read(chunk)
         case .broken: return end(.broken)
         case .tick: return tick()
@@ -80,7 +80,7 @@ package struct SnapshotSender: Hashable, Sendable {
 
     private func offer() -> [Effect] { [.send(.offer(header))] }
 
-    private mutating func take(_ answer: SnapshotReply.Body) -> [Effect] {
+    private mutating func handleReply(_ answer: SnapshotReply.Body) -> [Effect] {
         switch answer {
         case .accepted(let next):
             guard next <= header.chunkCount else { return end(.refused(.failed)) }

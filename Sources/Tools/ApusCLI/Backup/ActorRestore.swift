@@ -165,7 +165,7 @@ struct ActorRestore {
         var image = image
         // Drop pending calls so that the run repeats them. Their replies may already have been consumed, in
         // which case the run would wait forever.
-        image.items.removeAll { $0.openCall != nil }
+        image.items.removeAll { $0.pendingCallTarget != nil }
         var parts = image.pieces
         if parts.count == 1 {
             // The blobs are restored between the head, which creates the actor, and the last piece.
@@ -189,7 +189,7 @@ struct ActorRestore {
         let parked: SteeringOutcome
         do { parked = try await steer(.park(reason: Self.parkingReason)) } catch {
             guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
-            try await replaced.keep(ActorImage(), isUndo: isUndo, staysParked: false)
+            try await replaced.save(ActorImage(), isUndo: isUndo, staysParked: false)
             return (false, true)
         }
         // Resume an unfinished restore only if the actor is still parked by a restore. If an operator has
@@ -206,7 +206,7 @@ struct ActorRestore {
             // Fail now if the current image is too large for `--undo` to restore later.
             _ = try Self.pieces(of: image)
             try check(image)
-            try await replaced.keep(image, isUndo: isUndo, staysParked: staysParked)
+            try await replaced.save(image, isUndo: isUndo, staysParked: staysParked)
         } catch {
             // If the actor is partly restored, an interrupted restore that used another backup folder has
             // already saved the original image there.
@@ -262,13 +262,13 @@ extension ActorImage {
             """,
             "newer actions lose their effects, including a chat's unanswered prompts; all streams end",
         ]
-        return lines + items.compactMap(\.openCall).map { "its pending call to \($0) will be repeated" }
+        return lines + items.compactMap(\.pendingCallTarget).map { "its pending call to \($0) will be repeated" }
     }
 }
 
 extension ActorImage.Item {
     /// The target of the call, if this item is the history entry of a pending call.
-    fileprivate var openCall: String? {
+    fileprivate var pendingCallTarget: String? {
         guard space == .history, case .call(let sent, _, .waiting)? = try? HistoryEntry.decode(body).operation
         else { return nil }
         return sent.target

@@ -53,7 +53,7 @@ extension BackupFolder {
                 Console.printError("warning: \(problem); using an older backup")
                 continue
             }
-            try Self.requireNoRival(of: catalog, among: catalogs[..<index], at: time)
+            try Self.requireNoConcurrentBackup(of: catalog, among: catalogs[..<index], at: time)
             if time > period.upperBound {
                 let end = periods.first { $0.lowerBound > time }.map {
                     " until \(Timeline.text($0.lowerBound))"
@@ -75,7 +75,7 @@ extension BackupFolder {
 
     /// Throws if another copy of the cluster, such as a staging copy, was writing to the folder around that
     /// time.
-    private static func requireNoRival(
+    private static func requireNoConcurrentBackup(
         of catalog: Catalog, among older: ArraySlice<Catalog>, at time: UInt64
     ) throws {
         let day: UInt64 = 86_400_000_000

@@ -73,10 +73,10 @@ final class BackupRun: Sendable {
         }
         defer { for task in renewals { task.cancel() } }
         do {
-            let cut = try await cut()
-            guard cut.unavailable.isEmpty || !isTemporary else {
+            let consistentSnapshot = try await consistentSnapshot()
+            guard consistentSnapshot.unavailable.isEmpty || !isTemporary else {
                 throw OperatorFailure.ended(
-                    "\(cut.unavailable.count) partitions are unavailable at the moment")
+                    "\(consistentSnapshot.unavailable.count) partitions are unavailable at the moment")
             }
             // Send a keep-alive request every 20 s for nodes of earlier releases, which have no leases and
             // abort a backup after a period without requests.
@@ -86,8 +86,8 @@ final class BackupRun: Sendable {
                 }
             }
             defer { reminder.cancel() }
-            let outcome = try await copy(cut, existing: existing)
-            await end(isTemporary || !cut.unavailable.isEmpty ? "end" : "done")
+            let outcome = try await copy(consistentSnapshot, existing: existing)
+            await end(isTemporary || !consistentSnapshot.unavailable.isEmpty ? "end" : "done")
             await folder.deleteAbandonedFiles(among: existing)
             return outcome
         } catch {
@@ -109,7 +109,7 @@ final class BackupRun: Sendable {
     // MARK: Consistent snapshot
 
     /// Takes a snapshot on every node while message delivery is paused on all of them.
-    private func cut() async throws -> ClusterSnapshot {
+    private func consistentSnapshot() async throws -> ClusterSnapshot {
         var lastFailure = ""
         let deadline = ContinuousClock.now + Self.retryTime
         for attempt in 0... {
@@ -119,8 +119,8 @@ final class BackupRun: Sendable {
                 try await Task.sleep(for: .seconds(1))
             }
             do {
-                if let cut = try await attemptSnapshot(&lastFailure), cut.unavailable.isEmpty || isLast {
-                    return cut
+                if let consistentSnapshot = try await attemptSnapshot(&lastFailure), consistentSnapshot.unavailable.isEmpty || isLast {
+                    return consistentSnapshot
                 }
             } catch let failure as OperatorFailure {
                 guard case .refused(let error) = failure, error.group == "node" || error.is(.backupBusy)
@@ -192,18 +192,18 @@ final class BackupRun: Sendable {
         return nil
     }
 
-    private func copy(_ cut: ClusterSnapshot, existing: [String: StoredFile]) async throws -> Outcome {
-        let (node, tokens) = (cut.description, try await accessTokens())
+    private func copy(_ consistentSnapshot: ClusterSnapshot, existing: [String: StoredFile]) async throws -> Outcome {
+        let (node, tokens) = (consistentSnapshot.description, try await accessTokens())
         let previous = try await folder.newest(of: node.cluster)?.parts ?? []
         let bases = Dictionary(uniqueKeysWithValues: previous.map { ($0.partition, $0) })
         let start = ContinuousClock.now
-        let saved = try await cut.sources.mapConcurrently { [self] source in
+        let saved = try await consistentSnapshot.sources.mapConcurrently { [self] source in
             let base = isFull ? nil : bases[source.part.partition]
             if let base, base.hasSameContents(as: source.part), base.files.allSatisfy({ existing[$0] != nil })
             {
                 return (part: base, written: 0)
             }
-            let file = try await download(source, pieceBytes: cut.pieceBytes, since: start)
+            let file = try await download(source, pieceBytes: consistentSnapshot.pieceBytes, since: start)
             return try await folder.archive.save(source.part, from: file, after: base, existing: existing)
         }
         // Verify that this backup still holds every node's lock. If another backup has taken over, the
@@ -213,21 +213,21 @@ final class BackupRun: Sendable {
                 if case .refused = error { throw error }
             }
         }
-        let earlier = cut.unavailable.compactMap { bases[$0] }.filter {
+        let earlier = consistentSnapshot.unavailable.compactMap { bases[$0] }.filter {
             $0.files.allSatisfy { existing[$0] != nil }
         }
         var manifest = BackupManifest(
             release: Release.version, cluster: node.cluster, partitions: node.partitions, seed: node.seed,
             parts: saved.map(\.part) + earlier, accessTokens: tokens)
         manifest.settings = settings
-        if !cut.unavailable.isEmpty {
-            (manifest.format, manifest.unavailable) = (BackupManifest.formatPartial, cut.unavailable)
+        if !consistentSnapshot.unavailable.isEmpty {
+            (manifest.format, manifest.unavailable) = (BackupManifest.formatPartial, consistentSnapshot.unavailable)
         }
         let name = try await folder.save(manifest)
         return Outcome(
             name: name, cluster: node.cluster, hasAccessTokens: tokens != nil,
             bytes: saved.reduce(0) { $0 + $1.part.bytes }, copied: saved.reduce(0) { $0 + $1.written },
-            partitions: saved.count, unavailable: cut.unavailable)
+            partitions: saved.count, unavailable: consistentSnapshot.unavailable)
     }
 
     /// Downloads and verifies a state store. Verification needs the whole file, even if few pages changed.

@@ -32,12 +32,12 @@ struct ImageMessages {
         let newer = queued.filter { Double($0.enqueuedAt) / 1e6 > createdAt.timeIntervalSince1970 }
         let unprocessed =
             newer.map { Identity(number: $0.firstNumber, body: $0.body) }
-            + held.map { Identity(number: $0.firstNumber, body: $0.body) }
+            + heldMessages.map { Identity(number: $0.firstNumber, body: $0.body) }
         let known = backup.all
         return unprocessed.count { $0.number <= backup.lastNumber && !known.contains($0) }
     }
 
-    private var held: [TakenMessage] {
+    private var heldMessages: [TakenMessage] {
         guard let run, !run.status.hasEnded else { return [] }
         var core = run.emptyHistory
         core.restore(all: history.filter { $0.sequence >= run.lineage.firstSequence })

@@ -8,7 +8,7 @@ import Foundation
 struct ReplacedImages {
     /// A marker for a restore that saved the actor's previous image but did not finish. It prevents a retry
     /// from saving the partly restored actor as the image for `--undo`.
-    struct Unfinished: Codable {
+    struct UnfinishedRestore: Codable {
         /// For an undo, the number of the image being restored.
         var undoes: Int?
         var staysParked: Bool
@@ -16,23 +16,23 @@ struct ReplacedImages {
 
     private static let directory = "replaced"
     private let store: any BackupStore
-    private let stem: String
+    private let filePrefix: String
 
     init(of address: ActorAddress, inCluster cluster: String, _ folder: BackupFolder) {
         store = folder.store
-        stem = String(XXH64.hash(Array("\(cluster)/\(address)".utf8)), radix: 16)
+        filePrefix = String(XXH64.hash(Array("\(cluster)/\(address)".utf8)), radix: 16)
     }
 
-    private func file(_ number: Int) -> String { "\(Self.directory)/\(stem)-\(number).actor" }
-    private var marker: String { "\(Self.directory)/\(stem).unfinished" }
+    private func file(_ number: Int) -> String { "\(Self.directory)/\(filePrefix)-\(number).actor" }
+    private var marker: String { "\(Self.directory)/\(filePrefix).unfinished" }
 
     private func count() async throws(OperatorFailure) -> Int {
         let files = try await store.list(Self.directory)
-        return (0...).first { files["\(stem)-\($0 + 1).actor"] == nil } ?? 0
+        return (0...).first { files["\(filePrefix)-\($0 + 1).actor"] == nil } ?? 0
     }
 
-    func unfinished() async throws(OperatorFailure) -> Unfinished? {
-        try await store.read(marker).flatMap { try? JSONDecoder().decode(Unfinished.self, from: Data($0)) }
+    func unfinished() async throws(OperatorFailure) -> UnfinishedRestore? {
+        try await store.read(marker).flatMap { try? JSONDecoder().decode(UnfinishedRestore.self, from: Data($0)) }
     }
 
     private func numberToUndo() async throws(OperatorFailure) -> Int {
@@ -48,9 +48,9 @@ struct ReplacedImages {
         }
     }
 
-    func keep(_ image: ActorImage, isUndo: Bool, staysParked: Bool) async throws(OperatorFailure) {
+    func save(_ image: ActorImage, isUndo: Bool, staysParked: Bool) async throws(OperatorFailure) {
         do {
-            let restore = Unfinished(
+            let restore = UnfinishedRestore(
                 undoes: isUndo ? try await numberToUndo() : nil, staysParked: staysParked)
             try await store.write(image.encoded(), to: file(await count() + 1))
             try await store.sync(Self.directory)
@@ -61,7 +61,7 @@ struct ReplacedImages {
         }
     }
 
-    /// Reverts `keep` after a restore that changed nothing, so that `--undo` applies to the previous restore.
+    /// Reverts `save` after a restore that changed nothing, so that `--undo` applies to the previous restore.
     func discardLast() async throws(OperatorFailure) {
         try await finish()
         try await store.delete(file(await count()))

@@ -46,23 +46,23 @@ struct ActorSelection: ParsableArguments {
 
     /// Returns all selected actors. Commands fetch the whole list before they change any actor, so that
     /// actors created in the meantime are not affected.
-    func targets(at node: NodeConnection, usual: [String]) async throws -> [Target] {
+    func targets(at node: NodeConnection, defaultStatuses: [String]) async throws -> [Target] {
         if let address = try only {
             let run = try node.decode(ActorDocument.self, from: await node.perform(.describe, on: address))
                 .run
             return [Target(address: address, run: run?.id, status: run?.status.rawValue)]
         }
         var targets: [Target] = []
-        try await forEach(at: node, usual: usual) {
+        try await forEach(at: node, defaultStatuses: defaultStatuses) {
             targets.append(Target(address: $0, run: $1?.id, status: $1?.status.rawValue))
         }
         return targets
     }
 
-    /// Calls `body` for each matching actor. `usual` lists the statuses to select if the filter has none.
+    /// Calls `body` for each matching actor. `defaultStatuses` lists the statuses to select if the filter has none.
     func forEach(
-        at node: NodeConnection, usual: [String], _ body: (ActorAddress, RunDocument?) async throws -> Void
+        at node: NodeConnection, defaultStatuses: [String], _ body: (ActorAddress, RunDocument?) async throws -> Void
     ) async throws {
-        try await node.forEachActor(selection.filter, usual: usual, body)
+        try await node.forEachActor(selection.filter, defaultStatuses: defaultStatuses, body)
     }
 }

@@ -35,7 +35,7 @@ extension ActorsCommand {
                 let deletion = ActorDeletion(
                     node: node, filter: try actors.selection.filter, includesKept: includeKept,
                     isPreview: !yes)
-                var targets = try await actors.targets(at: node, usual: [])
+                var targets = try await actors.targets(at: node, defaultStatuses: [])
                 if let plan, yes {
                     let (planned, matching) = (try DeletionPlan.read(plan), Set(targets.map(\.address)))
                     for target in planned where !matching.contains(target.address) {
@@ -92,7 +92,7 @@ private struct ActorDeletion: Sendable {
     let isPreview: Bool
 
     private func delete(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
-        guard !isPreview else { return try await check(target) }
+        guard !isPreview else { return try await predictOutcome(target) }
         let condition = CommandCondition(run: target.run, filter: filter, skipsKept: !includesKept)
         var node = node
         node.waitsForUpgrade = false
@@ -106,7 +106,7 @@ private struct ActorDeletion: Sendable {
         {
             // Below format version 4, nodes have no conditional delete. Check the condition first, and then
             // delete the actor in a separate request.
-            let outcome = try await check(target)
+            let outcome = try await predictOutcome(target)
             if case .deleted = outcome {
                 _ = try await node.perform(.destroy, on: target.address, key: UUID().uuidString)
             }
@@ -115,7 +115,7 @@ private struct ActorDeletion: Sendable {
     }
 
     /// Predicts the outcome from the actor's description.
-    private func check(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
+    private func predictOutcome(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
         let actor: ActorDocument = try node.decode(from: await node.perform(.describe, on: target.address))
         if actor.kept == true, !includesKept { return .kept }
         let (status, listed) = (actor.run?.status.rawValue ?? "unknown", target.status ?? "unknown")

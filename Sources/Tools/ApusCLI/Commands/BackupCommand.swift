@@ -244,7 +244,7 @@ struct BackupCommand: AsyncParsableCommand {
                 {
                     throw OperatorFailure.ended("\(error)")
                 }
-                try await source.requireOne(in: folder)
+                try await source.requireSingleCluster(in: folder)
                 let point = try await folder.point(at: time.at, of: source.cluster)
                 let (name, manifest) = (point.name, point.manifest)
                 if !acceptDataLoss {
@@ -298,7 +298,7 @@ struct BackupCluster: ParsableArguments {
 
     /// Throws if the backups of several clusters match. Choosing the newest would be unsafe: after a data
     /// loss, it may be a backup of the empty replacement node.
-    func requireOne(in folder: BackupFolder) async throws(OperatorFailure) {
+    func requireSingleCluster(in folder: BackupFolder) async throws(OperatorFailure) {
         let candidates = try await folder.clusters().filter { $0.hasPrefix(cluster?.lowercased() ?? "") }
         guard candidates.count > 1 else { return }
         throw .ended(

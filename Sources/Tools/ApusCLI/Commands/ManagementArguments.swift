@@ -36,7 +36,7 @@ struct ManagementArguments: ParsableArguments {
         try await common.perform { node in
             let targets =
                 if let previewed { previewed } else {
-                    try await actors.targets(at: node, usual: steering.usualStatuses)
+                    try await actors.targets(at: node, defaultStatuses: steering.usualStatuses)
                 }
             for target in targets {
                 try await steer(target.address, steering.limited(to: filter, run: target.run), node, &counts)

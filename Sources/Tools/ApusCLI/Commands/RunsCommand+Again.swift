@@ -35,7 +35,7 @@ extension RunsCommand {
             var targets: [ActorSelection.Target] = []
             try await target.common.perform { node in
                 targets = try await target.actors.targets(
-                    at: node, usual: Steering(.rewind(step: to)).usualStatuses)
+                    at: node, defaultStatuses: Steering(.rewind(step: to)).usualStatuses)
             }
             if !yes || preview {
                 try await target.steer(.rewind(step: to, isPreview: true), previewed: targets)

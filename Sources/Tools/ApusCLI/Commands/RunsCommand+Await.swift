@@ -62,14 +62,14 @@ extension RunsCommand {
 
         private func awaitAll(_ node: NodeConnection) async throws {
             var (completed, others) = (0, 0)
-            try await actors.forEach(at: node, usual: []) { address, run in
+            try await actors.forEach(at: node, defaultStatuses: []) { address, run in
                 guard run != nil else { return }
                 do throws(OperatorFailure) {
                     let output = try await output(of: address, node)
                     completed += 1
                     print(address, "\(output)", or: ["output": output])
                 } catch {
-                    guard case .refused(let end) = error, Self.ends.contains(end.code) else { throw error }
+                    guard case .refused(let end) = error, Self.terminalErrorCodes.contains(end.code) else { throw error }
                     others += 1
                     print(address, Phrases.oneLine(end.message), or: ["error": .string(end.message)])
                 }
@@ -79,7 +79,7 @@ extension RunsCommand {
             if others > 0 { throw ExitCode(1) }
         }
 
-        private static let ends = ["run_failed", "run_cancelled", "destroyed"]
+        private static let terminalErrorCodes = ["run_failed", "run_cancelled", "destroyed"]
 
         private func print(_ address: ActorAddress, _ text: String, or members: [String: JSONValue]) {
             guard common.json else { return Console.print("\(address)  \(text)") }

@@ -89,7 +89,7 @@ struct OpenRuns: ParsableArguments {
         } catch { throw OperatorFailure.ended("cannot write \(path): \(error.localizedDescription)") }
         defer { try? file.close() }
         var count = 0
-        try await node.forEachActor(selection.filter, usual: statuses) { address, _ in
+        try await node.forEachActor(selection.filter, defaultStatuses: statuses) { address, _ in
             let run = try await node.perform(.read(ReadSavedRun()), on: address)
             try file.write(contentsOf: run + [UInt8(ascii: "\n")])
             count += 1

@@ -39,18 +39,18 @@ struct SQLCommand: AsyncParsableCommand {
     }
 
     /// Whether the first argument has the form `KIND/KEY`.
-    private var isWhole: Bool { kind.contains("/") }
+    private var hasCombinedAddress: Bool { kind.contains("/") }
 
     /// The target actor. A single argument after the kind is the key, and requests the schema.
     private var address: ActorAddress {
         get throws(AddressError) {
-            try ActorAddress(kind: kind, words: isWhole || words.count > 1 ? words.dropLast() : words)
+            try ActorAddress(kind: kind, words: hasCombinedAddress || words.count > 1 ? words.dropLast() : words)
         }
     }
 
     private var statement: String? {
         get throws {
-            guard isWhole || words.count > 1, let last = words.last else { return nil }
+            guard hasCombinedAddress || words.count > 1, let last = words.last else { return nil }
             if last == "-" {
                 let input = try FileHandle.standardInput.readToEnd() ?? Data()
                 return try SQLScriptText.text(of: [UInt8](input), from: "the script")

@@ -68,7 +68,7 @@ struct TokensCommand: AsyncParsableCommand {
                 let made: TokenDocument = try node.decode(from: bytes)
                 // Print only the token to standard output, so that scripts can capture it.
                 Console.print(made.token ?? "")
-                Console.printError("token \(made.id): \(made.sentence)")
+                Console.printError("token \(made.id): \(made.permissionSummary)")
             }
         }
     }
@@ -113,20 +113,20 @@ struct TokensCommand: AsyncParsableCommand {
 }
 
 extension TokenDocument {
-    private var end: String {
+    private var expiryText: String {
         expiresAt.map { $0 < .now ? "expired" : "in \(Phrases.duration($0 - .now))" } ?? "never"
     }
 
-    var sentence: String {
+    var permissionSummary: String {
         let actors = "\(kinds.isEmpty ? "actors of all kinds" : kinds.joined(separator: ", "))"
         let keys = keys.isEmpty ? "" : " with keys matching \(keys.joined(separator: ", "))"
-        return "may \(may.joined(separator: ", ")) \(actors)\(keys); expires \(end)"
+        return "may \(may.joined(separator: ", ")) \(actors)\(keys); expires \(expiryText)"
     }
 
     var cells: [String] {
         [
             id, name, may.joined(separator: " "), kinds.isEmpty ? "all" : kinds.joined(separator: " "),
-            keys.isEmpty ? "all" : keys.joined(separator: " "), end,
+            keys.isEmpty ? "all" : keys.joined(separator: " "), expiryText,
         ]
     }
 }

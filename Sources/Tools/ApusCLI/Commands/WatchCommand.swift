@@ -72,12 +72,12 @@ extension RunsCommand {
                         throw OperatorFailure.refused(.notFound(address))
                     }
                     snapshot = try RunSnapshot(node, address, document, actor.history)
-                case .silence:
+                case .connectionLost:
                     if !isUnreachable {
                         display.note("the node at \(node.location) is not responding; waiting")
                     }
                     isUnreachable = true
-                case .second: break
+                case .tick: break
                 }
                 guard let snapshot, !isUnreachable else { continue }
                 display.show(snapshot)
@@ -124,9 +124,9 @@ private struct RunObservation {
         /// The payload of `ClientWire.changes`.
         case event(Payload)
         /// The connection was lost.
-        case silence
+        case connectionLost
         /// A tick each second, which refreshes relative times.
-        case second
+        case tick
     }
 
     let updates: AsyncThrowingStream<Update, any Error>
@@ -152,13 +152,13 @@ private struct RunObservation {
         }
         let statuses = Task {
             for await status in connection.statuses where status == .disconnected {
-                continuation.yield(.silence)
+                continuation.yield(.connectionLost)
             }
         }
         let seconds = Task {
             while !Task.isCancelled {
                 do { try await Task.sleep(for: .seconds(1)) } catch { return }
-                continuation.yield(.second)
+                continuation.yield(.tick)
             }
         }
         tasks = [events, statuses, seconds]

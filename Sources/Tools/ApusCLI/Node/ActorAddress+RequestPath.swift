@@ -12,7 +12,7 @@ extension ActorAddress {
     ///
     /// Those nodes match route words literally from the end of the path, so every later key part that is a
     /// lowercase word has its first letter percent-encoded.
-    package static func firstForm(of path: String) -> String? {
+    package static func legacyPath(of path: String) -> String? {
         guard path.hasPrefix(pathPrefix) else { return nil }
         var segments = path.dropFirst(pathPrefix.count).split(
             separator: "/", omittingEmptySubsequences: false)

@@ -26,13 +26,13 @@ extension NodeConnection {
         }
     }
 
-    /// Calls `body` for each matching actor in turn, and skips actors that were deleted meanwhile. `usual`
+    /// Calls `body` for each matching actor in turn, and skips actors that were deleted meanwhile. `defaultStatuses`
     /// lists the statuses to select if the filter has none.
     func forEachActor(
-        _ filter: ActorFilter, usual: [String], _ body: (ActorAddress, RunDocument?) async throws -> Void
+        _ filter: ActorFilter, defaultStatuses: [String], _ body: (ActorAddress, RunDocument?) async throws -> Void
     ) async throws {
         var search = ActorSearch(filter, limit: 500)
-        if filter.statuses.isEmpty { search.filter.statuses = Set(usual) }
+        if filter.statuses.isEmpty { search.filter.statuses = Set(defaultStatuses) }
         search.filter.fields = ["run"]
         var (isNone, unindexed) = (true, 0)
         repeat {

@@ -13,7 +13,7 @@ package struct NodeConnection: Sendable {
     /// Whether `sendWithRetries` repeats a request that needs a newer format version.
     var waitsForUpgrade: Bool = true
     private let caller: HTTPCaller
-    private final class Contact: Sendable { let wasMade = Atomic(false) }
+    private final class Contact: Sendable { let hasConnected = Atomic(false) }
     /// Whether a connection to the node has ever been made.
     private let contact = Contact()
     /// The access token.
@@ -26,8 +26,8 @@ package struct NodeConnection: Sendable {
     /// default to the values of their environment variables.
     package init(_ location: NodeLocation, token: String? = nil, caFile: String? = nil) {
         self.location = location
-        self.token = token ?? Self.tokenOfEnvironment
-        self.caFile = caFile ?? Self.caFileOfEnvironment
+        self.token = token ?? Self.tokenFromEnvironment
+        self.caFile = caFile ?? Self.caFileFromEnvironment
         caller = HTTPCaller(location.address, token: self.token, caFile: self.caFile)
     }
 
@@ -37,12 +37,12 @@ package struct NodeConnection: Sendable {
     }
 
     /// The value of `APUS_CA_FILE`.
-    package static var caFileOfEnvironment: String? {
+    package static var caFileFromEnvironment: String? {
         ProcessInfo.processInfo.environment["APUS_CA_FILE"].flatMap { $0.isEmpty ? nil : $0 }
     }
 
     /// The value of `APUS_ACCESS_TOKEN`, or else the contents of `APUS_ACCESS_TOKEN_FILE`.
-    package static var tokenOfEnvironment: String? {
+    package static var tokenFromEnvironment: String? {
         let environment = ProcessInfo.processInfo.environment
         if let token = environment["APUS_ACCESS_TOKEN"], !token.isEmpty { return token }
         return environment["APUS_ACCESS_TOKEN_FILE"].flatMap { $0.isEmpty ? nil : token(inFile: $0) }
@@ -85,7 +85,7 @@ package struct NodeConnection: Sendable {
                 if !waitsForUpgrade, case .refused(let cause) = error, cause.is(.upgradePending) {
                     throw error
                 }
-                guard contact.wasMade.load(ordering: .relaxed), error.isTransient, deadline > .now else {
+                guard contact.hasConnected.load(ordering: .relaxed), error.isTransient, deadline > .now else {
                     throw error
                 }
                 pause = min(pause * 2 + .milliseconds(50), .seconds(1))
@@ -109,13 +109,13 @@ package struct NodeConnection: Sendable {
             reply = try await caller.send(method, path, headers: headers, body: body, timeout: time)
         } catch {
             if case .tls(let problem) = error { throw .tls(location, problem) }
-            if error.mayHaveArrived { contact.wasMade.store(true, ordering: .relaxed) }
+            if error.mayHaveArrived { contact.hasConnected.store(true, ordering: .relaxed) }
             throw .unreachable(location, error)
         }
-        contact.wasMade.store(true, ordering: .relaxed)
+        contact.hasConnected.store(true, ordering: .relaxed)
         if reply.isSuccess { return reply.body }
         if let refusal = try? JSONDecoder().decode(ErrorResponseBody.self, from: Data(reply.body)) {
-            if refusal.error.is(.routeNotFound), let older = ActorAddress.firstForm(of: path) {
+            if refusal.error.is(.routeNotFound), let older = ActorAddress.legacyPath(of: path) {
                 return try await send(method, older, body, key: key, within: time)
             }
             throw .refused(refusal.error)

@@ -49,7 +49,7 @@ package enum ActorText {
         )
     }
 
-    private static func noActors(_ filter: ActorFilter) -> String {
+    private static func emptyListMessage(_ filter: ActorFilter) -> String {
         var kinds = ActorFilter()
         kinds.kinds = filter.kinds
         guard filter == kinds else { return "no actors match the filter" }
@@ -63,7 +63,7 @@ package enum ActorText {
         guard !list.actors.isEmpty else {
             // A page can be empty even though more matches follow, because a node without an index scans only
             // a limited number of actors per page.
-            guard list.more, let next = list.next else { return [noActors(filter)] }
+            guard list.more, let next = list.next else { return [emptyListMessage(filter)] }
             return ["no matches on this page", style(.faint, "more: add --after \(next)")]
         }
         var table = TextTable([
@@ -72,7 +72,7 @@ package enum ActorText {
         for actor in list.actors {
             let run = actor.run
             let failure = run?.reason == nil ? run?.error ?? run?.failure : run?.failure
-            let detail = failure.map(RunText.phrase) ?? run?.reason ?? run?.waitingFor ?? ""
+            let detail = failure.map(RunText.failureSummary) ?? run?.reason ?? run?.waitingFor ?? ""
             table.add([
                 .init(name(actor)),
                 .init(run?.status.rawValue ?? "", run.flatMap { Style.colour(ofStatus: $0.status.rawValue) }),

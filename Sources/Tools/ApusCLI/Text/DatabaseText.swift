@@ -54,9 +54,9 @@ package enum DatabaseText {
             }
         }
         var table = TextTable(
-            zip(columns, isNumber).map { (title: printable($0), side: $1 ? .right : .left) })
+            zip(columns, isNumber).map { (title: escapingControlCharacters($0), side: $1 ? .right : .left) })
         for row in rows {
-            table.add(row.map { TextTable.Cell(printable(text(of: $0)), $0 == .null ? .faint : nil) })
+            table.add(row.map { TextTable.Cell(escapingControlCharacters(text(of: $0)), $0 == .null ? .faint : nil) })
         }
         return table.lines(style)
     }
@@ -72,7 +72,7 @@ package enum DatabaseText {
     }
 
     /// Escapes control characters, so that stored text cannot break the table or move the cursor.
-    private static func printable(_ text: String) -> String {
+    private static func escapingControlCharacters(_ text: String) -> String {
         var result = ""
         for scalar in text.unicodeScalars {
             switch scalar {

@@ -10,10 +10,10 @@ package enum Phrases {
         if seconds < 0.9995 { return "\(Int((seconds * 1_000).rounded())) ms" }
         if seconds < 59.95 { return "\(Double(Int((seconds * 10).rounded())) / 10) s" }
         let whole = Int(seconds.rounded())
-        func two(_ value: Int) -> String { value < 10 ? "0\(value)" : String(value) }
-        if whole < 3_600 { return "\(whole / 60)m \(two(whole % 60))s" }
-        if whole < 86_400 { return "\(whole / 3_600)h \(two(whole / 60 % 60))m" }
-        return "\(whole / 86_400)d \(two(whole / 3_600 % 24))h"
+        func twoDigits(_ value: Int) -> String { value < 10 ? "0\(value)" : String(value) }
+        if whole < 3_600 { return "\(whole / 60)m \(twoDigits(whole % 60))s" }
+        if whole < 86_400 { return "\(whole / 3_600)h \(twoDigits(whole / 60 % 60))m" }
+        return "\(whole / 86_400)d \(twoDigits(whole / 3_600 % 24))h"
     }
 
     /// Formats a date and time, such as `2026-11-23 03:26:40 UTC`.

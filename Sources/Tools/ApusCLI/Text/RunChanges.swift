@@ -15,7 +15,7 @@ package struct RunChanges: Sendable {
             lines.append(Self.line(entry, now, style))
         }
         entries = Dictionary(text.history.entries.map { ($0.sequence, $0) }, uniquingKeysWith: { $1 })
-        if let new = text.actor.run, Self.differs(run, new) {
+        if let new = text.actor.run, Self.hasVisibleChange(run, new) {
             lines.append(Self.line(new, text, now, style))
         }
         run = text.actor.run
@@ -23,7 +23,7 @@ package struct RunChanges: Sendable {
     }
 
     /// Whether the run changed visibly. Ignores `since`, which changes with every message and retry.
-    private static func differs(_ old: RunDocument?, _ new: RunDocument) -> Bool {
+    private static func hasVisibleChange(_ old: RunDocument?, _ new: RunDocument) -> Bool {
         guard let old else { return true }
         return old.status != new.status || old.waitingFor != new.waitingFor || old.reason != new.reason
     }
@@ -31,8 +31,8 @@ package struct RunChanges: Sendable {
     private static func line(_ entry: EntryDocument, _ now: Instant, _ style: Style) -> String {
         var line = style(.faint, Phrases.clock(entry.at)) + "  \(Phrases.oneLine(entry.path))  "
         line += "\(entry.kind) " + style.status(entry.status)
-        let took = RunText.took(entry)
-        if !took.isEmpty { line += " in \(took)" }
+        let durationText = RunText.durationText(entry)
+        if !durationText.isEmpty { line += " in \(durationText)" }
         if let attempts = entry.attempts, attempts > 1 { line += ", \(attempts) attempts" }
         let result = RunText.result(entry, now)
         if !result.isEmpty { line += "  \(result)" }
@@ -46,7 +46,7 @@ package struct RunChanges: Sendable {
             line += ", \(label) \(what)"
         }
         if let reason = run.reason { line += ": \(Phrases.oneLine(reason))" }
-        if let failure = run.failure { line += ": " + style(.red, RunText.phrase(failure)) }
+        if let failure = run.failure { line += ": " + style(.red, RunText.failureSummary(failure)) }
         if run.hasEnded { line += " after \(Phrases.duration(run.since - run.startedAt))" }
         return line
     }

@@ -57,7 +57,7 @@ package struct RunText: Sendable {
         for strike in run.strikes ?? [] where strike.reason != run.reason {
             problems.append(("fault", "\(Phrases.time(strike.at)): \(Phrases.oneLine(strike.reason))"))
         }
-        if let failure = run.failure { problems.append(("failed with", phrase(failure))) }
+        if let failure = run.failure { problems.append(("failed with", failureSummary(failure))) }
         return problems
     }
 
@@ -81,7 +81,7 @@ package struct RunText: Sendable {
         return ("waiting for", what + suffix)
     }
 
-    static func phrase(_ failure: FailureDocument) -> String {
+    static func failureSummary(_ failure: FailureDocument) -> String {
         Phrases.cut(Phrases.oneLine("\(failure.type): \(failure.message)"), 160)
     }
 
@@ -101,7 +101,7 @@ package struct RunText: Sendable {
             let status = isUndo && entry.status == "due" ? "ready" : entry.status
             table.add([
                 .init(indent + (isUndo ? "undo" : Phrases.oneLine(branch.name))), .init(entry.kind, .faint),
-                .init(status, Style.colour(ofStatus: status)), .init(Self.took(entry)),
+                .init(status, Style.colour(ofStatus: status)), .init(Self.durationText(entry)),
                 .init(entry.attempts.map(String.init) ?? "", (entry.attempts ?? 1) > 1 ? .yellow : nil),
                 .init(Phrases.clock(entry.at), .faint), .init(Self.result(entry, now)),
             ])
@@ -111,7 +111,7 @@ package struct RunText: Sendable {
     }
 
     /// Formats a step's duration from its first attempt to its end, including all retries.
-    static func took(_ entry: EntryDocument) -> String {
+    static func durationText(_ entry: EntryDocument) -> String {
         guard let start = entry.startedAt, start.seconds > 0,
             ["completed", "failed", "timedOut"].contains(entry.status)
         else { return "" }
@@ -163,11 +163,11 @@ package struct RunText: Sendable {
         }
         if let failure = entry.failure, groups.last?.failure != failure { groups.append((failure, 1)) }
         let branches = (entry.branches ?? []).compactMap { branch in
-            branch.failure.map { "\(branch.name): \(phrase($0))" }
+            branch.failure.map { "\(branch.name): \(failureSummary($0))" }
         }
         return branches
             + groups.map { group in
-                (group.count > 1 ? "\(group.count) times " : "") + phrase(group.failure)
+                (group.count > 1 ? "\(group.count) times " : "") + failureSummary(group.failure)
             }
     }
 }

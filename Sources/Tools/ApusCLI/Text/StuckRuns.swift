@@ -5,7 +5,7 @@ import ApusProtocol
 /// longer at one operation than other runs of their kind.
 package struct StuckRuns {
     /// The threshold, as a multiple of the median age of the runs at the same operation.
-    private static let factor = 10.0
+    private static let medianMultiplier = 10.0
     /// The threshold in seconds if there are no comparable runs, and the maximum threshold for steps.
     private static let defaultThreshold = 3_600.0
     /// The minimum thresholds in seconds. Waits for external input get more time.
@@ -39,7 +39,7 @@ package struct StuckRuns {
     /// Returns the stuck runs, longest first.
     package func found() -> [(actor: ActorAddress, run: RunDocument)] {
         let medians = ages.mapValues { ages in
-            ages.count > 1 ? ages.sorted()[(ages.count - 1) / 2] * Self.factor : Self.defaultThreshold
+            ages.count > 1 ? ages.sorted()[(ages.count - 1) / 2] * Self.medianMultiplier : Self.defaultThreshold
         }
         let deadlocked = awaits.deadlocked
         return runs.filter { actor, run in

@@ -68,7 +68,7 @@ private final class Call: TCPSocketOwner {
     func socketWrote() {}
     func socketEnded() { socketFailed("the proxy closed the connection") }
     func socketFailed(_ sentence: String) { end(.failure(ControlError("\(address): \(sentence)"))) }
-    func socketSpace() -> UnsafeMutableRawBufferPointer { buffer.space }
+    func socketReadBuffer() -> UnsafeMutableRawBufferPointer { buffer.space }
 
     func socketReceived(_ bytes: UnsafeRawBufferPointer) {
         rest += bytes

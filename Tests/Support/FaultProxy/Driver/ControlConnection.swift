@@ -41,7 +41,7 @@ final class ControlConnection: TCPSocketOwner {
     func socketWrote() {}
     func socketEnded() { close() }
     func socketFailed(_: String) { close() }
-    func socketSpace() -> UnsafeMutableRawBufferPointer { buffer.space }
+    func socketReadBuffer() -> UnsafeMutableRawBufferPointer { buffer.space }
 
     func socketReceived(_ bytes: UnsafeRawBufferPointer) {
         timer?.start(after: Self.idleMax)

@@ -139,7 +139,7 @@ final class RelaySide: TCPSocketOwner {
     }
 
     func socketConnected() { relay?.handle(.connected) }
-    func socketSpace() -> UnsafeMutableRawBufferPointer {
+    func socketReadBuffer() -> UnsafeMutableRawBufferPointer {
         relay?.space(way) ?? UnsafeMutableRawBufferPointer(start: nil, count: 0)
     }
     func socketReceived(_ bytes: UnsafeRawBufferPointer) { relay?.handle(.received(way, Array(bytes))) }

@@ -195,7 +195,7 @@ struct GossipCluster {
                 changes.append(
                     Change(
                         micros: micros, observer: index, node: Int(node.rawValue) - 1, status: status))
-            case .loneliness(let isIsolated):
+            case .isolationChanged(let isIsolated):
                 if isIsolated { isolatedNodes.insert(index) } else { isolatedNodes.remove(index) }
             case .accused, .stalled, .succeeded: break
             }

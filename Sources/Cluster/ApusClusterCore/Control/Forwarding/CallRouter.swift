@@ -62,11 +62,11 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         _ request: ActorRequest, in partition: PartitionID, ownedBy owner: NodeID?, for caller: Caller,
         now: Duration, _ effects: inout [Effect]
     ) -> UInt64 {
-        let id = takeNumber()
+        let id = allocateID()
         let deadline = request.timeLeftMillis.map { now + .milliseconds(Int64(min($0, 1 << 40))) }
         let call = RoutedCall(
             caller: caller, request: request, partition: partition, deadline: deadline,
-            searchUntil: now + timeout)
+            routingDeadline: now + timeout)
         route(call, id, to: owner, now, &effects)
         return id
     }
@@ -112,7 +112,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
                 return effects.append(.reply(caller, .failure(error)))
             }
             call.isAmbiguous = true
-            call.searchUntil = now + timeout
+            call.routingDeadline = now + timeout
         } else if !error.isElsewhere {
             // An earlier attempt may have been executed, even though this one was rejected.
             let isUnknown = call.isAmbiguous && !call.isReadOnly && error.is(.nodeOverloaded)
@@ -155,7 +155,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
 
     // MARK: Routing
 
-    private mutating func takeNumber() -> UInt64 {
+    private mutating func allocateID() -> UInt64 {
         lastNumber += 1
         return lastNumber
     }
@@ -167,7 +167,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     ) {
         var call = call
         if let owner {
-            let attempt = CallAttempt(call: id, number: takeNumber())
+            let attempt = CallAttempt(call: id, number: allocateID())
             let request = call.remainingRequest(at: now)
             call.placement = .init(attempt: attempt.number, node: owner, since: now)
             calls[id] = call
@@ -176,7 +176,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         }
         guard let caller = call.caller else { return }
         guard call.isSearching(at: now), !isStopped else {
-            return effects.append(.reply(caller, .failure(call.searchFailure(at: now))))
+            return effects.append(.reply(caller, .failure(call.routingTimeoutError(at: now))))
         }
         guard waiting.count + waitingElsewhere < waitingMax else {
             return effects.append(.reply(caller, .failure(call.isAmbiguous ? .moved : .overloaded)))
@@ -227,11 +227,11 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     ) {
         let watch = probeStates[route] ?? RouteProbeState()
         guard watch.probe == nil, watch.probedAt.map({ now - $0 >= timeout / 5 }) ?? true else { return }
-        let id = takeNumber()
+        let id = allocateID()
         probeStates[route] = RouteProbeState(probe: id, probedAt: now, silentSince: watch.silentSince ?? now)
         let call = RoutedCall<Caller>(
             caller: nil, request: ActorRequest(target: target, operation: .describe),
-            partition: route.partition, deadline: nil, searchUntil: now)
+            partition: route.partition, deadline: nil, routingDeadline: now)
         self.route(call, id, to: route.node, now, &effects)
     }
 

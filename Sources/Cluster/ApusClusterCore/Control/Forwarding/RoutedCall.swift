@@ -19,7 +19,7 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     /// The time at which the client's timeout expires, or nil if no timeout applies.
     var deadline: Duration?
     /// The time at which the call fails if its partition still has no owner.
-    var searchUntil: Duration
+    var routingDeadline: Duration
     /// Whether an attempt with an unknown outcome may have been executed.
     var isAmbiguous = false
     /// The current attempt, or nil while the call waits for an owner.
@@ -27,7 +27,7 @@ struct RoutedCall<Caller: Sendable>: Sendable {
 
     var route: CallRoute? { placement.map { CallRoute(partition: partition, node: $0.node) } }
 
-    func isSearching(at now: Duration) -> Bool { now < searchUntil && deadline.map { now < $0 } ?? true }
+    func isSearching(at now: Duration) -> Bool { now < routingDeadline && deadline.map { now < $0 } ?? true }
 
     /// Returns the request with its timeout reduced to the time remaining until the deadline.
     func remainingRequest(at now: Duration) -> ActorRequest {
@@ -43,7 +43,7 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     var isReadOnly: Bool { request.operation.definition.repetition == .readOnly }
 
     /// The error for a call that found no owner in time.
-    func searchFailure(at now: Duration) -> ActorError {
+    func routingTimeoutError(at now: Duration) -> ActorError {
         if isAmbiguous { return .moved }
         if let deadline, deadline <= now { return .deadlineExceeded }
         return .unserved

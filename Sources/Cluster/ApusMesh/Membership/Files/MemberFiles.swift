@@ -93,7 +93,7 @@ struct MemberFiles {
 
     /// Throws if the directory contains data that a bootstrap or join must not overwrite.
     func checkUnused() throws(MembershipError) {
-        let identity = try stored { () throws(StoreError) in
+        let identity = try mappingStoreError { () throws(StoreError) in
             try PartitionStore.storedIdentity(in: data)
         }
         if let identity {
@@ -113,7 +113,7 @@ struct MemberFiles {
         }
         // An interrupted attempt never writes actor records, so any records here are real data and must not
         // be deleted. Records from a staged backup are the exception, because they can be restored again.
-        let holdsRecords = try stored { () throws(StoreError) in
+        let holdsRecords = try mappingStoreError { () throws(StoreError) in
             guard try StagedBackup(directory: data).origin() == nil else { return false }
             return try PartitionStore.holdsRecords(in: data)
         }
@@ -134,11 +134,11 @@ struct MemberFiles {
         var generator = SystemRandomNumberGenerator()
         let store = draftStore() ?? StoreID.random(using: &generator)
         try write(Array("apus-draft 1\nstore \(store)\n".utf8), draftPath, .open)
-        for name in ["control", "lanes", "parts", "identity"] { try clear(data + "/" + name) }
+        for name in ["control", "lanes", "parts", "identity"] { try removeIfPresent(data + "/" + name) }
         for name in ["node.pem", "cluster.pem", "authority.key", "authority.pem", "peers", "tokens"] {
-            try clear(cluster + "/" + name)
+            try removeIfPresent(cluster + "/" + name)
         }
-        try stored { () throws(StoreError) in try StoreFile.syncDirectory(data) }
+        try mappingStoreError { () throws(StoreError) in try StoreFile.syncDirectory(data) }
         return store
     }
 
@@ -151,9 +151,9 @@ struct MemberFiles {
         return StoreID(String(lines[1].dropFirst("store ".count)))
     }
 
-    func removeDraft() throws(MembershipError) { try clear(draftPath) }
+    func removeDraft() throws(MembershipError) { try removeIfPresent(draftPath) }
 
-    private func clear(_ path: String) throws(MembershipError) {
+    private func removeIfPresent(_ path: String) throws(MembershipError) {
         guard StoreFile.exists(path) else { return }
         do { try FileManager.default.removeItem(atPath: path) } catch {
             throw .file(operation: "deleting", path: path, reason: error.localizedDescription)

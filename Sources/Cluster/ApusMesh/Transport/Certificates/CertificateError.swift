@@ -10,7 +10,7 @@ package enum CertificateError: Error, Hashable, Sendable, CustomStringConvertibl
     case outsideValidity
     case badToken
     case badRequest
-    case badAnswer
+    case invalidJoinResponse
     case file(operation: String, path: String, reason: String)
     case openFile(path: String, mode: String)
     case crypto(operation: String, reason: String)
@@ -34,7 +34,7 @@ package enum CertificateError: Error, Hashable, Sendable, CustomStringConvertibl
         case .badToken: "invalid join token; copy the complete token from the output of `apus cluster token`"
         case .badRequest:
             "the join request does not match this token or was modified in transit; use a new token"
-        case .badAnswer:
+        case .invalidJoinResponse:
             """
             the join response is not from a member that knows the token; check the member's address and \
             use a new token

@@ -81,7 +81,7 @@ package enum CredentialFile {
         var bytes: [UInt8] = []
         while bytes.count <= bytesMax {
             let part = [UInt8](unsafeUninitializedCapacity: 4096) { buffer, count in
-                count = max(0, take(descriptor, buffer))
+                count = max(0, readChunk(descriptor, buffer))
             }
             guard !part.isEmpty else { return bytes }
             bytes += part
@@ -89,7 +89,7 @@ package enum CredentialFile {
         throw .unreadable(what: path)
     }
 
-    private static func take(_ descriptor: Int32, _ buffer: UnsafeMutableBufferPointer<UInt8>) -> Int {
+    private static func readChunk(_ descriptor: Int32, _ buffer: UnsafeMutableBufferPointer<UInt8>) -> Int {
         #if canImport(Glibc)
         Glibc.read(descriptor, buffer.baseAddress, buffer.count)
         #else

@@ -89,9 +89,9 @@ package struct JoinResponse: Hashable, Sendable {
         for key: PrivateKey, request: JoinRequest, token: JoinToken
     ) throws(CertificateError) -> NodeCredentials {
         let expected = Self.proof(certificate, authority, details, request.nonce, key: token.memberKey)
-        guard Digest.isEqual(proof, expected) else { throw .badAnswer }
+        guard Digest.isEqual(proof, expected) else { throw .invalidJoinResponse }
         let authority = try Certificate(der: authority)
-        guard Digest.isEqual(authority.fingerprint, token.authority) else { throw .badAnswer }
+        guard Digest.isEqual(authority.fingerprint, token.authority) else { throw .invalidJoinResponse }
         let issued = try Certificate(der: certificate)
         try issued.check(issuedBy: authority, at: issued.notBefore)
         return try NodeCredentials(key: key, certificate: issued, authorities: [authority])

@@ -39,7 +39,7 @@ package final class LoopThread: @unchecked Sendable {
     private var work: [Work] = []
     private var endOfRoundWork: [Work] = []
     /// An empty array whose capacity is reused in each round.
-    private var spare: [Work] = []
+    private var reusableBuffer: [Work] = []
     /// The maximum number of job rounds between polls, so that jobs that enqueue more jobs cannot starve I/O.
     private static let roundsMax = 16
 
@@ -73,7 +73,7 @@ package final class LoopThread: @unchecked Sendable {
         precondition(result == 0, "cannot create a libuv loop: \(UVError(result))")
         startedAt = uv_now(loop)
         let me = Unmanaged.passUnretained(self).toOpaque()
-        uv_async_init(loop, wakeUp) { LoopThread.of($0)?.takeWorkQueue() }
+        uv_async_init(loop, wakeUp) { LoopThread.of($0)?.collectQueuedWork() }
         uv_prepare_init(loop, prepare)
         uv_check_init(loop, check)
         uv_idle_init(loop, idle)
@@ -156,7 +156,7 @@ package final class LoopThread: @unchecked Sendable {
 
     /// Collects all work that other threads have queued. One call must collect everything, because libuv
     /// coalesces wake-ups.
-    private func takeWorkQueue() {
+    private func collectQueuedWork() {
         let isEnding = workQueue.withLock { workQueue in
             work.append(contentsOf: workQueue.work)
             workQueue.work.removeAll(keepingCapacity: true)
@@ -184,7 +184,7 @@ package final class LoopThread: @unchecked Sendable {
     }
 
     private func take(_ list: inout [Work]) -> [Work] {
-        list.isEmpty ? [] : exchange(&list, with: exchange(&spare, with: []))
+        list.isEmpty ? [] : exchange(&list, with: exchange(&reusableBuffer, with: []))
     }
 
     private func run(_ pieces: consuming [Work], on executor: UnownedSerialExecutor) {
@@ -196,7 +196,7 @@ package final class LoopThread: @unchecked Sendable {
             }
         }
         pieces.removeAll(keepingCapacity: true)
-        spare = pieces
+        reusableBuffer = pieces
     }
 
     /// Runs `body` after the jobs of the current round. Must be called on this thread.

@@ -10,13 +10,13 @@ package protocol TCPSocketOwner: AnyObject {
     /// The peer has closed its sending half.
     func socketEnded()
     /// The connection was lost or could not be established.
-    func socketFailed(_ sentence: String)
+    func socketFailed(_ message: String)
     /// The bytes that `write` had to buffer have been sent.
     func socketWrote()
     /// libuv has released the socket after `close`. This is the last callback.
     func socketClosed()
     /// Returns the buffer for the next read. It must not be reused until `socketReceived` returns.
-    func socketSpace() -> UnsafeMutableRawBufferPointer
+    func socketReadBuffer() -> UnsafeMutableRawBufferPointer
 }
 
 /// An incoming or outgoing TCP connection. Use it only on the loop's thread.
@@ -28,7 +28,7 @@ package final class TCPSocket {
     private let thread: LoopThread
     /// The delegate. It is set to nil after `close`, which breaks the reference cycle.
     private var owner: (any TCPSocketOwner)?
-    private var unsent: WriteRequest?
+    private var pendingWrite: WriteRequest?
     private var isShuttingDown = false
     private var isReading = false
     /// The host name that is being dialled. Nil for a numeric address, and once connected.
@@ -80,20 +80,20 @@ package final class TCPSocket {
                 guard let request, let data = request.pointee.data else { return }
                 let socket = Unmanaged<TCPSocket>.fromOpaque(data).takeRetainedValue()
                 request.deallocate()
-                socket.dialled(status)
+                socket.handleConnectResult(status)
             }
         }
         guard code < 0 else { return }
         // The callback will not run, so release its reference here.
         Unmanaged.passUnretained(self).release()
         request.deallocate()
-        fail(UVError(code).failedConnection)
+        fail(UVError(code).connectFailureMessage)
     }
 
-    private func dialled(_ status: CInt) {
+    private func handleConnectResult(_ status: CInt) {
         guard !isClosing else { return }
         guard status == 0 else {
-            return fail(UVError(status).failedConnection)
+            return fail(UVError(status).connectFailureMessage)
         }
         name = nil
         owner?.socketConnected()
@@ -128,7 +128,7 @@ package final class TCPSocket {
         uv_read_start(
             stream,
             { handle, _, buffer in
-                guard let buffer, let space = TCPSocket.of(handle?.pointee.data)?.owner?.socketSpace() else {
+                guard let buffer, let space = TCPSocket.of(handle?.pointee.data)?.owner?.socketReadBuffer() else {
                     return
                 }
                 buffer.pointee = uv_buf_init(
@@ -136,13 +136,13 @@ package final class TCPSocket {
             },
             { stream, count, buffer in
                 guard let socket = TCPSocket.of(stream?.pointee.data), let buffer, count != 0 else { return }
-                guard count > 0 else { return socket.ended(CInt(count)) }
+                guard count > 0 else { return socket.handleReadEnd(CInt(count)) }
                 socket.owner?.socketReceived(
                     UnsafeRawBufferPointer(start: buffer.pointee.base, count: count))
             })
     }
 
-    private func ended(_ code: CInt) {
+    private func handleReadEnd(_ code: CInt) {
         guard code == UV_EOF.rawValue else { return fail("the connection was lost: \(UVError(code))") }
         // libuv stops reading at EOF, so keep this flag consistent.
         isReading = false
@@ -153,13 +153,13 @@ package final class TCPSocket {
     // MARK: Writing
 
     /// Whether the socket can accept a write now.
-    package var canWrite: Bool { unsent == nil && !isShuttingDown && !isClosing }
+    package var canWrite: Bool { pendingWrite == nil && !isShuttingDown && !isClosing }
 
     /// Whether `finish` was called.
     package var isFinishing: Bool { isShuttingDown }
 
     /// Whether a buffered write is pending. `socketWrote` reports its completion.
-    package var isWriting: Bool { unsent != nil }
+    package var isWriting: Bool { pendingWrite != nil }
 
     /// Writes `bytes`, and returns whether the socket accepted all of them. Otherwise the rest is buffered,
     /// and `socketWrote` is called when it has been written. On an error, `socketFailed` is called instead.
@@ -174,13 +174,13 @@ package final class TCPSocket {
             return false
         }
         let request = WriteRequest(UnsafeRawBufferPointer(rebasing: bytes[max(0, Int(taken))...]))
-        unsent = request
-        request.submit(on: stream) { [self] status in wrote(status) }
+        pendingWrite = request
+        request.submit(on: stream) { [self] status in handleWriteResult(status) }
         return false
     }
 
-    private func wrote(_ status: CInt) {
-        unsent = nil
+    private func handleWriteResult(_ status: CInt) {
+        pendingWrite = nil
         guard !isClosing else { return }
         guard status == 0 else { return fail("the connection was lost: \(UVError(status))") }
         owner?.socketWrote()
@@ -195,7 +195,7 @@ package final class TCPSocket {
     }
 
     private func shutDownWhenSent() {
-        guard unsent == nil, !isClosing else { return }
+        guard pendingWrite == nil, !isClosing else { return }
         let request = UnsafeMutablePointer<uv_shutdown_t>.allocate(capacity: 1)
         let code = uv_shutdown(request, stream) { request, _ in request?.deallocate() }
         if code < 0 { request.deallocate() }
@@ -203,9 +203,9 @@ package final class TCPSocket {
 
     // MARK: Closing
 
-    private func fail(_ sentence: String) {
+    private func fail(_ message: String) {
         guard !isClosing else { return }
-        owner?.socketFailed(sentence)
+        owner?.socketFailed(message)
     }
 
     package func close() {

@@ -10,7 +10,7 @@ package struct UVError: Error, Hashable, CustomStringConvertible {
     static func check(_ code: CInt) throws(UVError) { if code < 0 { throw UVError(code) } }
 
     /// The error message for a failed dial.
-    var failedConnection: String { "the connection failed: \(self)" }
+    var connectFailureMessage: String { "the connection failed: \(self)" }
 
     package var description: String { uv_strerror(code).map { String(cString: $0) } ?? "error \(code)" }
 }
@@ -18,6 +18,6 @@ package struct UVError: Error, Hashable, CustomStringConvertible {
 extension LinkCloseReason {
     /// Whether the dial failed with `ECONNREFUSED`, which means that no process listens on the port.
     package var isConnectionRefused: Bool {
-        self == .transport(UVError(UV_ECONNREFUSED.rawValue).failedConnection)
+        self == .transport(UVError(UV_ECONNREFUSED.rawValue).connectFailureMessage)
     }
 }

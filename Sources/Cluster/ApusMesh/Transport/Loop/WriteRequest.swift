@@ -22,15 +22,15 @@ final class WriteRequest {
         var buffer = uv_buf_init(bytes.baseAddress?.assumingMemoryBound(to: CChar.self), UInt32(bytes.count))
         let code = uv_write(request, stream, &buffer, 1) { request, status in
             guard let data = request?.pointee.data else { return }
-            Unmanaged<WriteRequest>.fromOpaque(data).takeRetainedValue().done(status)
+            Unmanaged<WriteRequest>.fromOpaque(data).takeRetainedValue().complete(status)
         }
         guard code < 0 else { return }
         // The callback will not run, so release its reference here.
         Unmanaged.passUnretained(self).release()
-        done(code)
+        complete(code)
     }
 
-    private func done(_ status: CInt) {
+    private func complete(_ status: CInt) {
         let callback = whenDone
         whenDone = nil
         callback?(status)

@@ -3,7 +3,7 @@ import CApusOpenSSL
 /// Converts TLS errors to messages that tell the operator what to do.
 enum TLSFailure {
     /// Describes the session's failure, and clears this thread's OpenSSL error queue.
-    static func sentence(_ session: OpaquePointer) -> String {
+    static func message(_ session: OpaquePointer) -> String {
         let code = ERR_peek_error()
         defer { ERR_clear_error() }
         let verification = SSL_get_verify_result(session)
