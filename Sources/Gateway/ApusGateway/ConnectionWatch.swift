@@ -13,7 +13,7 @@ final class ConnectionWatch {
     private let loop: any EventLoop
     private var deadlines: ConnectionDeadlines
     /// The due time of the earliest scheduled timer.
-    private var armedFor: Duration?
+    private var timerDeadline: Duration?
     private var isEnded = false
 
     init(loop: any EventLoop, settings: ConnectionDeadlines.Settings) {
@@ -71,8 +71,8 @@ final class ConnectionWatch {
     private func arm() {
         guard !isEnded else { return }
         let moment = deadlines.next
-        if let armedFor, armedFor <= moment { return }
-        armedFor = moment
+        if let timerDeadline, timerDeadline <= moment { return }
+        timerDeadline = moment
         let nanoseconds =
             moment.components.seconds * 1_000_000_000 + moment.components.attoseconds / 1_000_000_000
         let bound = NIOLoopBound(self, eventLoop: loop)
@@ -82,7 +82,7 @@ final class ConnectionWatch {
     }
 
     private func timerFired(_ moment: Duration) {
-        if armedFor == moment { armedFor = nil }
+        if timerDeadline == moment { timerDeadline = nil }
         check()
     }
 }

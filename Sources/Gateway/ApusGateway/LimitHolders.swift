@@ -8,7 +8,7 @@ enum LimitHolders {
     typealias Reply = @Sendable (Result<ActorReply, ActorError>) -> Void
 
     private static let limitsMax = 8
-    private static let namedMax = 5
+    private static let listedHoldersMax = 5
 
     static func adding(from service: any ActorService, to reply: @escaping Reply) -> Reply {
         { result in
@@ -56,7 +56,7 @@ enum LimitHolders {
             facts.append("has used \(spent.text) of \(rate.text) per \(period.text) s")
         }
         guard !facts.isEmpty else { return nil }
-        let holders = (limit["holders"]?.elements ?? []).prefix(namedMax).map {
+        let holders = (limit["holders"]?.elements ?? []).prefix(listedHoldersMax).map {
             "\($0["actor"]?.string ?? "") (step \"\($0["step"]?.string ?? "")\")"
         }
         let names = holders + (used > holders.count ? ["and \(used - holders.count) more"] : [])

@@ -424,14 +424,14 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         // While closing, keep reading and discarding input to detect the peer's close.
         if phase == .open {
             guard !awaitsAuth else { return }
-            guard session.mayRead() else { return limitPause(on: context.eventLoop) }
+            guard session.mayRead() else { return startPauseTimer(on: context.eventLoop) }
         }
         pauseTimer.take()?.cancel()
         isReadPending = false
         context.read()
     }
 
-    private func limitPause(on loop: any EventLoop) {
+    private func startPauseTimer(on loop: any EventLoop) {
         guard pauseTimer == nil else { return }
         let bound = NIOLoopBound(self, eventLoop: loop)
         pauseTimer = loop.scheduleTask(in: TimeAmount(gateway.configuration.session.pauseMax)) {

@@ -149,7 +149,7 @@ package struct CBORReader {
         guard depth < JSONScanner.depthMax else { throw error(.tooDeep) }
         json.append(UInt8(ascii: "["))
         var done: UInt64 = 0
-        while try isMore(done, of: count) {
+        while try hasMoreElements(done, of: count) {
             if done > 0 { json.append(UInt8(ascii: ",")) }
             try value(depth: depth + 1)
             done += 1
@@ -161,7 +161,7 @@ package struct CBORReader {
         guard depth < JSONScanner.depthMax else { throw error(.tooDeep) }
         json.append(UInt8(ascii: "{"))
         var done: UInt64 = 0
-        while try isMore(done, of: count) {
+        while try hasMoreElements(done, of: count) {
             if done > 0 { json.append(UInt8(ascii: ",")) }
             let head = try byte()
             guard head >> 5 == 3 else { throw error(.unsupported("map with a key that is not a string")) }
@@ -174,7 +174,7 @@ package struct CBORReader {
     }
 
     /// Returns whether another element follows. Consumes the break code of an indefinite-length item.
-    private mutating func isMore(_ done: UInt64, of count: UInt64?) throws(CBORError) -> Bool {
+    private mutating func hasMoreElements(_ done: UInt64, of count: UInt64?) throws(CBORError) -> Bool {
         if let count { return done < count }
         guard index < bytes.count else { throw error(.truncated) }
         guard isAtBreak else { return true }

@@ -153,7 +153,7 @@ struct Envelope {
         case (5, UInt8(ascii: "q")): .queue
         case (5, UInt8(ascii: "t")): .token
         case (5, UInt8(ascii: "v")): .value
-        case (5, _): fiveLetters(second: bytes[name.lowerBound + 1])
+        case (5, _): fiveLetterField(second: bytes[name.lowerBound + 1])
         case (6, UInt8(ascii: "a")): .action
         case (6, UInt8(ascii: "w")): .waitMs
         case (6, UInt8(ascii: "c")): .credit
@@ -179,7 +179,7 @@ struct Envelope {
         }
     }
 
-    private static func fiveLetters(second: UInt8) -> Field {
+    private static func fiveLetterField(second: UInt8) -> Field {
         switch second {
         case UInt8(ascii: "v"): .event
         case UInt8(ascii: "p"): .epoch

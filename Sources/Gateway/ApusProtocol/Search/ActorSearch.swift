@@ -125,7 +125,7 @@ package struct ActorSearch: Hashable, Sendable {
 
     /// Translates `missing=step` and `missing=errorType` to and from the legacy forms `step=` and
     /// `errorType=`, which nodes of every release understand.
-    private static func swappingMissing(in query: String) -> String {
+    private static func translatingMissingFilters(in query: String) -> String {
         let pairs: [Substring] = ["step=", "missing=step", "errorType=", "missing=errorType"]
         return query.split(separator: "&").map { pairs.firstIndex(of: $0).map { pairs[$0 ^ 1] } ?? $0 }
             .joined(separator: "&")
@@ -133,14 +133,14 @@ package struct ActorSearch: Hashable, Sendable {
 
     package func write(to writer: inout ByteWriter) {
         writer.bool(groupings != nil)
-        writer.string(Self.swappingMissing(in: query))
+        writer.string(Self.translatingMissingFilters(in: query))
         writer.varint(keyPatterns.count)
         for pattern in keyPatterns { writer.string(pattern.description) }
         writer.varint(now)
     }
 
     package init(from reader: inout ByteReader) throws(WireError) {
-        let (isCount, query) = (try reader.bool(), Self.swappingMissing(in: try reader.string()))
+        let (isCount, query) = (try reader.bool(), Self.translatingMissingFilters(in: try reader.string()))
         do { try self.init(query: query[...], isCount: isCount) } catch { throw .invalid(error.message) }
         for _ in 0..<(try reader.count("key patterns", limit: AccessGrant.limitsMax)) {
             guard let pattern = KeyPattern(try reader.string()) else { throw .invalid("invalid key pattern") }

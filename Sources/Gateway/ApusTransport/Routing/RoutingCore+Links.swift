@@ -10,7 +10,7 @@ extension RoutingCore {
         links[id]?.lastContactAt = now
         links[id]?.pingedAt = nil
         switch frame {
-        case .welcome(let version, _): welcomed(id, version, now, &effects)
+        case .welcome(let version, _): handleWelcome(id, version, now, &effects)
         case .reply(let number, let reply):
             guard number == link.question else { return replied(number, reply, by: id, &effects) }
             links[id]?.question = nil
@@ -41,7 +41,7 @@ extension RoutingCore {
 
     // MARK: Handshake
 
-    private mutating func welcomed(
+    private mutating func handleWelcome(
         _ id: ClientLinkID, _ version: UInt64, _ now: Duration, _ effects: inout [Effect]
     ) {
         guard let link = links[id], link.phase == .greeting else { return }
@@ -74,7 +74,7 @@ extension RoutingCore {
     ) {
         guard let link = links[id] else { return }
         if let table, !table.fits(map) {
-            guard isReplaceable(by: link, now) else { return dropForeignLink(id, now, &effects) }
+            guard shouldSwitchCluster(by: link, now) else { return dropForeignLink(id, now, &effects) }
             self.table = nil
             linkOfNode = [:]
         }
@@ -108,7 +108,7 @@ extension RoutingCore {
         if error.is(.notClustered) {
             links[id]?.providesMap = false
             guard !link.isTrusted || table != nil else { return }
-            guard isReplaceable(by: link, now) else { return dropForeignLink(id, now, &effects) }
+            guard shouldSwitchCluster(by: link, now) else { return dropForeignLink(id, now, &effects) }
             table = nil
             return trust(id, now, &effects)
         }
@@ -120,7 +120,7 @@ extension RoutingCore {
 
     /// Whether to switch to this node's cluster. That requires a configured seed and no usable node of the
     /// known cluster, which suggests that the cluster was recreated.
-    private func isReplaceable(by link: Link, _ now: Duration) -> Bool {
+    private func shouldSwitchCluster(by link: Link, _ now: Duration) -> Bool {
         seeds.contains(link.address)
             && !links.values.contains { $0.node != nil && $0.isUsable(at: now) }
     }

@@ -164,12 +164,12 @@ extension RoutingCore {
         }
     }
 
-    private enum Next { case follow, elsewhere, later }
+    private enum RetryDecision { case follow, elsewhere, later }
 
     /// Returns how to retry after an error, or `nil` if the error is final.
     private mutating func next(
         _ error: ActorError, about actor: ActorAddress, at link: ClientLinkID, _ now: Duration
-    ) -> Next? {
+    ) -> RetryDecision? {
         guard error.group == "node" else { return nil }
         switch error.code {
         case "not_owner":
@@ -193,7 +193,7 @@ extension RoutingCore {
     }
 
     /// Temporarily avoids a node that is reachable but cannot serve.
-    private mutating func avoidLink(_ link: ClientLinkID, _ now: Duration) -> Next {
+    private mutating func avoidLink(_ link: ClientLinkID, _ now: Duration) -> RetryDecision {
         links[link]?.avoidUntil = now + settings.mapPause
         return links.values.contains { $0.isUsable(at: now) } ? .elsewhere : .later
     }
