@@ -136,7 +136,9 @@ package final class ActorHost: ActorService {
     }
 
     /// Whether partition takeovers, or wakes of actors that were due at startup, are still pending.
-    package var isStarting: Bool { shards.contains { $0.partitions.pendingStartCount.load(ordering: .relaxed) > 0 } }
+    package var isStarting: Bool {
+        shards.contains { $0.partitions.pendingStartCount.load(ordering: .relaxed) > 0 }
+    }
 
     /// Makes the shards check their timers after a test has advanced the clock.
     package func clockDidAdvance() {

@@ -61,7 +61,9 @@ actor RunCountCache {
             for reason in AttentionReason.allCases {
                 let count = try AttentionFilter(reason: reason, kinds: kinds).actors(of: kind, in: index)
                     .count
-                if count > 0 { partitionCounts.attention[kind, default: [:]][reason.rawValue] = Double(count) }
+                if count > 0 {
+                    partitionCounts.attention[kind, default: [:]][reason.rawValue] = Double(count)
+                }
             }
             try index.forEachMessage(of: kind) { _, bytes in
                 guard let message = try? QueuedMessage.decode(bytes) else { return }

@@ -117,7 +117,9 @@ package final class ClusterService: ActorService {
     /// tick.
     func retry() {
         let now = EventLoop.now
-        for stripe in routers.indices { updateRouter(stripe) { $0.retry(now: now, owner: maps.owner(of:), &$1) } }
+        for stripe in routers.indices {
+            updateRouter(stripe) { $0.retry(now: now, owner: maps.owner(of:), &$1) }
+        }
         retrySubscriptions()
     }
 

@@ -251,7 +251,11 @@ package actor ControlDriver: ControlPlane {
 
     func dialFailed(_ node: NodeID, at address: MeshAddress, _ reason: LinkCloseReason) {
         guard addresses[node].flatMap({ MeshAddress($0) }) == address else { return }
-        if reason.isConnectionRefused { nodesRefusingConnections.insert(node) } else { nodesRefusingConnections.remove(node) }
+        if reason.isConnectionRefused {
+            nodesRefusingConnections.insert(node)
+        } else {
+            nodesRefusingConnections.remove(node)
+        }
     }
 
     /// Called when the control lane to a node disconnects.

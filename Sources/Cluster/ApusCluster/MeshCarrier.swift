@@ -107,7 +107,9 @@ actor MeshCarrier: PartitionCarrier {
     func follow(_ map: ClusterMap) {
         // Do not wait for the connection to an unresponsive node to time out. That takes seconds, during
         // which each pending batch blocks later messages between its two partitions.
-        for node in map.nodes where !node.isUp && pendingCounts[node.id, default: 0] > 0 { disconnected(node.id) }
+        for node in map.nodes where !node.isUp && pendingCounts[node.id, default: 0] > 0 {
+            disconnected(node.id)
+        }
         let now = map.partitions.map { $0.owner?.node }
         for (number, owner) in now.enumerated() where owner != nil && owner != me {
             if owners.count <= number || owners[number] != owner {

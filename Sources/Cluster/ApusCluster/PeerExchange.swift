@@ -242,7 +242,9 @@ actor PeerExchange {
             // The host rejects requests for partitions that this node does not own. They are not forwarded
             // again.
             let token = host.submit(request) { [weak self, loop] result in
-                loop.post { [weak self] in self?.assumeIsolated { $0.completeIncomingCall(id, result, for: node) } }
+                loop.post { [weak self] in
+                    self?.assumeIsolated { $0.completeIncomingCall(id, result, for: node) }
+                }
             }
             callTable.serve(id, for: node, as: token, isConnection: isConnection)
         case .abandon:
@@ -256,7 +258,9 @@ actor PeerExchange {
         case .subscribe(let event, let actor, let start):
             subscribe(id, to: event, of: actor, start, for: node)
         case .unsubscribe:
-            guard let subscription = servingStates[node]?.subscriptions.removeValue(forKey: id) else { return }
+            guard let subscription = servingStates[node]?.subscriptions.removeValue(forKey: id) else {
+                return
+            }
             host.unsubscribe(subscription)
         }
     }
@@ -278,7 +282,9 @@ actor PeerExchange {
             node, subscriptions: servingStates[node]?.subscriptions.count ?? 0, isConnection: isConnection)
     }
 
-    private func completeIncomingCall(_ id: UInt64, _ result: Result<ActorReply, ActorError>, for node: NodeID) {
+    private func completeIncomingCall(
+        _ id: UInt64, _ result: Result<ActorReply, ActorError>, for node: NodeID
+    ) {
         guard callTable.endServing(id, for: node) != nil else { return }
         streams.endServed(id, for: node)
         switch result {
@@ -311,7 +317,8 @@ actor PeerExchange {
                 var delivery = delivery
                 if start == nil { delivery.position = nil }
                 let toDeliver = delivery
-                loop.post { [weak self] in self?.assumeIsolated { $0.forwardEvent(id, toDeliver, for: node) } }
+                loop.post { [weak self] in self?.assumeIsolated { $0.forwardEvent(id, toDeliver, for: node) }
+                }
             }
             servingStates[node, default: PeerServingState()].subscriptions[id] = subscription
         } catch {
@@ -366,7 +373,9 @@ actor PeerExchange {
             for call in calls { sendReliably(call, to: node) }
         }
         for node in servingStates.keys.sorted() {
-            guard let unsentResponses = servingStates[node]?.unsentResponses, !unsentResponses.isEmpty else { continue }
+            guard let unsentResponses = servingStates[node]?.unsentResponses, !unsentResponses.isEmpty else {
+                continue
+            }
             let sent = unsentResponses.prefix { trySend($0, to: node) }
             servingStates[node]?.unsentResponses.removeFirst(sent.count)
         }

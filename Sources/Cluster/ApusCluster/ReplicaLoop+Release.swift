@@ -58,12 +58,16 @@ extension ReplicaLoop {
 
     private func delete(_ partition: PartitionID, in epoch: Epoch) {
         let hasStarted = store.deleteReplica(of: partition) { [weak self, loop] result in
-            loop.post { [weak self] in self?.assumeIsolated { $0.finishDeletion(partition, in: epoch, result) } }
+            loop.post { [weak self] in
+                self?.assumeIsolated { $0.finishDeletion(partition, in: epoch, result) }
+            }
         }
         if hasStarted { replication?.handle(.deletionStarted, of: partition, now: now) }
     }
 
-    private func finishDeletion(_ partition: PartitionID, in epoch: Epoch, _ result: Result<Void, SnapshotError>) {
+    private func finishDeletion(
+        _ partition: PartitionID, in epoch: Epoch, _ result: Result<Void, SnapshotError>
+    ) {
         switch result {
         case .success:
             logger.info("deleted the local copy of partition \(partition.rawValue), which has moved away")

@@ -6,7 +6,9 @@ import ApusReplicationCore
 extension ReplicaLoop {
     func listenToSnapshots() {
         let replicas = SnapshotDriver.ReplicaCallbacks(
-            checkOffer: { [weak self] header in self?.assumeIsolated { $0.checkOffer(header) } ?? (false, false) },
+            checkOffer: { [weak self] header in
+                self?.assumeIsolated { $0.checkOffer(header) } ?? (false, false)
+            },
             isComplete: { [weak self] header in self?.assumeIsolated { $0.isComplete(header) } },
             isInstalled: { [weak self] header, didSucceed in
                 self?.assumeIsolated { $0.isInstalled(header, didSucceed) }

@@ -273,7 +273,9 @@ actor SnapshotDriver {
             case .write(let chunk):
                 let id = stream.receiver.header.id
                 stream.writer.write(chunk) { [weak self, loop] result in
-                    loop.post { [weak self] in self?.assumeIsolated { $0.handleWriteResult(result, partition, id) } }
+                    loop.post { [weak self] in
+                        self?.assumeIsolated { $0.handleWriteResult(result, partition, id) }
+                    }
                 }
             case .install:
                 incoming[partition]?.isComplete = true
@@ -290,7 +292,9 @@ actor SnapshotDriver {
         }
     }
 
-    private func handleWriteResult(_ result: Result<Int, SnapshotError>, _ partition: PartitionID, _ id: UInt64) {
+    private func handleWriteResult(
+        _ result: Result<Int, SnapshotError>, _ partition: PartitionID, _ id: UInt64
+    ) {
         guard incoming[partition]?.receiver.header.id == id else { return }
         switch result {
         case .success(let next): handle(.written(next: next), of: partition)

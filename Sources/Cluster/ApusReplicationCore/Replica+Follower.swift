@@ -27,7 +27,9 @@ extension Replica {
         var fresh: [LogRecord] = []
         for record in append.records where !containsRecord(record.mark) {
             if record.mark.position <= log.end.position {
-                guard record.mark.position > committed else { return reportCommittedConflict(record.mark, &effects) }
+                guard record.mark.position > committed else {
+                    return reportCommittedConflict(record.mark, &effects)
+                }
                 truncate(after: LogPosition(rawValue: record.mark.position.rawValue - 1), &effects)
             }
             guard record.mark.position == log.end.position.next, record.previousHash == log.end.hash else {
@@ -52,7 +54,9 @@ extension Replica {
         commit(through: min(append.committed, matched), &effects)
         // A commit position in the owner's own epoch covers all earlier commits, so this log is complete
         // (R20).
-        if matched >= append.committed, log.epoch(at: append.committed) == promised { isLogKnownComplete = true }
+        if matched >= append.committed, log.epoch(at: append.committed) == promised {
+            isLogKnownComplete = true
+        }
     }
 
     /// Returns whether the local log contains `previous`. Marks the replica as damaged if the hash differs or

@@ -21,7 +21,8 @@ extension Replica {
     /// Lets the host write the epoch's first record, once the epoch and all earlier records are durable (R10,
     /// R18) and no in-sync replica is ahead (R20).
     mutating func startEpochIfReady(_ effects: inout [ReplicaEffect]) {
-        guard let epoch = owner?.epoch, owner?.hasStartedEpoch == false, promisedDurable >= epoch, noMemberIsAhead
+        guard let epoch = owner?.epoch, owner?.hasStartedEpoch == false, promisedDurable >= epoch,
+            noMemberIsAhead
         else { return }
         owner?.hasStartedEpoch = true
         effects.append(.lead(epoch, after: log.end))

@@ -121,7 +121,9 @@ package struct TransferModel: Sendable {
         let findings = (verdict.lost, verdict.doubled)
         let entryCounts = entryCounts(bank, accounts, bankName, &verdict)
         for (index, number) in transfers(ofBank: bank).enumerated() {
-            judge(number, debits: entryCounts.debits[index], credits: entryCounts.credits[index], bankName, &verdict)
+            judge(
+                number, debits: entryCounts.debits[index], credits: entryCounts.credits[index], bankName,
+                &verdict)
         }
         let expected = accounts.count * VerifiedAccount.opening
         let found = accounts.values.reduce(0) { $0 + $1.balance }

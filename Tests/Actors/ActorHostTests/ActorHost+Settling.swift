@@ -10,7 +10,8 @@ extension ActorHost {
         var rounds = 0
         await eventually {
             await ready()
-            rounds = shards.allSatisfy { $0.executor.detachedThreads.withLock { $0.isEmpty } } ? rounds + 1 : 0
+            rounds =
+                shards.allSatisfy { $0.executor.detachedThreads.withLock { $0.isEmpty } } ? rounds + 1 : 0
             return rounds == 20
         }
     }

@@ -65,7 +65,9 @@ package struct LimitQueue: Sendable {
     }
 
     private mutating func count(_ entry: LimitEntry, _ change: Int) {
-        if entry.demand == nil || entry.demand?.rule.concurrency != nil { declarationCounts.concurrency += change }
+        if entry.demand == nil || entry.demand?.rule.concurrency != nil {
+            declarationCounts.concurrency += change
+        }
         if entry.demand?.costs.isEmpty != true { declarationCounts.rate += change }
     }
 

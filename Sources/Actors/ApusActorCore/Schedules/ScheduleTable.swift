@@ -93,7 +93,9 @@ package struct ScheduleTable: Sendable {
     }
 
     /// Stores the due times of a schedule as firings that have not run yet.
-    private mutating func queueDueFirings(of name: String, at now: Timestamp, includingWorkID: Bool) -> [Change] {
+    private mutating func queueDueFirings(
+        of name: String, at now: Timestamp, includingWorkID: Bool
+    ) -> [Change] {
         var changes: [Change] = []
         for _ in 0..<Self.firingsMax {
             guard let schedule = schedules[Self.id(name)], schedule.next <= now else { break }

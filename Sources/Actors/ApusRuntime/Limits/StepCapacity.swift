@@ -114,7 +114,9 @@ final class StepCapacity {
 
     private func offerFreeCapacity() {
         var offers = 0
-        while offers < Self.offersPerRoundMax, running + offered < runningLimit, let name = roundRobinOrder.popFirst() {
+        while offers < Self.offersPerRoundMax, running + offered < runningLimit,
+            let name = roundRobinOrder.popFirst()
+        {
             guard let claim = queues[name]?.popFirst() else {
                 queues[name] = nil
                 continue

@@ -310,7 +310,8 @@ final class Inbox {
             guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
             switch message.content {
             case .answer(let number, let reply):
-                if try actor.run.calls.receiveResponse(to: number, from: place.source, reply, { note(place) }) {
+                if try actor.run.calls.receiveResponse(to: number, from: place.source, reply, { note(place) })
+                {
                     return .performed
                 }
             case .returned(let queue, let body, let error):

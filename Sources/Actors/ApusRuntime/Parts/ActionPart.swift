@@ -131,7 +131,8 @@ final class ActionPart: ActorPart, ActionOwner {
             let error = host.turns.publicError(error, of: "action \(action.name)")
             remove(action, cancelling: false, host)
             for request in action.requests {
-                host.replyToRead(request, with: .failure(request.isStoredCall ? error.markedAsThrownByAction : error))
+                host.replyToRead(
+                    request, with: .failure(request.isStoredCall ? error.markedAsThrownByAction : error))
             }
         }
     }

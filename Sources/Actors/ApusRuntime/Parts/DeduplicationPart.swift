@@ -127,8 +127,9 @@ final class DeduplicationPart: ActorPart {
     }
 
     /// Looks up a request, and replies if it has a stored response or misuses its key.
-    func replyIfDuplicate(_ request: ShardRequest, running: ActorRequest?, _ host: any PartHost) -> DuplicateCheck
-    {
+    func replyIfDuplicate(
+        _ request: ShardRequest, running: ActorRequest?, _ host: any PartHost
+    ) -> DuplicateCheck {
         guard let identity = request.request.identityInActor else { return .new }
         do {
             switch try checkKey(of: request.request, running: running, host) {

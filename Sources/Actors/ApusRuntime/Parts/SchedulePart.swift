@@ -102,7 +102,8 @@ final class SchedulePart: ActorPart {
         let earlier = table.schedules
         guard var turn = perform() else { return nil }
         guard turn.hasSchedules else { return turn }
-        let changes = table.preserveDueTimes(of: earlier, at: host.now, includingWorkID: host.admission.version >= .v3)
+        let changes = table.preserveDueTimes(
+            of: earlier, at: host.now, includingWorkID: host.admission.version >= .v3)
         turn.operations += changes.operations
         return turn
     }

@@ -164,7 +164,9 @@ struct RunCommands {
 
     func rewind(to step: String, isPreview: Bool) throws -> String? {
         // A preview interrupts nothing, so it is allowed even while a non-retryable step is running.
-        if !isPreview || run.state.core.runningUnretryableStep == nil, let reason = try admit(.rewind) { return reason }
+        if !isPreview || run.state.core.runningUnretryableStep == nil, let reason = try admit(.rewind) {
+            return reason
+        }
         try run.execution.loadHistory()
         let entries = run.state.core.entriesIfInterrupted(at: run.now)
         let plan = try reset.plan(rewindTo: step, in: entries)

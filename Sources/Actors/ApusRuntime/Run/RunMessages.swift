@@ -265,7 +265,8 @@ struct RunMessages {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
         for (node, index, message) in run.state.core.history.takenMessages(in: scope) {
-            guard queues.requiresCompletion(message, run.host), let settled = settle(message, node, index) else {
+            guard queues.requiresCompletion(message, run.host), let settled = settle(message, node, index)
+            else {
                 continue
             }
             operations.append(settled)

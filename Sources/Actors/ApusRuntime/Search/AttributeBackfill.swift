@@ -149,7 +149,8 @@ struct AttributeBackfill {
         let work: @Sendable () -> Bool = { [loaded] in
             for (actor, _) in loaded {
                 // An actor whose state does not decode is parked when it is next used.
-                let derived = try? DerivedAttributes(actor: actor, record: kind.attributes(ofState: actor.state))
+                let derived = try? DerivedAttributes(
+                    actor: actor, record: kind.attributes(ofState: actor.state))
                 progress.results.withLock { $0.append(derived) }
             }
             return true
@@ -159,7 +160,9 @@ struct AttributeBackfill {
         let derived = results.compactMap { $0 }
         guard let blamed = loaded.dropFirst(results.count).first else { return (derived, count) }
         let mark = AttributeRecord(signature: kind.attributeSchema.trapSignature, attributes: []).encoded()
-        return (derived + [DerivedAttributes(actor: blamed.actor, record: mark, hasTrapped: true)], blamed.count)
+        return (
+            derived + [DerivedAttributes(actor: blamed.actor, record: mark, hasTrapped: true)], blamed.count
+        )
     }
 
     private final class Progress: Sendable {

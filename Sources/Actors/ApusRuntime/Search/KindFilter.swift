@@ -67,7 +67,8 @@ struct KindFilter {
             keyPatterns.isEmpty || keyPatterns.contains(where: { $0.matches(entry.address.key) })
         else { return false }
         let record = entry.attributes.flatMap { schema.isSource(of: $0) ? $0 : nil }
-        return requiredAttributes.allSatisfy { record?.contains($0) == true } && tests.allSatisfy { $0.matches(record) }
+        return requiredAttributes.allSatisfy { record?.contains($0) == true }
+            && tests.allSatisfy { $0.matches(record) }
             && text?.matches(entry, record) != false
     }
 

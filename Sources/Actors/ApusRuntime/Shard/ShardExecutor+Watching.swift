@@ -213,7 +213,8 @@ extension ShardExecutor {
     /// - Returns: the number of abandoned threads of the same actor; 0 if they are victims of a deadlock.
     func giveUp(_ userCode: any UserCode) -> Int {
         detachedThreads.withLock { detachedThreads in
-            for (number, detached) in detachedThreads where detached.userCode === userCode && !detached.isTurn {
+            for (number, detached) in detachedThreads where detached.userCode === userCode && !detached.isTurn
+            {
                 detachedThreads[number]?.wasAbandoned = true
                 detachedThreads[number]?.lowerPriority()
             }
@@ -221,7 +222,9 @@ extension ShardExecutor {
                 $0.wasAbandoned && $0.userCode.blamedActor === userCode.blamedActor
             }
             if overdue.count >= CodeFaults.overdueThreadsMax,
-                overdue.allSatisfy({ SuspectedDeadlock.applies(to: $0.thread, initialTrapCount: initialTrapCount) })
+                overdue.allSatisfy({
+                    SuspectedDeadlock.applies(to: $0.thread, initialTrapCount: initialTrapCount)
+                })
             {
                 apus_guests_declare_deadlock()
             }

@@ -279,7 +279,9 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// Passes ownership to the claiming thread. Returns false if that thread's code has been abandoned.
     private func grant(_ claim: OwnershipClaim) -> Bool {
         let detached = detachedThreads.withLock { detachedThreads in
-            detachedThreads[claim.visit].flatMap { $0.wasAbandoned ? nil : detachedThreads.removeValue(forKey: claim.visit) }
+            detachedThreads[claim.visit].flatMap {
+                $0.wasAbandoned ? nil : detachedThreads.removeValue(forKey: claim.visit)
+            }
         }
         guard detached != nil else { return false }
         claim.parker.unpark()

@@ -14,7 +14,9 @@ struct StepEmitter {
         _ value: [UInt8], to stream: StreamSettings, from step: StepExecution, attempt number: UInt64,
         _ call: OpenOperation<Void>
     ) {
-        guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number else { return call.lose() }
+        guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number else {
+            return call.lose()
+        }
         guard host.formatVersion >= .v3 else {
             // A retry would repeat the effect only to fail again, so the run waits for the upgrade.
             let error = ActorError.upgradePending("writing to a stream", needs: .v3)
@@ -38,7 +40,8 @@ struct StepEmitter {
         _ request: BlobRequest, at address: ActorAddress?, from step: StepExecution, attempt number: UInt64,
         _ call: OpenOperation<Payload>
     ) {
-        guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number, let actor = host as? LiveActor
+        guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number,
+            let actor = host as? LiveActor
         else { return call.lose() }
         runner.heartbeat(of: step, number)
         guard case .write(var write) = request else {

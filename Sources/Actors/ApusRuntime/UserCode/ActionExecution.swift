@@ -173,7 +173,9 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     /// Limits how long streaming code may block without suspending. Other actions have an overall timeout
     /// instead.
-    func blockingTimeLimit(isTurn: Bool) -> Duration? { action.stream == nil ? nil : actor.kind.options.actionTimeout }
+    func blockingTimeLimit(isTurn: Bool) -> Duration? {
+        action.stream == nil ? nil : actor.kind.options.actionTimeout
+    }
 
     func lost(_ loss: ThreadLoss, isTurn: Bool) {
         let reason = "\(describe(isTurn: isTurn)) \(loss.description)"

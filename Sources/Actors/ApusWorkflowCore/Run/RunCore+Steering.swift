@@ -31,7 +31,8 @@ extension RunCore {
         case .rewind where record.lineage.rewinds.count >= RunLineage.rewindsMax:
             return .impossible(
                 "the run has reached the limit of \(RunLineage.rewindsMax) rewinds; restart it instead")
-        case .pause, .rewind, .restart: return runningUnretryableStep.map { .stepInProgress(step: $0) } ?? .perform
+        case .pause, .rewind, .restart:
+            return runningUnretryableStep.map { .stepInProgress(step: $0) } ?? .perform
         case .cancel(let rollback): return verdictOnCancel(rollback: rollback)
         case .cancelByRun(let rollback):
             let verdict = verdictOnCancel(rollback: rollback)

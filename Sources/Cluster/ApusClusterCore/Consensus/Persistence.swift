@@ -75,7 +75,9 @@ struct Persistence: Sendable {
 
     mutating func complete(_ number: UInt64) {
         // Reporting a write that was never issued is a bug in the driver.
-        precondition(number <= lastIssuedWrite, "write \(number) was reported, but only \(lastIssuedWrite) were requested")
+        precondition(
+            number <= lastIssuedWrite,
+            "write \(number) was reported, but only \(lastIssuedWrite) were requested")
         lastCompletedWrite = max(lastCompletedWrite, number)
         while let first = inFlight.first, first.number <= number {
             durable = first.last

@@ -66,7 +66,9 @@ private func encodeWithChecksum(_ version: UInt8, _ write: (inout ByteWriter) ->
     return writer.bytes
 }
 
-private func makeVerifiedReader(_ bytes: [UInt8], _ what: String, newest: UInt8) throws(WireError) -> ByteReader {
+private func makeVerifiedReader(
+    _ bytes: [UInt8], _ what: String, newest: UInt8
+) throws(WireError) -> ByteReader {
     guard bytes.count > 4 else { throw .truncated }
     let end = bytes.count - 4
     var tail = try ByteReader(bytes, in: end..<bytes.count)

@@ -16,7 +16,8 @@ extension Raft {
         }
         guard log.term(at: previous.index) == previous.term else {
             let hint = log.agreement(with: previous, notBelow: commit)
-            return sendAppendResponse(leader, .rejected(previous: append.previous.index, hint: hint), append.round)
+            return sendAppendResponse(
+                leader, .rejected(previous: append.previous.index, hint: hint), append.round)
         }
         add(entries)
         let match = previous.index + Index(entries.count)

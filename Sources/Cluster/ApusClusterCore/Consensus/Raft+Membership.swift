@@ -38,7 +38,8 @@ extension Raft {
 
     /// The configuration that the pending change would produce.
     package var pendingConfiguration: Configuration? {
-        guard let pending = leadership.change, case .success(let next) = configuration.applying(pending.change)
+        guard let pending = leadership.change,
+            case .success(let next) = configuration.applying(pending.change)
         else { return nil }
         return next
     }

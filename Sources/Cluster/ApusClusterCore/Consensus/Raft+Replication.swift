@@ -4,7 +4,9 @@ extension Raft {
         let isHeartbeat = leadership.heartbeatDue
         if isHeartbeat { (leadership.heartbeatDue, leadership.heartbeatElapsed) = (false, 0) }
         for followerIndex in leadership.followers.indices {
-            if log.term(at: leadership.followers[followerIndex].next - 1) == nil { beginSnapshot(followerIndex) }
+            if log.term(at: leadership.followers[followerIndex].next - 1) == nil {
+                beginSnapshot(followerIndex)
+            }
             let sent = sendPending(followerIndex)
             if isHeartbeat, !sent { sendHeartbeat(followerIndex) }
         }

@@ -45,7 +45,9 @@ extension ControlClient {
     package var isHandingOver: Bool { !handovers.isEmpty }
 
     /// Whether steps have extended a grace period, so that the leader must not force the change yet.
-    package var isDelayingHandover: Bool { handovers.values.contains { $0.delayTicks > Self.gracePeriodTicks } }
+    package var isDelayingHandover: Bool {
+        handovers.values.contains { $0.delayTicks > Self.gracePeriodTicks }
+    }
 
     /// Extends a handover's grace period. Ignored before format version 3, because an older leader would not
     /// wait.

@@ -236,7 +236,9 @@ package struct ControlClient: Sendable {
     mutating func sendRequest(
         _ purpose: Purpose, _ body: ControlRequest.Body, _ effects: inout [Effect]
     ) {
-        guard waiting.count < Self.queueMax, voterSelector.current != nil else { return fail(purpose, &effects) }
+        guard waiting.count < Self.queueMax, voterSelector.current != nil else {
+            return fail(purpose, &effects)
+        }
         let request = ControlRequest(id: nextID, body: body)
         nextID += 1
         // A map request is a long poll, so it has a longer timeout.
@@ -279,7 +281,9 @@ package struct ControlClient: Sendable {
     /// The voters that the map shows as down, except for the leader, which still responds after it is
     /// declared down.
     private var downVoters: [ControlPeer] {
-        voterSelector.voters.filter { $0 != voterSelector.leader && map?[NodeID(rawValue: $0.rawValue)]?.liveness == .down }
+        voterSelector.voters.filter {
+            $0 != voterSelector.leader && map?[NodeID(rawValue: $0.rawValue)]?.liveness == .down
+        }
     }
 
     private func fail(_ purpose: Purpose, _ effects: inout [Effect]) {

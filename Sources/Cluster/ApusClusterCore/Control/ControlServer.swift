@@ -80,7 +80,8 @@ package struct ControlServer: Sendable {
     /// Returns this voter's evidence that nodes have failed.
     package func evidence() -> [NodeID: Evidence] {
         sessions.evidence(
-            me: raft.id.node, voters: raft.configuration.voters.map(\.node), reportLifetimeTicks: Self.reportLifetimeTicks)
+            me: raft.id.node, voters: raft.configuration.voters.map(\.node),
+            reportLifetimeTicks: Self.reportLifetimeTicks)
     }
 
     /// Whether this node is the leader or is in contact with it. Only then does it learn of map changes and

@@ -6,7 +6,9 @@ package struct HealthMeter: Sendable {
     /// The sync latency at which the disk counts as stalled and the process stops sending heartbeats.
     package static let stallThreshold = Duration.seconds(3)
     /// The latency thresholds for health levels 1 to 8.
-    static let latencyThresholds: [Duration] = [50, 100, 200, 300, 400, 500, 1_000, 2_000].map { .milliseconds($0) }
+    static let latencyThresholds: [Duration] = [50, 100, 200, 300, 400, 500, 1_000, 2_000].map {
+        .milliseconds($0)
+    }
     /// The divisor of the moving averages, which keeps a single slow sync from dominating.
     static let smoothing = 8
 
@@ -47,7 +49,8 @@ package struct HealthMeter: Sendable {
     package var health: UInt8 {
         let longest = max(averageSyncLatency, averageLoopDelay, waiting ?? .zero)
         let slowness = Self.latencyThresholds.count(where: { longest >= $0 })
-        let fullness = min(Self.latencyThresholds.count, backlogBytes * Self.latencyThresholds.count / Self.backlogBytesMax)
+        let fullness = min(
+            Self.latencyThresholds.count, backlogBytes * Self.latencyThresholds.count / Self.backlogBytesMax)
         return UInt8(max(slowness, fullness))
     }
 

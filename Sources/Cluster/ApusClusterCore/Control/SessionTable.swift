@@ -83,7 +83,8 @@ struct SessionTable: Sendable {
         for silence in silences where silence.node != me {
             var found = Evidence(incarnation: silence.incarnation, silentTicks: [silence.ticks])
             for (node, session) in sessions where node != silence.node {
-                guard let lastHeartbeat = session.lastHeartbeat, now - session.lastContactAt <= reportLifetimeTicks
+                guard let lastHeartbeat = session.lastHeartbeat,
+                    now - session.lastContactAt <= reportLifetimeTicks
                 else { continue }
                 let complaint = Heartbeat.Complaint(node: silence.node, incarnation: silence.incarnation)
                 if lastHeartbeat.complaints.contains(complaint) { found.reporters.append(node) }

@@ -26,7 +26,9 @@ struct Suspicion: Hashable, Sendable {
     }
 
     var deadline: Duration {
-        guard expectedConfirmations > 0, confirmations < expectedConfirmations else { return start + shortest }
+        guard expectedConfirmations > 0, confirmations < expectedConfirmations else {
+            return start + shortest
+        }
         let share = Logarithm.binary(confirmations + 1) / Logarithm.binary(expectedConfirmations + 1)
         return start + longest - (longest - shortest) * share
     }

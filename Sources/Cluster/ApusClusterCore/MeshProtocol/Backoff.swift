@@ -28,7 +28,9 @@ package struct Backoff: Hashable, Sendable {
         Self.addingJitter(settings.longest, using: &random)
     }
 
-    private static func addingJitter(_ step: Duration, using random: inout some RandomNumberGenerator) -> Duration {
+    private static func addingJitter(
+        _ step: Duration, using random: inout some RandomNumberGenerator
+    ) -> Duration {
         step * Int(random.next(upperBound: UInt64(501)) + 500) / 1000
     }
 }

@@ -38,7 +38,8 @@ extension MeshCore {
     {
         switch frame.kind {
         case .ping: push(Frame(.pong), on: id, now)
-        case .pong: if links[id]?.livenessProbe == .awaitingPong { links[id]?.livenessProbe = .answered(at: now) }
+        case .pong:
+            if links[id]?.livenessProbe == .awaitingPong { links[id]?.livenessProbe = .answered(at: now) }
         case .farewell:
             let refusal =
                 (try? HandshakeRejection(decoding: frame.payload)) ?? .malformed("a malformed close frame")

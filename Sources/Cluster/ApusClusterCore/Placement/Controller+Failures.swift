@@ -45,7 +45,9 @@ extension Controller {
             guard let found = evidence[node.id], found.incarnation == node.incarnation,
                 let verdict = verdict(found, voters: group.voters.count, up: up, failures)
             else { continue }
-            if let recentlyDeclaredDown = recentlyDeclaredDown[node.id], now < recentlyDeclaredDown.until { continue }
+            if let recentlyDeclaredDown = recentlyDeclaredDown[node.id], now < recentlyDeclaredDown.until {
+                continue
+            }
             guard recentlyDeclaredDown.count(where: { $0.key != node.id }) < allowed else {
                 spared.append(node.id)
                 continue

@@ -5,7 +5,9 @@ import ApusBase
 extension Controller {
     mutating func maintainVoters(_ map: ClusterMap, _ group: Group) -> Decision? {
         if let step = nextVoterListChange(map, group) {
-            if let waiting = pendingVoterListChange, waiting.revision == map.voters.revision, now < waiting.until {
+            if let waiting = pendingVoterListChange, waiting.revision == map.voters.revision,
+                now < waiting.until
+            {
                 return nil
             }
             pendingVoterListChange = (map.voters.revision, now + settings.retryTicks)

@@ -78,7 +78,9 @@ package struct FormatUpgrade: Sendable {
     package mutating func request() { requestEnd = now + Self.requestTicks }
 
     /// Records that the data directory has been marked with `version`.
-    package mutating func marked(_ version: FormatVersion) { localStatus.marked = max(localStatus.marked, version) }
+    package mutating func marked(_ version: FormatVersion) {
+        localStatus.marked = max(localStatus.marked, version)
+    }
 
     /// Sets the disk condition that this node reports with its status.
     package mutating func setLowOnDisk(_ isLow: Bool) { localStatus.isLowOnDisk = isLow }
@@ -121,7 +123,9 @@ package struct FormatUpgrade: Sendable {
         let target = target(in: map, isLeader: isLeader)
         localStatus.requested = target ?? .v1
         let requested = peers.values.reduce(localStatus.requested) { max($0, $1.status?.requested ?? .v1) }
-        if requested > localStatus.marked, requested <= localStatus.supported { effects.append(.mark(requested)) }
+        if requested > localStatus.marked, requested <= localStatus.supported {
+            effects.append(.mark(requested))
+        }
         if let target, now >= nextProposal, statuses(in: map)?.allSatisfy({ $0.marked >= target }) == true {
             nextProposal = now + Self.repeatTicks
             effects.append(.propose(.raiseFormatVersion(target, members: map.nodes.map(\.replica))))
@@ -140,7 +144,8 @@ package struct FormatUpgrade: Sendable {
     /// upgrade is possible.
     private func target(in map: ClusterMap, isLeader: Bool) -> FormatVersion? {
         let isRequested = now < requestEnd
-        guard isLeader || isRequested, map.formatVersion < localStatus.supported, let statuses = statuses(in: map)
+        guard isLeader || isRequested, map.formatVersion < localStatus.supported,
+            let statuses = statuses(in: map)
         else { return nil }
         // A marked node can no longer be rolled back, so the leader completes an interrupted upgrade.
         let limits = statuses.map {

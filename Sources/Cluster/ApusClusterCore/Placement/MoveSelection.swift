@@ -39,7 +39,9 @@ struct MoveSelection {
 
     private mutating func nextMove(of partition: PartitionState) -> Move.Kind? {
         guard let owner = partition.owner, let wantedOwner = partition.targets.first else { return nil }
-        if let replica = missingReplica(of: partition), hasTransferCapacity(copyTo: replica.node, from: owner.node) {
+        if let replica = missingReplica(of: partition),
+            hasTransferCapacity(copyTo: replica.node, from: owner.node)
+        {
             if partition.isFull { return surplusLearner(of: partition).map { .removeReplica($0) } }
             count(copyTo: replica.node, from: owner.node)
             return .addLearner(replica)

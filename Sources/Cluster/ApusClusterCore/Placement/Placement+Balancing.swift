@@ -34,8 +34,10 @@ extension Placement {
 
     /// Moves one replica from `node` to the least loaded node that can accept it.
     private mutating func shedReplica(from node: Int, widening: Bool, _ held: inout [[Int]]) -> Bool {
-        let takers = load.indices.filter { acceptsReplicas[$0] && $0 != node && improvesBalance(from: node, to: $0) }
-            .sorted { (relativeLoad($0), $0) < (relativeLoad($1), $1) }
+        let takers = load.indices.filter {
+            acceptsReplicas[$0] && $0 != node && improvesBalance(from: node, to: $0)
+        }
+        .sorted { (relativeLoad($0), $0) < (relativeLoad($1), $1) }
         for taker in takers where moveReplica(from: node, to: taker, widening: widening, &held) {
             return true
         }
@@ -111,7 +113,9 @@ extension Placement {
         }
     }
 
-    private func relativeOwnerLoad(_ node: Int) -> Double { Double(owned[node]) / max(ownerShares[node], 0.001) }
+    private func relativeOwnerLoad(_ node: Int) -> Double {
+        Double(owned[node]) / max(ownerShares[node], 0.001)
+    }
 
     /// Finds the shortest chain of owner-to-follower edges from `start` to a node that satisfies `isEnd`, and
     /// swaps the roles along it.

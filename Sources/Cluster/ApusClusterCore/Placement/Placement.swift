@@ -169,6 +169,7 @@ struct Placement {
             newPeers += 1
             if sharedPartitionCounts[other].count >= limits.scatterWidthMax { excess += 1 }
         }
-        return excess + max(0, min(newPeers, sharedPartitionCounts[node].count + newPeers - limits.scatterWidthMax))
+        return excess
+            + max(0, min(newPeers, sharedPartitionCounts[node].count + newPeers - limits.scatterWidthMax))
     }
 }

@@ -125,7 +125,9 @@ final class ConsensusDatabase {
         } catch {
             throw ConsensusStoreError(error, path: path)
         }
-        guard answer == "ok" else { throw corruptionError(answer ?? "SQLite's integrity check returned no result") }
+        guard answer == "ok" else {
+            throw corruptionError(answer ?? "SQLite's integrity check returned no result")
+        }
     }
 
     func readSeal() throws(ConsensusStoreError) -> Seal {
@@ -169,7 +171,8 @@ final class ConsensusDatabase {
         } catch {
             switch error {
             case .gap(let index): throw corruptionError("an entry before \(index) is missing")
-            case .termOutOfOrder(let index): throw corruptionError("the term of entry \(index) is out of order")
+            case .termOutOfOrder(let index):
+                throw corruptionError("the term of entry \(index) is out of order")
             }
         }
         (write.hardState, write.snapshot) = (hardState, snapshot)
@@ -213,5 +216,7 @@ final class ConsensusDatabase {
         }
     }
 
-    private func corruptionError(_ detail: String) -> ConsensusStoreError { .damaged(path: path, detail: detail) }
+    private func corruptionError(_ detail: String) -> ConsensusStoreError {
+        .damaged(path: path, detail: detail)
+    }
 }

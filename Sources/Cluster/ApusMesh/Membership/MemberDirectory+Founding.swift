@@ -30,7 +30,8 @@ extension MemberDirectory {
             guard founding.settings.isValid else { throw .invalid(Self.invalidSettingsMessage) }
             var generator = SystemRandomNumberGenerator()
             let seed: (UInt64, UInt64) = (generator.next(), generator.next())
-            let restored = try mappingStoreError { () throws(StoreError) in try StagedBackup(directory: path).origin()
+            let restored = try mappingStoreError { () throws(StoreError) in
+                try StagedBackup(directory: path).origin()
             }
             guard let ring = restored?.ring ?? HashRing(partitionCount: founding.partitions, seed: seed)
             else {
@@ -88,7 +89,9 @@ extension MemberDirectory {
 
     /// Returns the access tokens of the backup that is being restored into this directory.
     private func restoredGrants() throws(MembershipError) -> [AccessGrant] {
-        let bytes = try mappingStoreError { () throws(StoreError) in try StagedBackup(directory: path).accessTokens() }
+        let bytes = try mappingStoreError { () throws(StoreError) in
+            try StagedBackup(directory: path).accessTokens()
+        }
         guard let bytes else { return [] }
         do { return try AccessTable.decode(bytes).grants } catch {
             throw .invalid("cannot read the restored access tokens in \(path): \(error)")

@@ -33,7 +33,9 @@ extension MemberDirectory {
         with token: JoinToken, at seed: String, profile: NodeProfile, over caller: some SeedCaller
     ) async throws(MembershipError) -> Membership {
         _ = try Self.validatedMeshAddress(profile)
-        let restored = try mappingStoreError { () throws(StoreError) in try StagedBackup(directory: path).origin() }
+        let restored = try mappingStoreError { () throws(StoreError) in
+            try StagedBackup(directory: path).origin()
+        }
         guard restored == nil else {
             throw .invalid(
                 """

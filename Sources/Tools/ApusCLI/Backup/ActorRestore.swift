@@ -262,7 +262,8 @@ extension ActorImage {
             """,
             "newer actions lose their effects, including a chat's unanswered prompts; all streams end",
         ]
-        return lines + items.compactMap(\.pendingCallTarget).map { "its pending call to \($0) will be repeated" }
+        return lines
+            + items.compactMap(\.pendingCallTarget).map { "its pending call to \($0) will be repeated" }
     }
 }
 

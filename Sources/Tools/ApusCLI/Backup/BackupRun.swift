@@ -119,7 +119,9 @@ final class BackupRun: Sendable {
                 try await Task.sleep(for: .seconds(1))
             }
             do {
-                if let consistentSnapshot = try await attemptSnapshot(&lastFailure), consistentSnapshot.unavailable.isEmpty || isLast {
+                if let consistentSnapshot = try await attemptSnapshot(&lastFailure),
+                    consistentSnapshot.unavailable.isEmpty || isLast
+                {
                     return consistentSnapshot
                 }
             } catch let failure as OperatorFailure {
@@ -192,7 +194,9 @@ final class BackupRun: Sendable {
         return nil
     }
 
-    private func copy(_ consistentSnapshot: ClusterSnapshot, existing: [String: StoredFile]) async throws -> Outcome {
+    private func copy(
+        _ consistentSnapshot: ClusterSnapshot, existing: [String: StoredFile]
+    ) async throws -> Outcome {
         let (node, tokens) = (consistentSnapshot.description, try await accessTokens())
         let previous = try await folder.newest(of: node.cluster)?.parts ?? []
         let bases = Dictionary(uniqueKeysWithValues: previous.map { ($0.partition, $0) })
@@ -221,7 +225,9 @@ final class BackupRun: Sendable {
             parts: saved.map(\.part) + earlier, accessTokens: tokens)
         manifest.settings = settings
         if !consistentSnapshot.unavailable.isEmpty {
-            (manifest.format, manifest.unavailable) = (BackupManifest.formatPartial, consistentSnapshot.unavailable)
+            (manifest.format, manifest.unavailable) = (
+                BackupManifest.formatPartial, consistentSnapshot.unavailable
+            )
         }
         let name = try await folder.save(manifest)
         return Outcome(

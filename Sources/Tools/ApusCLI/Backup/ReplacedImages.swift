@@ -32,7 +32,9 @@ struct ReplacedImages {
     }
 
     func unfinished() async throws(OperatorFailure) -> UnfinishedRestore? {
-        try await store.read(marker).flatMap { try? JSONDecoder().decode(UnfinishedRestore.self, from: Data($0)) }
+        try await store.read(marker).flatMap {
+            try? JSONDecoder().decode(UnfinishedRestore.self, from: Data($0))
+        }
     }
 
     private func numberToUndo() async throws(OperatorFailure) -> Int {

@@ -61,7 +61,8 @@ struct ActorSelection: ParsableArguments {
 
     /// Calls `body` for each matching actor. `defaultStatuses` lists the statuses to select if the filter has none.
     func forEach(
-        at node: NodeConnection, defaultStatuses: [String], _ body: (ActorAddress, RunDocument?) async throws -> Void
+        at node: NodeConnection, defaultStatuses: [String],
+        _ body: (ActorAddress, RunDocument?) async throws -> Void
     ) async throws {
         try await node.forEachActor(selection.filter, defaultStatuses: defaultStatuses, body)
     }

@@ -69,7 +69,9 @@ extension RunsCommand {
                     completed += 1
                     print(address, "\(output)", or: ["output": output])
                 } catch {
-                    guard case .refused(let end) = error, Self.terminalErrorCodes.contains(end.code) else { throw error }
+                    guard case .refused(let end) = error, Self.terminalErrorCodes.contains(end.code) else {
+                        throw error
+                    }
                     others += 1
                     print(address, Phrases.oneLine(end.message), or: ["error": .string(end.message)])
                 }

@@ -20,7 +20,9 @@ extension RunsCommand {
         func run() async throws {
             try await common.perform { node in
                 var runs = StuckRuns(now: .now)
-                try await node.forEachActor(selection.filter, defaultStatuses: OpenRuns.open) { runs.add($0, $1) }
+                try await node.forEachActor(selection.filter, defaultStatuses: OpenRuns.open) {
+                    runs.add($0, $1)
+                }
                 if try selection.filter != ActorFilter() { try await followAwaits(of: &runs, node) }
                 if common.json {
                     for stuck in runs.found() { Console.print(json: try await node.actor(stuck.actor)) }

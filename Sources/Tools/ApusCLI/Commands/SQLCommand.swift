@@ -44,7 +44,8 @@ struct SQLCommand: AsyncParsableCommand {
     /// The target actor. A single argument after the kind is the key, and requests the schema.
     private var address: ActorAddress {
         get throws(AddressError) {
-            try ActorAddress(kind: kind, words: hasCombinedAddress || words.count > 1 ? words.dropLast() : words)
+            try ActorAddress(
+                kind: kind, words: hasCombinedAddress || words.count > 1 ? words.dropLast() : words)
         }
     }
 

@@ -29,7 +29,8 @@ extension NodeConnection {
     /// Calls `body` for each matching actor in turn, and skips actors that were deleted meanwhile. `defaultStatuses`
     /// lists the statuses to select if the filter has none.
     func forEachActor(
-        _ filter: ActorFilter, defaultStatuses: [String], _ body: (ActorAddress, RunDocument?) async throws -> Void
+        _ filter: ActorFilter, defaultStatuses: [String],
+        _ body: (ActorAddress, RunDocument?) async throws -> Void
     ) async throws {
         var search = ActorSearch(filter, limit: 500)
         if filter.statuses.isEmpty { search.filter.statuses = Set(defaultStatuses) }

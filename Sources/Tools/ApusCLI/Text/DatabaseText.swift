@@ -56,7 +56,10 @@ package enum DatabaseText {
         var table = TextTable(
             zip(columns, isNumber).map { (title: escapingControlCharacters($0), side: $1 ? .right : .left) })
         for row in rows {
-            table.add(row.map { TextTable.Cell(escapingControlCharacters(text(of: $0)), $0 == .null ? .faint : nil) })
+            table.add(
+                row.map {
+                    TextTable.Cell(escapingControlCharacters(text(of: $0)), $0 == .null ? .faint : nil)
+                })
         }
         return table.lines(style)
     }

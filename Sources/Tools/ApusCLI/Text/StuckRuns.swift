@@ -39,7 +39,8 @@ package struct StuckRuns {
     /// Returns the stuck runs, longest first.
     package func found() -> [(actor: ActorAddress, run: RunDocument)] {
         let medians = ages.mapValues { ages in
-            ages.count > 1 ? ages.sorted()[(ages.count - 1) / 2] * Self.medianMultiplier : Self.defaultThreshold
+            ages.count > 1
+                ? ages.sorted()[(ages.count - 1) / 2] * Self.medianMultiplier : Self.defaultThreshold
         }
         let deadlocked = awaits.deadlocked
         return runs.filter { actor, run in

@@ -183,7 +183,9 @@ struct RunComponentTests {
         host.advance(by: .milliseconds(250))
         let created = ReplyRecord.encode(.output(Payload("true")))
         #expect(
-            try host.run.calls.receiveResponse(to: 1, from: PartitionID(rawValue: 0), created) { .wake(at: nil) })
+            try host.run.calls.receiveResponse(to: 1, from: PartitionID(rawValue: 0), created) {
+                .wake(at: nil)
+            })
         host.settle()
         let actions = host.posted.map { if case .call(let action, _) = $0.content { action } else { "" } }
         #expect(actions == [ChildCall.action, ChildCall.action])

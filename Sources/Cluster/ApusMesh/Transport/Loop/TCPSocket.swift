@@ -128,7 +128,8 @@ package final class TCPSocket {
         uv_read_start(
             stream,
             { handle, _, buffer in
-                guard let buffer, let space = TCPSocket.of(handle?.pointee.data)?.owner?.socketReadBuffer() else {
+                guard let buffer, let space = TCPSocket.of(handle?.pointee.data)?.owner?.socketReadBuffer()
+                else {
                     return
                 }
                 buffer.pointee = uv_buf_init(
