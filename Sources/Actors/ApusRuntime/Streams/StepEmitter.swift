@@ -62,6 +62,9 @@ struct StepEmitter {
     func end(_ step: StepExecution, _ reason: StreamAbandonment?) {
         step.lastStreamClosedAttempt = step.attempt
         if let writer = step.streamWriter.take() { host.streams.end(writer, reason, host) }
+        // While a node stops, the result of an interrupted attempt can still be recorded. Its blobs therefore
+        // stay until the step is aborted, or until the next activation.
+        guard reason != .interrupted else { return }
         guard exchange(&step.holdsBlobs, with: false), let actor = host as? LiveActor else { return }
         host.addToCommit(actor.parts.blobs.release(heldBy: "\(step.ticket)", publishing: reason == nil, host))
     }
