@@ -37,10 +37,40 @@ public struct DemoModel: ChatModel {
         if keywords.contains("remember") {
             return call("I will note that.", "addNote", ["text": .string(message.text)])
         }
-        if keywords.contains("story") {
-            let days = (1...30).map { "On day \($0) the swift flew on without landing once." }
-            return .assistant(days.joined(separator: " "))
-        }
+        if keywords.contains("story") { return .assistant(story) }
+        if keywords.contains("policy") { return .assistant(returnPolicy) }
         return .assistant("I am a demo model. Ask for the weather, a refund or a story, or say \"remember\".")
     }
+
+    private static let returnPolicy: String = """
+        ## Return policy
+
+        You can return any *unused* item within **30 days**.
+
+        1. Ask me for a refund, such as `refund order 42`.
+        2. Approve the request.
+
+        | Payment method | Refund arrives in |
+        |---|---|
+        | Card | 3 days |
+        | Bank transfer | 5 days |
+        """
+
+    private static let story: String = """
+        A young swift named Pip left her nest under the roof of the post office on the last day of July. \
+        Nobody had taught her to fly, so she fell as far as the second floor before her wings took over. \
+        The postmaster, who had listened to her all summer, leaned out of his window and asked her to bring \
+        back some news. She crossed the Alps behind a thunderstorm, and the sea on a night without a moon. \
+        She learned to drink by skimming a lake, to eat whatever the wind carried, and to sleep two miles \
+        above the ground. Over the desert, a wall of sand threw her three days off course. She did not go \
+        back to the beginning. She found the last river that she remembered, and continued from there. All \
+        winter she circled above the forests of the Congo, collecting news. The rain arrived every day at \
+        four. The termites were excellent. An old swift with a notch in his tail claimed to have flown as \
+        far as the moon and back, and when Pip added up his years, she found that he was being modest. In \
+        April the wind turned, and she turned with it. She passed the desert, the sea and the mountains, \
+        repeating her report so that no word of it would be lost. On the first warm evening of May she saw \
+        the post office, folded her wings, and landed for the first time in nine months. The postmaster \
+        opened his window. Pip told him everything in a single scream, which lasted about a second. He \
+        nodded, wrote the word Delivered in his book, and left the window open until autumn.
+        """
 }
