@@ -45,7 +45,7 @@ let exampleTests = examples.map { "\($0)/\($0)Tests.swift" } + ["Shared/FakeServ
 let otherExampleFiles =
     examples.map { "\($0)/README.md" } + [
         "README.md", "Demo", "ExampleNode", "OrderProgress", "OutsideWorldServer", "Chat/Node", "Chat/page",
-        "Chat/run", "Chat/serve.js", "ChatRoom/page", "ChatRoom/serve.js",
+        "Chat/run", "Chat/serve.js", "ChatRoom/page", "ChatRoom/serve.js", "HelpDesk",
     ]
 
 /// The files to exclude from one of the targets that share the Examples folder.
@@ -70,6 +70,7 @@ let package = Package(
         .executable(name: "demo", targets: ["ApusDemo"]),
         .executable(name: "example-node", targets: ["ExampleNode"]),
         .executable(name: "chat-node", targets: ["ChatNode"]),
+        .executable(name: "help-desk", targets: ["HelpDeskNode"]),
         .executable(name: "announced", targets: ["Announced"]),
         .executable(name: "steered-shop", targets: ["SteeredShop"]),
         .executable(name: "outside-world", targets: ["OutsideWorld"]),
@@ -309,6 +310,9 @@ let package = Package(
         .executableTarget(
             name: "ChatNode", dependencies: ["ExampleActors", "ApusAgents", "ApusNode"],
             path: "Examples/Chat/Node"),
+        .executableTarget(
+            name: "HelpDeskNode", dependencies: ["ExampleActors", "ApusAgents", "ApusHTTP", "ApusNode"],
+            path: "Examples/HelpDesk/Backend"),
 
         // The demo of `make run`, which must not depend on a slow library, and its mock services
         .executableTarget(

@@ -1,0 +1,156 @@
+import ApusAgents
+import ApusHTTP
+import Foundation
+
+/// One conversation with a customer. Its key is the tenant followed by the ticket's number.
+struct Ticket: DurableActor {
+    enum Status: String, Codable { case open, escalated, answered, resolved }
+    struct Mail: Codable { var author: String, text: String, files: [Blob] = [] }
+    struct Entry: Codable { var id: Int, mail: Mail, isReply: Bool, deliveredAt: Timestamp? }
+    struct Reply: Codable { var text: String, lastMail: Int }
+    struct Search: Codable { var words: String }
+    struct Arrival: Codable { var mail: Mail, address: String, subject: String, isUrgent: Bool }
+    /// The JSON that the mail provider posts.
+    struct Inbound: Decodable {
+        struct File: Decodable { var name: String, type: String, content: Data }
+        var id, tenant, ticket, name, address, subject, text: String
+        var isUrgent: Bool, files: [File]
+    }
+
+    struct State: DurableState {
+        var customer: String = "", address: String = "", subject: String = ""
+        var status: Status = .open, dueAt: Timestamp?, draft: String?
+        var lastMail: Int = 0, unsent: Int = 0
+    }
+    struct ConnectionPresence: Codable { var name: String }
+    struct SearchAttributes: Declarations { let status = SearchAttribute { $0.status } }
+    struct Queues: Declarations {
+        let inbox = Queue<Arrival>(messageBytesMax: 1 << 20)
+        let draftRequests = Queue<Int>()
+        let outbox = Queue<Entry>()
+    }
+
+    struct Actions: Declarations {
+        let thread = Query<[Entry]> { try $0.db.query(Entry.self, "SELECT * FROM thread ORDER BY id") }
+        let approve = Action<Reply, NoOutput> { turn, reply in
+            try close(&turn, as: .answered, after: reply.lastMail)
+            let mail = Mail(author: turn.caller?.claims?.string("name") ?? "Support", text: reply.text)
+            turn.send(try append(mail, isReply: true, in: &turn), to: \.outbox)
+            turn.state.unsent += 1
+        }
+        let resolve = Action<Int, NoOutput> { try close(&$0, as: .resolved, after: $1) }
+        let escalate = Action<NoInput, NoOutput>(access: .internal) { $0.state.status = .escalated }
+    }
+
+    let model: any ChatModel, servicesURL: String, mailSecret: String
+    let options: ActorOptions = ActorOptions(creation: .explicit)
+    let retention: RetentionPolicy = RetentionPolicy(idle: .days(90))
+    let migrations: [SQL] = ["CREATE TABLE thread (id INTEGER PRIMARY KEY, mail, isReply, deliveredAt)"]
+
+    var webhooks: [Webhook<Self>] {
+        let signature: WebhookSignature = .hmacSHA256(header: "X-Signature", secrets: [mailSecret])
+        let webhook = Webhook<Self>("mail", to: \.inbox, signature: signature) { request in
+            let event = try request.decode(Inbound.self)
+            return WebhookMessage(key: [event.tenant, event.ticket], eventID: event.id) { blobs in
+                let files = event.files.map { blobs.store($0.content, name: $0.name, contentType: $0.type) }
+                return Arrival(
+                    mail: Mail(author: event.name, text: event.text, files: files), address: event.address,
+                    subject: event.subject, isUrgent: event.isUrgent)
+            }
+        }
+        return [webhook.bodyLimit(bytes: 30 << 20)]
+    }
+
+    func authorize(_ caller: Caller, _ request: AccessRequest) -> Bool {
+        if case .send = request.operation { return false }
+        guard let tenant = caller.claims?.string("tenant") else { return false }
+        return request.key.parts.first == tenant && request.operation != .create
+    }
+
+    func authorizeSearch(_ caller: Caller) -> SearchPermission {
+        caller.claims?.string("tenant").map { .keys(under: $0) } ?? .denied
+    }
+
+    func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: NoInput) {
+        connection.presence = ConnectionPresence(name: turn.caller?.claims?.string("name") ?? connection.user)
+    }
+
+    /// Runs three loops, so that a slow model or mail provider does not delay incoming mail.
+    func run(_ workflow: inout Workflow<Self>) async throws {
+        _ = try await workflow.join(
+            "desk", failFast: true, Branch("receive") { try await $0.loop("mails", receive) },
+            Branch("draft") { try await $0.loop("drafts", draft) },
+            Branch("send") { try await $0.loop("replies", send) })
+    }
+
+    private func receive(_ loop: inout Workflow<Self>) async throws {
+        let arrival = try await loop.next("mail", from: \.inbox).body
+        try await loop.turn("file") { turn in
+            if turn.state.lastMail == 0 {
+                turn.state = State(
+                    customer: arrival.mail.author, address: arrival.address, subject: arrival.subject)
+            }
+            // Further mail can shorten the deadline, but never extends it.
+            let sla: Duration = arrival.isUrgent ? .seconds(10) : .hours(4)
+            if turn.now + sla < turn.state.dueAt ?? .distantFuture {
+                (turn.state.status, turn.state.dueAt) = (.open, turn.now + sla)
+                turn.schedule(after: sla, named: "sla") { $0.escalate() }
+            }
+            turn.send(try Self.append(arrival.mail, isReply: false, in: &turn).id, to: \.draftRequests)
+            turn.keep()
+        }
+    }
+
+    private func draft(_ loop: inout Workflow<Self>) async throws {
+        let id = try await loop.batch("requests", from: \.draftRequests, upTo: 1_000).last?.body
+        let thread = try await loop.turn("read") {
+            try $0.db.query(Entry.self, "SELECT * FROM thread WHERE id <= \(id) ORDER BY id DESC LIMIT 3")
+        }
+        let messages: [ChatMessage] = thread.reversed().map {
+            $0.isReply ? .assistant($0.mail.text) : .user($0.mail.text, files: $0.mail.files)
+        }
+        let search: Tool<Self> = .step("searchArticles", "Search the help center") { (search: Search) in
+            try await HTTP.post("\(servicesURL)/articles", json: search).json(String.self)
+        }
+        let result = try await loop.attempt("agent") {
+            try await $0.generate(
+                "reply", model: model, system: "Draft a short reply.", messages: messages, tools: [search])
+        }
+        // If the model fails, the draft is empty and staff write the reply.
+        let text = (try? result.get().output) ?? ""
+        try await loop.turn("propose") { turn in
+            if turn.state.lastMail == id, turn.state.dueAt != nil { turn.state.draft = text }
+        }
+    }
+
+    private func send(_ loop: inout Workflow<Self>) async throws {
+        let reply = try await loop.next("reply", from: \.outbox).body
+        let mail = try await loop.turn("address") {
+            ["to": $0.state.address, "subject": "Re: \($0.state.subject)", "text": reply.mail.text]
+        }
+        let quota: StepLimit = .rate("mail", 10, per: .seconds(1)).fairness(key: loop.key.parts[0])
+        try await loop.step("deliver", limit: quota) {
+            _ = try await HTTP.post("\(servicesURL)/send", json: mail)
+        } commit: { turn in
+            try turn.db.execute("UPDATE thread SET deliveredAt = \(turn.now) WHERE id = \(reply.id)")
+            turn.state.unsent -= 1
+        }
+    }
+
+    private static func append(_ mail: Mail, isReply: Bool, in turn: inout Turn<Self>) throws -> Entry {
+        let (id, time) = (turn.state.lastMail + 1, isReply ? nil : turn.now)
+        try turn.db.execute("INSERT INTO thread VALUES (\(id), \(mail), \(isReply), \(time))")
+        (turn.state.lastMail, turn.state.draft) = (id, nil)
+        return Entry(id: id, mail: mail, isReply: isReply, deliveredAt: time)
+    }
+
+    /// Stops the SLA timer, unless the caller has not seen the latest mail.
+    private static func close(_ turn: inout Turn<Self>, as status: Status, after lastMail: Int) throws {
+        guard lastMail == turn.state.lastMail else {
+            throw ActorError("outdated", "This ticket has a new message. Read it, then try again.")
+        }
+        (turn.state.status, turn.state.dueAt, turn.state.draft) = (status, nil, nil)
+        turn.cancelSchedule("sla")
+        if status == .resolved { turn.unkeep() } else { turn.keep() }
+    }
+}
