@@ -73,7 +73,7 @@ struct ExpiryRule {
 }
 
 extension RetentionPolicy {
-    fileprivate func period(after outcome: RunStatus) -> Duration? {
+    fileprivate func period(after outcome: StoredRunStatus) -> Duration? {
         switch outcome {
         case .completed: completed
         case .failed: failed
