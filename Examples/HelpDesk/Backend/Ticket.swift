@@ -6,7 +6,7 @@ import Foundation
 struct Ticket: DurableActor {
     enum Status: String, Codable { case open, escalated, answered, resolved }
     struct Mail: Codable { var author: String, text: String, files: [Blob] = [] }
-    struct Entry: Codable { var id: Int, mail: Mail, isReply: Bool, deliveredAt: Timestamp? }
+    struct Entry: Codable { var id: Int, mail: Mail, isReply: Bool, at: Timestamp, delivery: String? }
     struct Reply: Codable { var text: String, lastMail: Int }
     struct Search: Codable { var words: String }
     struct Arrival: Codable { var mail: Mail, address: String, subject: String, isUrgent: Bool }
@@ -25,7 +25,7 @@ struct Ticket: DurableActor {
     struct ConnectionPresence: Codable { var name: String }
     struct SearchAttributes: Declarations { let status = SearchAttribute { $0.status } }
     struct Queues: Declarations {
-        let inbox = Queue<Arrival>(messageBytesMax: 1 << 20)
+        let inbox = Queue<Arrival>()
         let draftRequests = Queue<Int>()
         let outbox = Queue<Entry>()
     }
@@ -45,16 +45,18 @@ struct Ticket: DurableActor {
     let model: any ChatModel, servicesURL: String, mailSecret: String
     let options: ActorOptions = ActorOptions(creation: .explicit)
     let retention: RetentionPolicy = RetentionPolicy(idle: .days(90))
-    let migrations: [SQL] = ["CREATE TABLE thread (id INTEGER PRIMARY KEY, mail, isReply, deliveredAt)"]
+    let migrations: [SQL] = ["CREATE TABLE thread (id INTEGER PRIMARY KEY, mail, isReply, at, delivery)"]
 
     var webhooks: [Webhook<Self>] {
         let signature: WebhookSignature = .hmacSHA256(header: "X-Signature", secrets: [mailSecret])
         let webhook = Webhook<Self>("mail", to: \.inbox, signature: signature) { request in
             let event = try request.decode(Inbound.self)
             return WebhookMessage(key: [event.tenant, event.ticket], eventID: event.id) { blobs in
-                let files = event.files.map { blobs.store($0.content, name: $0.name, contentType: $0.type) }
+                var files = event.files.map { blobs.store($0.content, name: $0.name, contentType: $0.type) }
+                let text = String(event.text.unicodeScalars.prefix(8_000))
+                if text != event.text { files.append(blobs.store(event.text.utf8, name: "full-text.txt")) }
                 return Arrival(
-                    mail: Mail(author: event.name, text: event.text, files: files), address: event.address,
+                    mail: Mail(author: event.name, text: text, files: files), address: event.address,
                     subject: event.subject, isUrgent: event.isUrgent)
             }
         }
@@ -104,7 +106,7 @@ struct Ticket: DurableActor {
     private func draft(_ loop: inout Workflow<Self>) async throws {
         let id = try await loop.batch("requests", from: \.draftRequests, upTo: 1_000).last?.body
         let thread = try await loop.turn("read") {
-            try $0.db.query(Entry.self, "SELECT * FROM thread WHERE id <= \(id) ORDER BY id DESC LIMIT 3")
+            try $0.db.query(Entry.self, "SELECT * FROM thread WHERE id <= \(id) ORDER BY id DESC LIMIT 20")
         }
         let messages: [ChatMessage] = thread.reversed().map {
             $0.isReply ? .assistant($0.mail.text) : .user($0.mail.text, files: $0.mail.files)
@@ -129,19 +131,25 @@ struct Ticket: DurableActor {
             ["to": $0.state.address, "subject": "Re: \($0.state.subject)", "text": reply.mail.text]
         }
         let quota: StepLimit = .rate("mail", 10, per: .seconds(1)).fairness(key: loop.key.parts[0])
-        try await loop.step("deliver", limit: quota) {
-            _ = try await HTTP.post("\(servicesURL)/send", json: mail)
-        } commit: { turn in
-            try turn.db.execute("UPDATE thread SET deliveredAt = \(turn.now) WHERE id = \(reply.id)")
+        // The step retries through an outage. If the provider rejects the reply, staff must act.
+        let result = try await loop.attempt("provider") { scope in
+            try await scope.step("deliver", limit: quota) {
+                _ = try await HTTP.post("\(servicesURL)/send", json: mail)
+            }
+        }
+        let delivery = if case .success = result { "delivered" } else { "rejected" }
+        try await loop.turn("record") { turn in
+            try turn.db.execute("UPDATE thread SET delivery = \(delivery) WHERE id = \(reply.id)")
             turn.state.unsent -= 1
+            if delivery == "rejected" { turn.state.status = .escalated }
         }
     }
 
     private static func append(_ mail: Mail, isReply: Bool, in turn: inout Turn<Self>) throws -> Entry {
-        let (id, time) = (turn.state.lastMail + 1, isReply ? nil : turn.now)
-        try turn.db.execute("INSERT INTO thread VALUES (\(id), \(mail), \(isReply), \(time))")
+        let id = turn.state.lastMail + 1
+        try turn.db.execute("INSERT INTO thread VALUES (\(id), \(mail), \(isReply), \(turn.now), NULL)")
         (turn.state.lastMail, turn.state.draft) = (id, nil)
-        return Entry(id: id, mail: mail, isReply: isReply, deliveredAt: time)
+        return Entry(id: id, mail: mail, isReply: isReply, at: turn.now)
     }
 
     /// Stops the SLA timer, unless the caller has not seen the latest mail.
