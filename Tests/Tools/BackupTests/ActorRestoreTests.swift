@@ -117,7 +117,8 @@ final class ActorRestoreTests {
     }
 
     private func backUp() async throws -> ActorImage {
-        try await restore.image(
+        var restore = restore
+        return try await restore.image(
             in: restore.folder.point(
                 named: BackupRun(from: restore.node, to: restore.folder, rate: nil).run().name))
     }
