@@ -19,7 +19,7 @@ struct Ticket: DurableActor {
 
     struct State: DurableState {
         var customer: String = "", address: String = "", subject: String = ""
-        var status: Status = .open, dueAt: Timestamp?, draft: String?
+        var status: Status = .open, dueAt: Timestamp? = nil, draft: String? = nil
         var lastMail: Int = 0, unsent: Int = 0
     }
     struct ConnectionPresence: Codable { var name: String }
@@ -149,7 +149,7 @@ struct Ticket: DurableActor {
         let id = turn.state.lastMail + 1
         try turn.db.execute("INSERT INTO thread VALUES (\(id), \(mail), \(isReply), \(turn.now), NULL)")
         (turn.state.lastMail, turn.state.draft) = (id, nil)
-        return Entry(id: id, mail: mail, isReply: isReply, at: turn.now)
+        return Entry(id: id, mail: mail, isReply: isReply, at: turn.now, delivery: nil)
     }
 
     /// Stops the SLA timer, unless the caller has not seen the latest mail.
