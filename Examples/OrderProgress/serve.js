@@ -52,6 +52,9 @@ async function survey(file) {
 
 /** A module of React, which is written for Node, as one for browsers. */
 async function convert(name) {
+  if (!/^(\/.*\/)?(react|react-dom|scheduler)(\/(cjs\/)?\w[\w.-]*)?$/.test(name)) {
+    throw new Error(`${name} is not a module of React`)
+  }
   const { text, needs, names } = await survey(name.startsWith("/") ? name : locate(name))
   const paths = [...needs.values()].map(path => `/npm/${encodeURIComponent(path)}`)
   return [
@@ -77,18 +80,21 @@ async function page(path, folder, nodes) {
   return [type, text.replace("<!-- imports -->", map)]
 }
 
-/** Listens on a port of this machine, any free one for 0, and tells its server. */
-export function serve({ port = 0, folder = here, nodes = [] } = {}) {
+/** Starts the server on a loopback port, or on a free one for 0. `onPost` returns the JSON for a POST request. */
+export function serve({ port = 0, folder = here, nodes = [], onPost } = {}) {
   const server = createServer(async (request, response) => {
     try {
       const { pathname } = new URL(request.url, "http://localhost")
-      const [type, content] = await page(pathname, folder, nodes)
+      const [type, content] = onPost && request.method === "POST"
+        ? ["application/json", JSON.stringify(await onPost(request) ?? null)]
+        : await page(pathname, folder, nodes)
       response.writeHead(200, { "content-type": `${type}; charset=utf-8` }).end(content)
     } catch (error) {
-      response.writeHead(error.code === "ENOENT" ? 404 : 500).end(String(error))
+      response.writeHead(error.code === "ENOENT" ? 404 : error.status ?? 500, { "content-type": "text/plain" })
+        .end(error.message)
     }
   })
-  return new Promise(resolve => server.listen(port, "127.0.0.1", () => resolve(server)))
+  return new Promise((resolve, reject) => server.on("error", reject).listen(port, "127.0.0.1", () => resolve(server)))
 }
 
 if (import.meta.url === pathToFileURL(process.argv[1]).href) {
