@@ -132,7 +132,7 @@ test-deploy: deps ## Test the Helm chart on a Kubernetes API server, and the ngi
 	./Scripts/test-deploy $(TEST_FOLDER)/debug
 
 test-inspector: deps ## Perform an operator's tasks in the inspector, in Chromium
-	@for product in announced chat-node outside-world steered-shop; do \
+	@for product in announced chat-node help-desk outside-world steered-shop; do \
 		$(BUILD) --product $$product || exit 1; done
 	clients/javascript/run-tests $(TEST_FOLDER)/debug test/inspector/operator.browser.js
 
