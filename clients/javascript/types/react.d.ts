@@ -1,6 +1,6 @@
 import type {
   Actor, ApusError, Chat, ChatState, Client, ClientOptions, Connection, ConnectionOptions, ConnectionState,
-  Description, EventName, EventPayload, InputOf, KindName, KindOf, ListenerOptions, Run, SignalName,
+  Description, Entry, EventName, EventPayload, InputOf, KindName, KindOf, ListenerOptions, Run, SignalName,
   SignalPayload, SignalSender, Status, SteeringOptions, SteeringOutcome,
 } from "./index.js"
 
@@ -64,12 +64,16 @@ export interface WorkflowOptions<Registry = any, Name extends KindName<Registry>
   key: string | readonly string[]
   /** If false, the hook sends no requests. */
   enabled?: boolean
+  /** If true, `useWorkflow` also follows the history. Requires the `read` scope. */
+  history?: boolean
 }
 
 export interface WorkflowUse<Kind = any> {
   /** The run's status. Undefined if there is no run, or before the first response. */
   status: Run["status"] | undefined
   run: Run | undefined
+  /** The run's history, if the `history` option is set. */
+  entries?: readonly Entry[]
   state: Description<Kind extends { state: infer State } ? State : any>["state"] | undefined
   /** Whether the actor exists. */
   exists: boolean

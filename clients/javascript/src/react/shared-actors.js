@@ -24,7 +24,7 @@ class SharedActor {
    * @type {"making" | "there" | "failed" | undefined}
    */
   presence
-  /** @type {Error | undefined} */
+  /** @type {Error & { code?: string } | undefined} */
   error
   /** @type {unknown} */
   input
@@ -62,25 +62,18 @@ export class SharedActors {
   }
 
   /**
-   * A component begins to use an actor, which comes into being if it is absent and that is wanted.
+   * Registers a component as a user of an actor.
    * @param {import("../address.js").Address} address
-   * @param {{ create: boolean, input: unknown }} wish
    * @param {() => void} changed called when it stands otherwise
    * @returns {() => void} to be called when it does so no more
    */
-  join(address, { create, input }, changed) {
+  join(address, changed) {
     if (![...this.#all.values()].some(other => other.users > 0)) {
       this.#unwatch = this.client.on("status", () => this.#turned())
     }
     const shared = this.#shared(address)
     shared.users++
     shared.listeners.add(changed)
-    if (create && shared.presence === undefined) {
-      shared.presence = "making"
-      shared.input = input
-      // After the effects of the same moment, which may subscribe to its first events.
-      queueMicrotask(() => this.#make(shared))
-    }
     if (this.client.status === "idle") {
       try { this.client.connect() } catch (error) { shared.error = error }
     }
@@ -92,6 +85,22 @@ export class SharedActors {
       shared.settled()
       if (![...this.#all.values()].some(other => other.users > 0)) this.#unwatch()
     }
+  }
+
+  /**
+   * Creates an actor that a component has joined, or repeats a failed creation with new input.
+   * @param {import("../address.js").Address} address
+   * @param {unknown} input
+   */
+  create(address, input) {
+    const shared = this.#shared(address)
+    // A component without input must not erase the input of another component.
+    if (input !== undefined) shared.input = input
+    if (shared.presence !== undefined) return this.#again(shared)
+    shared.presence = "making"
+    // The remaining effects of this commit may subscribe to the actor's first events.
+    queueMicrotask(() => this.#make(shared))
+    this.#update(shared)
   }
 
   /**
@@ -114,14 +123,17 @@ export class SharedActors {
   async #make(shared) {
     if (shared.expected > 0) await new Promise(resolve => { shared.settled = () => resolve(undefined) })
     if (shared.users === 0) return
+    const { input } = shared
     try {
       const { kind, key } = shared.address
-      await this.client.actor(kind, key).create(shared.input, { timeoutMs: Infinity })
+      await this.client.actor(kind, key).create(input, { timeoutMs: Infinity })
       shared.presence = "there"
       shared.error = undefined
     } catch (error) {
       shared.presence = "failed"
-      shared.error = error
+      if (shared.input !== input) return this.#again(shared)
+      // A repeated error causes no render, or an input that differs in each render would be retried forever.
+      if (!shared.error || shared.error.code !== error.code) shared.error = error
       // The node has too much to do, or the like.
       if (error.group === "node") setTimeout(() => this.#again(shared), 5_000)
     }

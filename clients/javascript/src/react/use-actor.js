@@ -1,6 +1,7 @@
 import { useEffect, useLayoutEffect, useMemo, useRef, useSyncExternalStore } from "react"
 import { Address } from "../address.js"
 import { Actor, complaint } from "../actor.js"
+import { format } from "../json.js"
 import { withActions } from "./actions.js"
 import { ActorConnection } from "./connection.js"
 import { idle } from "./shared-actors.js"
@@ -11,34 +12,44 @@ import { idle } from "./shared-actors.js"
 export const useCommitEffect = typeof document === "undefined" ? useEffect : useLayoutEffect
 
 /**
- * One text for one key, whatever it is, so that an array written in a component is the same each time.
- * @param {unknown} key
+ * Returns text that changes exactly when the JSON for the node changes, apart from the order of members.
+ * Hooks compare this text, because a component creates its arrays and objects again in each render.
+ * @param {unknown} value
+ * @returns {string}
  */
-export function keyIdentity(key) {
-  try { return JSON.stringify(key) } catch { return String(key) }
+export function valueIdentity(value) {
+  try {
+    // Quote every string and number, so that parsing cannot round a large integer.
+    const tagged = (format(value) ?? "null").replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.e+-]*/g,
+      token => JSON.stringify(token))
+    return JSON.stringify(JSON.parse(tagged, (_, member) => member?.constructor === Object
+      ? Object.fromEntries(Object.entries(member).sort(([a], [b]) => a < b ? -1 : 1)) : member))
+  } catch (error) { return String(error) }
 }
 
 /** What a component has of an actor that cannot be, or is not wanted. @param {Error} [error] */
 function nothing(error) {
   const standing = error ? Object.freeze({ connStatus: /** @type {const} */ ("disconnected"), error }) : idle
-  return { connection: null, plain: null, handle: null, join: () => () => {}, standing: () => standing }
+  return { address: null, connection: null, plain: null, handle: null, join: () => () => {},
+    standing: () => standing }
 }
 
 /**
  * @param {import("./shared-actors.js").SharedActors} actors
  * @param {ActorOptions} options
  */
-function seat(actors, { name, key, create = true, input, createWithInput = input }) {
+function seat(actors, { name, key }) {
   let address
   try { address = new Address(name, key) } catch (error) { return nothing(error) }
   const known = address
   const plain = new ActorConnection(known, actors)
   return {
+    address,
     plain,
     connection: withActions(plain),
     handle: withActions(new Actor(known, actors.client)),
     /** @param {() => void} changed */
-    join: changed => actors.join(known, { create, input: createWithInput }, changed),
+    join: changed => actors.join(known, changed),
     standing: () => actors.standing(known),
   }
 }
@@ -50,11 +61,13 @@ function seat(actors, { name, key, create = true, input, createWithInput = input
  * @returns {import("../../types/react.js").ActorUse}
  */
 export function useActor(actors, options) {
-  const { name, key, enabled = true } = options
-  // The other options count when an actor is used first.
-  const { plain, connection, handle, join, standing } = useMemo(
-    () => (enabled ? seat(actors, options) : nothing()), [actors, name, keyIdentity(key), enabled])
+  const { name, key, enabled = true, create = true, input, createWithInput = input } = options
+  const { address, plain, connection, handle, join, standing } = useMemo(
+    () => (enabled ? seat(actors, options) : nothing()), [actors, name, valueIdentity(key), enabled])
   const { connStatus, error } = useSyncExternalStore(join, standing, () => idle)
+  useEffect(() => {
+    if (address && create) actors.create(address, createWithInput)
+  }, [address, create, valueIdentity(createWithInput)])
 
   // No event of the former actor arrives once the page shows the new one.
   useCommitEffect(() => {

@@ -1,6 +1,6 @@
 import { useMemo, useSyncExternalStore } from "react"
 import { loading } from "../chat.js"
-import { keyIdentity } from "./use-actor.js"
+import { valueIdentity } from "./use-actor.js"
 
 /** @typedef {import("../../types/react.js").AgentOptions} AgentOptions */
 
@@ -29,7 +29,7 @@ const subscribeToNothing = () => () => {}
  */
 export function useAgent(client, options) {
   const { name, key, enabled = true } = options
-  const chat = useMemo(() => openChat(client, options), [client, name, keyIdentity(key)])
+  const chat = useMemo(() => openChat(client, options), [client, name, valueIdentity(key)])
   const state = useSyncExternalStore(
     enabled ? chat.subscribe : subscribeToNothing, () => enabled ? chat.state : loading, () => loading)
   const { send, stop, approve, loadOlder, edit, regenerate, remove } = chat

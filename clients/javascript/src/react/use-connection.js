@@ -1,19 +1,15 @@
 import { useEffect, useMemo, useRef, useSyncExternalStore } from "react"
 import { connecting } from "../actor-session.js"
 import { Address } from "../address.js"
-import { keyIdentity, useCommitEffect } from "./use-actor.js"
+import { useCommitEffect, valueIdentity } from "./use-actor.js"
 
 /** @typedef {import("../../types/react.js").UseConnectionOptions} Options */
 /** @typedef {import("../actor-session.js").ActorSession} ActorSession */
-
-const unmountedMax = 256
 
 /** A client has one connection to each actor, so components with the same options share it. */
 export class SharedConnections {
   /** @type {Map<string, { session: ActorSession, users: number }>} */
   #all = new Map()
-  /** The connections that were rendered without a user, oldest first. @type {Set<string>} */
-  #unmounted = new Set()
   #client
 
   /** @param {import("../client.js").Client} client */
@@ -22,39 +18,38 @@ export class SharedConnections {
   }
 
   /**
-   * Returns a connection that opens when the first component subscribes to it.
+   * Returns one component's view of a connection, which is open while it has listeners. Nothing is stored
+   * before the first listener, because a render that never mounts, as on a server, is never cleaned up.
    * @param {string} identity
    * @param {Options} options
    */
   get(identity, { name, key, parameters, presence }) {
-    const shared = this.#all.get(identity)
-      ?? { session: this.#client.session(new Address(name, key), { parameters, presence }), users: 0 }
-    this.#all.set(identity, shared)
-    // A render that never mounts, as on a server, never unsubscribes.
-    if (shared.users === 0) this.#unmounted.add(identity)
-    for (const oldest of this.#unmounted) {
-      if (this.#unmounted.size <= unmountedMax) break
-      this.#unmounted.delete(oldest)
-      if (this.#all.get(oldest)?.users === 0) this.#all.delete(oldest)
-    }
-    const { session } = shared
-    /** @param {() => void} changed */
-    const subscribe = changed => {
-      const unsubscribe = session.subscribe(changed)
+    const unopened = this.#client.session(new Address(name, key), { parameters, presence })
+    const current = () => this.#all.get(identity)?.session
+    /** @param {(session: ActorSession) => () => void} addListener */
+    const listen = addListener => {
+      const shared = this.#all.get(identity) ?? { session: unopened, users: 0 }
       this.#all.set(identity, shared)
-      if (shared.users++ === 0) session.open()
+      const removeListener = addListener(shared.session)
+      if (shared.users++ === 0) shared.session.open()
       return () => {
-        unsubscribe()
+        removeListener()
         shared.users--
         // React remounts components in strict mode, and a successor may mount in the same commit.
         queueMicrotask(() => {
-          if (shared.users > 0) return
-          if (this.#all.get(identity) === shared) this.#all.delete(identity)
-          void session.close()
+          if (shared.users > 0 || this.#all.get(identity) !== shared) return
+          this.#all.delete(identity)
+          void shared.session.close()
         })
       }
     }
-    return { session, subscribe, state: () => session.state }
+    return {
+      actor: unopened.actor, listen, state: () => current()?.state ?? connecting,
+      /** @param {() => void} changed */
+      subscribe: changed => listen(session => session.subscribe(changed)),
+      /** @param {string} signal @param {unknown} [payload] */
+      signal: async (signal, payload) => current()?.signal(signal, payload) ?? false,
+    }
   }
 }
 
@@ -62,10 +57,9 @@ export class SharedConnections {
 function absent(error) {
   /** @type {import("../../types/index.js").ConnectionState} */
   const state = Object.freeze({ ...connecting, status: "closed", error })
-  return { session: undefined, subscribe: () => () => {}, state: () => state }
+  const ignore = () => () => {}
+  return { actor: null, listen: ignore, subscribe: ignore, state: () => state, signal: async () => false }
 }
-
-const sendNothing = async () => false
 
 /**
  * Calls the handler of the latest render.
@@ -87,18 +81,19 @@ function useListener(listen, handler, dependencies) {
  */
 export function useConnection(connections, options) {
   const { name, key, parameters, presence = true, enabled = true } = options
-  const identity = keyIdentity([name, [key].flat(), parameters, presence])
-  const { session, subscribe, state } = useMemo(() => {
+  const identity = valueIdentity([name, [key].flat(), parameters, presence])
+  const { actor, listen, subscribe, state, signal } = useMemo(() => {
     if (!enabled) return absent()
     try { return connections.get(identity, options) } catch (error) { return absent(error) }
   }, [connections, identity, enabled])
   return {
     ...useSyncExternalStore(subscribe, state, () => connecting),
-    actor: session?.actor ?? null,
-    signal: session?.signal ?? sendNothing,
-    useEvent: (event, handler) => useListener(call => session?.on(event, call), handler, [session, event]),
-    useSignal: (signal, handler) =>
-      useListener(call => session?.onSignal(signal, call), handler, [session, signal]),
-    useGap: handler => useListener(call => session?.onGap(call), handler, [session]),
+    actor,
+    signal,
+    useEvent: (event, handler) =>
+      useListener(call => listen(session => session.on(event, call)), handler, [listen, event]),
+    useSignal: (topic, handler) =>
+      useListener(call => listen(session => session.onSignal(topic, call)), handler, [listen, topic]),
+    useGap: handler => useListener(call => listen(session => session.onGap(call)), handler, [listen]),
   }
 }

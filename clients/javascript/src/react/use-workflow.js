@@ -1,5 +1,5 @@
 import { useMemo, useSyncExternalStore } from "react"
-import { keyIdentity } from "./use-actor.js"
+import { valueIdentity } from "./use-actor.js"
 
 /** @typedef {import("../../types/react.js").WorkflowOptions} WorkflowOptions */
 
@@ -10,7 +10,7 @@ const unknown = Object.freeze({ actor: undefined, isKnown: false, error: undefin
  * @param {import("../client.js").Client} client
  * @param {WorkflowOptions} options
  */
-function view(client, { name, key, enabled = true }) {
+function view(client, { name, key, enabled = true, history = false }) {
   let sight = unknown
   let actor
   try { actor = client.actor(name, key) } catch (error) { sight = { ...unknown, error } }
@@ -26,7 +26,7 @@ function view(client, { name, key, enabled = true }) {
     follow: changed => !known || !enabled ? () => {} : known.observe(next => {
       sight = next
       changed()
-    }),
+    }, { history }),
     commands: {
       create: command("create"),
       send: command("send"),
@@ -52,10 +52,10 @@ function view(client, { name, key, enabled = true }) {
  * @returns {import("../../types/react.js").WorkflowUse}
  */
 export function useWorkflow(client, options) {
-  const { name, key, enabled = true } = options
+  const { name, key, enabled = true, history = false } = options
   const { see, follow, commands } = useMemo(
-    () => view(client, options), [client, name, keyIdentity(key), enabled])
-  const { actor, isKnown, error } = useSyncExternalStore(follow, see, () => unknown)
+    () => view(client, options), [client, name, valueIdentity(key), enabled, history])
+  const { actor, entries, isKnown, error } = useSyncExternalStore(follow, see, () => unknown)
   const { run, state } = actor ?? {}
-  return { ...commands, status: run?.status, run, state, exists: Boolean(actor), isKnown, error }
+  return { ...commands, status: run?.status, run, state, entries, exists: Boolean(actor), isKnown, error }
 }
