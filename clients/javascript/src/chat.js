@@ -8,7 +8,12 @@ import { MessageBuilder, isBehind } from "./ui-message.js"
 /** @typedef {import("../types/index.js").ChatState} ChatState */
 /**
  * A prompt and its answer.
- * @typedef {{ prompt: ChatMessage, answer?: ChatMessage, isLocal?: boolean, number?: number }} Exchange
+ * @typedef {object} Exchange
+ * @property {ChatMessage} prompt
+ * @property {ChatMessage} [answer]
+ * @property {number} [number]
+ * @property {boolean} [isLocal] whether the prompt has not appeared in the transcript yet
+ * @property {boolean} [isFromStream] whether the answer was built from chunks, which lack times and approvers
  */
 
 /** The state before the first response, and during server rendering. @type {ChatState} */
@@ -200,7 +205,8 @@ export class Chat {
       // A streamed answer is at least as new as this page.
       const isStreamed = old?.answer
         && (this.#followed.has(prompt.id) || pending.includes(answerID(prompt.id)))
-      return old && !old.isLocal && (isStreamed || !isUnfinished(old)) ? old : { prompt, answer, number }
+      const isFinal = old && !isUnfinished(old) && (!old.isFromStream || isUnfinished({ prompt, answer }))
+      return old && !old.isLocal && (isStreamed || isFinal) ? old : { prompt, answer, number }
     })
     const ids = new Set(stored.map(({ prompt }) => prompt.id))
     // Older exchanges are kept only if they adjoin the new page.
@@ -243,7 +249,10 @@ export class Chat {
           break
         }
       }
-      if (builder.isFinished) break
+      if (builder.isFinished) {
+        void this.#refresh()
+        break
+      }
       await this.#pause(failures, signal)
     }
     if (this.#followed.get(promptID) === follower) this.#followed.delete(promptID)
@@ -259,7 +268,12 @@ export class Chat {
   /** @param {string} promptID @param {ChatMessage} message */
   #show(promptID, message) {
     const exchange = this.#exchanges.find(({ prompt }) => prompt.id === promptID)
-    if (exchange) exchange.answer = message
+    if (!exchange) return
+    const [{ prompt }, status] = [exchange, message.metadata?.status]
+    Object.assign(exchange, { answer: message, isFromStream: true })
+    if (prompt.metadata && prompt.metadata.status !== status) {
+      exchange.prompt = { ...prompt, metadata: { ...prompt.metadata, status } }
+    }
     this.#publish()
   }
 

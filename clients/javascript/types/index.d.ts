@@ -364,11 +364,18 @@ export interface ChatMessage {
   id: string
   role: "user" | "assistant"
   parts: readonly ChatPart[]
+  /** Absent from a prompt that is still being sent. */
   metadata?: {
+    /** When the prompt was stored, in ISO 8601 format. */
+    createdAt?: string
+    /** When the answer ended, in ISO 8601 format. */
+    finishedAt?: string
+    /** The status of the answer, on both the answer and its prompt. */
     status?: "queued" | "running" | "completed" | "stopped" | "failed"
     error?: string
     usage?: {
       steps: number; attempts: number; inputTokens: number; outputTokens: number; cachedInputTokens: number
+      reasoningTokens?: number
     }
   }
 }
@@ -376,6 +383,7 @@ export interface ChatMessage {
 export type ChatPart =
   | { type: "step-start" }
   | { type: "text" | "reasoning"; text: string; state?: "streaming" | "done" }
+  | { type: "file"; mediaType: string; filename?: string; url: string }
   | ToolPart
 
 export interface ToolPart {
@@ -387,7 +395,8 @@ export interface ToolPart {
   input?: any
   output?: any
   errorText?: string
-  approval?: { id: string; approved?: boolean }
+  /** `decidedBy` names the approver's token. The decision is present once the answer has ended. */
+  approval?: { id: string; approved?: boolean; decidedBy?: string; decidedAt?: string }
 }
 
 export interface MessageOptions extends Limits {

@@ -1,7 +1,8 @@
 import { h } from "./dom.js"
 import { json } from "./json-view.js"
+import { client } from "./node.js"
 import { View } from "./view.js"
-import { count, several } from "./words.js"
+import { clock, count, duration, several } from "./words.js"
 
 const toolStates = {
   "input-streaming": ["running", "receiving arguments"], "input-available": ["running", "running"],
@@ -28,14 +29,18 @@ export class ActorChat extends View {
 
   render() {
     const { messages, status, error, hasOlder } = this.#chat.state
+    const last = messages.at(-1)
     const isBusy = ["submitted", "streaming", "approval"].includes(status)
     return h("div.chat",
       hasOlder && h("button", { onclick: () => this.#chat.loadOlder().catch(ignore) }, "Show older messages"),
       status === "ready" && messages.length === 0 && h("p.empty", "The conversation has no messages yet."),
-      h("ol", { key: "messages" }, messages.map(message => this.#message(message))),
+      h("ol", { key: "messages" },
+        messages.map((message, index) => this.#message(message, messages[index - 1]))),
       error && h("p.error", { role: "alert" }, error.message),
       h("p.buttons", { key: "status" }, h("span.quiet", { role: "status" }, statusTexts[status]),
-        isBusy && h("button", { onclick: () => this.#chat.stop().catch(ignore) }, "Stop")))
+        isBusy && h("button", { onclick: () => this.#chat.stop().catch(ignore) }, "Stop"),
+        last?.metadata?.status === "failed"
+          && h("button.main", { onclick: () => this.#chat.regenerate(last.id).catch(ignore) }, "Retry")))
   }
 
   #hasScrolled = false
@@ -52,16 +57,25 @@ export class ActorChat extends View {
     this.#hasScrolled ||= this.#chat.state.messages.length > 0
   }
 
-  /** @param {any} message */
-  #message({ id, role, parts, metadata: { status, error, usage } = /** @type {any} */ ({}) }) {
+  /** @param {any} message @param {any} previous the prompt, if the message is an answer */
+  #message({ id, role, parts, metadata = {} }, previous) {
+    const { status, error, usage, createdAt, finishedAt } = metadata
+    const time = createdAt ?? finishedAt
+    const elapsed = Date.parse(finishedAt) - Date.parse(previous?.metadata?.createdAt)
+    const notes = [
+      time && clock(time, Date.now()), elapsed >= 0 && `after ${duration(elapsed)}`,
+      (role === "user" ? status === "queued" : status !== "completed") && status,
+    ]
     return h("li.message", { key: id, class: role },
-      h("h2", role === "user" ? "User" : "Agent",
-        role !== "user" && status !== "completed" && h("small", ` ${status}`)),
-      parts.map(part => part.toolCallId === undefined
-        ? part.text && h("p.text", { class: part.type }, part.text) : this.#tool(part)),
+      h("h2", role === "user" ? "User" : "Agent", " ", h("small", notes.filter(Boolean).join(" · "))),
+      parts.map(part => part.toolCallId !== undefined ? this.#tool(part)
+        : part.type === "file" ? attachment(part)
+        : part.text && h("p.text", { class: part.type }, part.text)),
       error && h("p.error", error),
       usage && h("p.usage",
         `${count(usage.inputTokens)} input and ${count(usage.outputTokens)} output tokens, `,
+        usage.cachedInputTokens > 0 && `${count(usage.cachedInputTokens)} cached, `,
+        usage.reasoningTokens > 0 && `${count(usage.reasoningTokens)} for reasoning, `,
         several(usage.steps, "step"),
         usage.attempts > usage.steps && `, ${several(usage.attempts, "attempt")}`))
   }
@@ -75,10 +89,20 @@ export class ActorChat extends View {
       input !== undefined && [h("h3", "Input"), json(input)],
       output !== undefined && [h("h3", "Output"), json(output)],
       errorText && h("p.error", errorText),
+      approval?.approved !== undefined && h("p.usage", approval.approved ? "Approved" : "Rejected",
+        approval.decidedBy && [" by ", h("b", approval.decidedBy)],
+        approval.decidedAt && ` at ${clock(approval.decidedAt, Date.now())}`),
       state === "approval-requested" && h("p.buttons",
         h("button.main", { onclick: decide(true) }, "Approve"),
         h("button", { onclick: decide(false) }, "Reject")))
   }
+}
+
+/** A button that downloads a file. @param {{ url: string, filename?: string, mediaType: string }} part */
+function attachment({ url, filename = "File", mediaType }) {
+  const download = async () =>
+    open(await /** @type {any} */ (client).authorizedURL(`${url}?download=true`), "_blank", "noopener")
+  return h("p.buttons", h("button.chip", { onclick: download }, `${filename} (${mediaType})`))
 }
 
 /** The chat's state reports a failed command. */

@@ -7,7 +7,7 @@ import { actorLink, factList } from "./parts.js"
 import { link } from "./route.js"
 import { may } from "./session.js"
 import { View } from "./view.js"
-import { clock, count } from "./words.js"
+import { clock, count, isInternal } from "./words.js"
 import "./actor-connections.js"
 import "./actor-streams.js"
 
@@ -59,7 +59,8 @@ export class ActorFacts extends View {
         ["Location", this.#home],
         ["In memory", awake ? "yes" : "no (hibernated)"],
         ["Created", clock(createdAt, now)]])),
-      run?.explanation && h("section", h("h2", "Run status"), h("p", run.explanation)),
+      run?.explanation && !run.explanation.includes('"chat-signals"')
+        && h("section", h("h2", "Run status"), h("p", run.explanation)),
       run?.strikes && h("section", h("h2", "Traps and blocked threads"),
         h("ul", run.strikes.map(({ at, reason }) => h("li", `${clock(at, now)}: ${reason}`)))),
       run?.steering && h("section", h("h2", "Management commands"),
@@ -69,8 +70,9 @@ export class ActorFacts extends View {
 
   /** @param {number} now */
   #schedules(now) {
-    return this.actor.schedules && h("section", h("h2", "Schedules"),
-      h("ul.log", this.actor.schedules.map(({ name, action, comes, timeZone, next }) => h("li",
+    const schedules = this.actor.schedules?.filter(({ action }) => !isInternal(action)) ?? []
+    return schedules.length > 0 && h("section", h("h2", "Schedules"),
+      h("ul.log", schedules.map(({ name, action, comes, timeZone, next }) => h("li",
         h("b", name),
         ` calls ${action} (${[comes, timeZone].filter(Boolean).join(", ")}), next at ${clock(next, now)} `,
         may("operate") && h("button.quiet", {

@@ -5,6 +5,7 @@ import { chipsOf, filterOf, typedCondition } from "./filter.js"
 import { menu } from "./menu.js"
 import { ask } from "./node.js"
 import { attributeLinks, badge } from "./parts.js"
+import { attentionReasons } from "./problems.js"
 import { addressOf, link, parse, toActor, typedAddress } from "./route.js"
 import { glance } from "./sentence.js"
 import { may, permittedKinds } from "./session.js"
@@ -60,7 +61,8 @@ export class ActorList extends View {
     if (this.#opensMatch && page.value) this.#openMatch(query.q, page.value.actors)
     return h("section.card", { "aria-labelledby": "actors" },
       h("h2", { id: "actors" }, "Actors"), this.#form(query, filter), this.#chips(query),
-      table(page.value?.actors ?? []), this.#footer(page, total, String(filter) !== ""))
+      table(page.value?.actors ?? [], attentionReasons[query.attention]?.view),
+      this.#footer(page, total, String(filter) !== ""))
   }
 
   /** @param {Record<string, string>} change */
@@ -83,6 +85,7 @@ export class ActorList extends View {
       ...Object.entries(spans).map(([span, text]) => pair(`newer=${span}`, `Changed in the last ${text}`)),
       ...Object.entries(spans).map(([span, text]) => pair(`older=${span}`, `Unchanged for ${text}`))])
     if (!ages.has(age)) ages.set(age, age.replace("=", " than "))
+    const statuses = Object.entries({ ...groups, ...attentionReasons })
     const possible = forMany.filter(name => may("operate") && statusesFor(name, filter).length > 0)
     const hint = `Search by ${[...this.#attributes.slice(0, 1), "key", "step"].join(", ")} or error`
     return h("div.filter", { role: "search" },
@@ -95,9 +98,9 @@ export class ActorList extends View {
         onkeydown: event => { if (event.key === "Enter") this.#submit(event.target) },
       }),
       select("Kind", query.kind, [["", "All kinds"], ...kinds.map(kind => [kind, kind])], kind => ({ kind })),
-      select("Status", query.group,
-        [["", "Any status"], ...Object.entries(groups).map(([name, { title }]) => [name, title])],
-        group => ({ group, status: "" })),
+      select("Status", query.attention || query.group,
+        [["", "Any status"], ...statuses.map(([name, { title }]) => [name, title])],
+        name => ({ status: "", group: "", attention: "", [name in groups ? "group" : "attention"]: name })),
       select("Time in status", age, [...ages],
         value => ({ older: "", newer: "", ...Object.fromEntries(new URLSearchParams(value)) })),
       select("Order", query.sort, Object.entries(orders), sort => ({ sort })),
@@ -171,8 +174,8 @@ export class ActorList extends View {
 /** @param {string} value @param {string} text @returns {[string, string]} */
 const pair = (value, text) => [value, text]
 
-/** @param {any[]} actors */
-function table(actors) {
+/** @param {any[]} actors @param {string} [view] the tab that each link opens */
+function table(actors, view = "") {
   const now = Date.now()
   const hasAttributes = actors.some(({ attributes }) => Object.keys(attributes ?? {}).length > 0)
   const headings = ["Key", "Kind", hasAttributes && "Attributes", "Status", "Details",
@@ -180,7 +183,8 @@ function table(actors) {
   return actors.length > 0 && h("table.list.actors",
     h("thead", h("tr", headings.map(heading => h("th", { scope: "col" }, heading)))),
     h("tbody", actors.map(actor => h("tr", { key: addressOf(actor) },
-      h("td.address", h("a", { href: toActor(actor) }, keyText(actor.key))), h("td.kind", actor.kind),
+      h("td.address", h("a", { href: toActor(actor, { view }) }, keyText(actor.key))),
+      h("td.kind", actor.kind),
       hasAttributes && h("td.attributes", attributeLinks(actor.attributes, 3)),
       h("td", badge(actor.run?.status)), h("td.glance", glance(actor.run)),
       h("td.time", actor.run && since(actor.run.since, now))))))

@@ -13,7 +13,7 @@ import { may } from "./session.js"
 import { groupOf } from "./statuses.js"
 import { buildTree } from "./tree.js"
 import { View } from "./view.js"
-import { count, keyText } from "./words.js"
+import { count, isInternal, keyText } from "./words.js"
 import "./actor-chat.js"
 import "./actor-database.js"
 import "./actor-events.js"
@@ -165,7 +165,8 @@ export class ActorPage extends View {
     const chosen = this.query.at && this.tree?.byPath.get(this.query.at)
     return h("div.work", { class: chosen && "chosen" },
       h("div.operations", this.#otherRun(actor.run),
-        view === "graph" ? h("div.graph", h("run-graph", props)) : h("run-timeline", props)),
+        view === "graph" ? h("div.graph", h("run-graph", props))
+          : h("run-timeline", { ...props, ".commands": actor.run?.steering })),
       chosen && h("aside", { "aria-label": "Operation" },
         h("button.close", { "aria-label": "Close", onclick: () => select("") }, "✕"),
         details(chosen, Date.now(), this.query.run || !may("operate") ? undefined : command)))
@@ -195,7 +196,7 @@ export class ActorPage extends View {
 }
 
 const waiting = ({ queues }) => {
-  const sum = Object.values(queues).reduce((a, b) => a + Number(b), 0)
+  const sum = Object.keys(queues).reduce((sum, name) => sum + (isInternal(name) ? 0 : Number(queues[name])), 0)
   return sum > 0 && h("span.count", { title: "Queued messages" }, count(sum))
 }
 

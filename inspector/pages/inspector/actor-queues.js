@@ -3,7 +3,7 @@ import { json } from "./json-view.js"
 import { requestPath } from "./route.js"
 import { may } from "./session.js"
 import { View } from "./view.js"
-import { clock, count, instant, several } from "./words.js"
+import { clock, count, instant, isInternal, several } from "./words.js"
 
 const pageSize = 20
 
@@ -24,7 +24,7 @@ export class ActorQueues extends View {
     return h("div.cards",
       error && h("p.error", { role: "alert" }, `Cannot list queues: ${error.message}`),
       value?.queues.length === 0 && h("p.empty", "This kind declares no queues."),
-      value?.queues.filter(({ name }) => name !== "chat-signals")
+      value?.queues.filter(({ name }) => !isInternal(name))
         .map(queue => this.#queue(queue, value.queues)) ?? (!error && h("p.notice", "Loading…")))
   }
 

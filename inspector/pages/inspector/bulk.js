@@ -3,6 +3,7 @@ import { announce, openDialog, person } from "./dialog.js"
 import { h } from "./dom.js"
 import { ask, client } from "./node.js"
 import { check } from "./parts.js"
+import { needsRestart } from "./problems.js"
 import { addressOf, toActor } from "./route.js"
 import { userName } from "./session.js"
 import { count, several } from "./words.js"
@@ -92,11 +93,20 @@ const isSkipped = ({ changed, detail }) => !changed && Boolean(detail?.startsWit
  */
 async function* apply(name, targets, filter, body) {
   // An owner that runs an earlier release checks only the status.
-  const input = { ...body, ifMatch: String(filter), ifStatus: statusesFor(name, new URLSearchParams()) }
+  const ifStatus = name === "restart" ? ["failed"] : statusesFor(name, new URLSearchParams())
+  const input = { ...body, ifMatch: String(filter), ifStatus }
   const gone = { changed: false, detail: "skipped: the actor no longer exists" }
+  /** @param {any} actor @param {string} [ifRun] */
+  const perform = async (actor, ifRun) => {
+    // Runs with the same error can differ. A restart would repeat the steps of a run without compensations.
+    if (name === "restart" && !needsRestart(await actor.history())) {
+      return { changed: false, detail: "skipped: the run was not rolled back; recover it instead" }
+    }
+    return actor.call(`apus:${name}`, { ...input, ifRun })
+  }
   for (let start = 0; start < targets.length; start += batchSize) {
     yield await Promise.all(targets.slice(start, start + batchSize).map(({ kind, key, ifRun }) =>
-      client.actor(kind, key).call(`apus:${name}`, { ...input, ifRun })
+      perform(client.actor(kind, key), ifRun)
         .catch(error => error.is?.("actor", "not_found") ? gone : { error })
         .then(outcome => ({ kind, key, ...outcome }))))
   }

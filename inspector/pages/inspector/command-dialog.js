@@ -6,6 +6,7 @@ import { json } from "./json-view.js"
 import { askTypes } from "./node.js"
 import { approvalField, begin, typesOf, valueOf } from "./schema-form.js"
 import { userName } from "./session.js"
+import { isInternal } from "./words.js"
 
 /**
  * Opens a dialog that says what a command will do, asks for what it needs, and does it.
@@ -73,10 +74,10 @@ export async function openCommand(actor, name, values, known) {
   }
 
   const offer = all => {
-    names = all
-    if (name === "send") typed.queue ??= all[0]
-    if (name === "call") typed.action ??= all[0]
-    if (name === "redeliver") typed.to ??= all[0]
+    names = name === "rewind" ? all : all.filter(choice => !isInternal(choice))
+    if (name === "send") typed.queue ??= names[0]
+    if (name === "call") typed.action ??= names[0]
+    if (name === "redeliver") typed.to ??= names[0]
     propose()
   }
   // The user must choose a step, and one of several original queues.

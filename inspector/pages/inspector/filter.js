@@ -6,7 +6,7 @@ import { groups } from "./statuses.js"
 
 /** The filters that have no field of their own, with their labels. */
 const labels = { status: "status", step: "step", errorType: "error type", error: "error", parent: "parent" }
-const passedOn = ["q", "kind", "older", "newer", ...Object.keys(labels)]
+const passedOn = ["q", "kind", "older", "newer", "attention", ...Object.keys(labels)]
 const comparisons = { gt: ">", gte: "≥", lt: "<", lte: "≤", prefix: "starts with" }
 
 /**
@@ -69,6 +69,6 @@ export function typedCondition(text, attributes) {
   const find = names => names.find(name => name.toLowerCase() === typed.toLowerCase())
   const suffix = { ">": ".gt", ">=": ".gte", "<": ".lt", "<=": ".lte" }[operator] ?? ""
   if (find(attributes)) return { [`attr.${find(attributes)}${suffix}`]: value }
-  const name = !suffix && find(Object.keys(labels))
+  const name = !suffix && find([...Object.keys(labels), "attention"])
   return name ? { [name]: value } : undefined
 }

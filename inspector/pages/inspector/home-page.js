@@ -1,9 +1,8 @@
 import { h } from "./dom.js"
 import { filterOf } from "./filter.js"
-import { metricsPolling } from "./metrics.js"
 import { ask, follow, followHealth } from "./node.js"
-import { problemList } from "./problem-list.js"
-import { byUrgency, problemsPath, problemTotalsPath, summarize } from "./problems.js"
+import { attentionList, problemList } from "./problem-list.js"
+import { attentionReasons, byUrgency, problemsPath, problemTotalsPath, summarize } from "./problems.js"
 import { groupOf } from "./statuses.js"
 import { View } from "./view.js"
 import { count, several, short, staleAfterMs } from "./words.js"
@@ -35,11 +34,15 @@ export class HomePage extends View {
     // Search results must be visible without scrolling.
     const isSearching = String(filterOf(this.query)) !== ""
     const problems = isSearching ? undefined : this.polls.get(problemsPath)
-    const [color, headline] = this.#headline(failing, census.value?.count)
+    const attention = Object.entries(attentionReasons).map(([reason, { intervalMs }]) => ({
+      reason, poll: this.polls.get(`actors/count?attention=${reason}&group=kind&limit=1000`, { intervalMs }),
+    }))
+    const [color, headline] = this.#headline(failing, attention, census.value?.count)
     return [
       h("header.head", { class: color }, h("h1.lead", headline)),
       h("div.cards",
-        problemList(problems?.value),
+        problemList(problems?.value, this.polls),
+        !isSearching && attentionList(attention),
         !isSearching && h("node-activity", { key: "activity", ".census": census.value?.groups }),
         h("actor-list", { key: "actors", ".query": this.query })),
     ]
@@ -47,10 +50,11 @@ export class HomePage extends View {
 
   /**
    * @param {import("./poll.js").Poll} failing the count of runs with an error
+   * @param {{ reason: string, poll: import("./poll.js").Poll }[]} attention the count for each reason
    * @param {number | undefined} actors
    * @returns {[string, string]} a color and a sentence
    */
-  #headline({ value, asOf = Infinity, error }, actors) {
+  #headline({ value, asOf = Infinity, error }, attention, actors) {
     if (this.#outage) return ["failed", this.#outage]
     if (error) return ["failed", `Cannot check for problems: ${error.message}`]
     const { nodes = 0, nodesUp = 0 } = this.#cluster ?? {}
@@ -59,17 +63,19 @@ export class HomePage extends View {
     const elapsed = Date.now() - asOf
     const age = elapsed > staleAfterMs ? `, as of ${short(elapsed)} ago` : ""
     const worst = groupOf(byUrgency(value?.groups ?? [])[0]?.values.status)
-    if (facts.length > 0) {
-      return [["failed", "stuck"].includes(worst) ? worst : "retrying", `${facts.join(", ")}${age}.`]
+    const colors = facts.length > 0 ? [["failed", "stuck"].includes(worst) ? worst : "retrying"] : []
+    for (const { reason, poll } of attention.filter(({ poll }) => poll.value?.count > 0)) {
+      const { noun, condition, color } = attentionReasons[reason]
+      facts.push(`${several(poll.value.count, noun)} ${condition}`)
+      colors.push(color)
     }
-    if (!value || actors === undefined) return ["", "Checking for problems…"]
+    if (facts.length > 0) return [colors[0], `${facts.join(", ")}${age}.`]
+    const isLoading = attention.some(({ poll }) => !poll.value && !poll.error)
+    if (!value || actors === undefined || isLoading) return ["", "Checking for problems…"]
     if (actors === 0) return ["", "There are no actors yet."]
-    // Failed answers and dead letters do not fail their runs.
-    const totals = this.polls.get("metrics", metricsPolling).value?.totals ?? {}
-    const [answers, letters] = [totals.apus_agent_answers_failed_total, totals.apus_dead_letters_total]
-    const losses = [answers && several(answers, "failed answer"), letters && several(letters, "dead letter")]
-    if (answers || letters) {
-      return ["retrying", `${losses.filter(Boolean).join(" and ")} since this node started${age}.`]
+    const failure = attention.find(({ poll }) => poll.error)?.poll.error
+    if (failure) {
+      return ["", `No run has an error${age}. Cannot check agents and dead letters: ${failure.message}`]
     }
     return ["ended", `All is well with ${several(actors, "actor")}${age}.`]
   }

@@ -4,7 +4,7 @@
  * @typedef {object} Sample
  * @property {number} time milliseconds since 1970
  * @property {Record<string, number>} totals each metric, summed over its labels
- * @property {Record<string, Map<number, number>>} buckets each histogram's cumulative counts by upper bound
+ * @property {Record<string, Record<string, number>>} buckets cumulative counts by histogram and upper bound
  */
 
 /** The other operations wait for a run or a stream, so their duration is not a latency. */
@@ -19,9 +19,9 @@ export function parseMetrics(text, time) {
     if (bound === undefined) {
       sample.totals[name] = (sample.totals[name] ?? 0) + Number(number)
     } else if (promptOperations.includes(labels.match(/\boperation="(.*?)"/)?.[1] ?? "action")) {
-      const buckets = sample.buckets[name.replace(/_bucket$/, "")] ??= new Map()
+      const buckets = sample.buckets[name.replace(/_bucket$/, "")] ??= {}
       const limit = bound === "+Inf" ? Infinity : Number(bound)
-      buckets.set(limit, (buckets.get(limit) ?? 0) + Number(number))
+      buckets[limit] = (buckets[limit] ?? 0) + Number(number)
     }
   }
   return sample
@@ -51,12 +51,29 @@ export function rates(samples, name) {
  */
 export function quantiles(samples, name, quantile) {
   return samples.slice(1).map((sample, index) => {
-    const increases = [...sample.buckets[name] ?? []].sort(([a], [b]) => a - b)
-      .map(([bound, count]) => [bound, count - (samples[index].buckets[name]?.get(bound) ?? 0)])
+    const increases = Object.entries(sample.buckets[name] ?? {})
+      .map(([bound, count]) => [Number(bound), count - (samples[index].buckets[name]?.[bound] ?? 0)])
+      .sort(([a], [b]) => a - b)
     const total = increases.at(-1)?.[1] ?? 0
     if (total <= 0 || increases.some(([, count]) => count < 0)) return undefined
     return increases.find(([, count]) => count >= quantile * total)?.[0]
   })
+}
+
+/** The lengths of the charts' time axis, which grows with the history. */
+export const windowsMs = [120_000, 300_000, 900_000]
+
+/**
+ * Appends a sample to the history, and drops the samples that the longest time axis cannot show.
+ * @param {Sample[]} samples
+ * @param {Sample} sample
+ * @param {string[]} names the metrics to keep
+ * @returns {Sample[]}
+ */
+export function appendSample(samples, { time, totals, buckets }, names) {
+  const select = metrics => Object.fromEntries(names.map(name => [name, metrics[name]]))
+  const recent = samples.filter(sample => sample.time < time && time - sample.time <= Math.max(...windowsMs))
+  return [...recent, { time, totals: select(totals), buckets: select(buckets) }]
 }
 
 /** The options for polling `/metrics`. */

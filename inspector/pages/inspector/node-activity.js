@@ -1,13 +1,24 @@
 import { h } from "./dom.js"
-import { metricsPolling, quantiles, rates } from "./metrics.js"
+import { appendSample, metricsPolling, quantiles, rates, windowsMs } from "./metrics.js"
 import { link } from "./route.js"
 import { groupOf, groups } from "./statuses.js"
 import { View } from "./view.js"
-import { count, duration } from "./words.js"
+import { clock, count, duration } from "./words.js"
 
-const pointsMax = 40
-/** The charts have no time axis, so they restart after a gap of this length. */
-const gapMs = 60_000
+/** Several nodes can share an origin behind a proxy. */
+const storageKey = `apus chart history ${location.pathname}`
+
+/** @returns {import("./metrics.js").Sample[]} the samples that this tab has collected */
+function loadSamples() {
+  try { return JSON.parse(sessionStorage.getItem(storageKey) ?? "[]") } catch { return [] }
+}
+
+/** @param {import("./metrics.js").Sample[]} samples */
+function storeSamples(samples) {
+  try { sessionStorage.setItem(storageKey, JSON.stringify(samples)) } catch {
+    // If the storage is full, the history lasts until the user leaves the page.
+  }
+}
 
 /** @param {number} rate */
 const perSecond = rate => `${rate.toLocaleString("en-US", { maximumFractionDigits: rate < 10 ? 1 : 0 })}/s`
@@ -17,10 +28,10 @@ const atMost = seconds => seconds === Infinity ? "minutes"
 
 /** @param {string} title @param {string} name @param {string} color */
 const rate = (title, name, color) =>
-  ({ title, color, label: perSecond, read: samples => rates(samples, name) })
+  ({ title, name, color, label: perSecond, read: samples => rates(samples, name) })
 /** @param {string} title @param {string} name */
 const latency = (title, name) =>
-  ({ title, color: "waiting", label: atMost, read: samples => quantiles(samples, name, 0.95) })
+  ({ title, name, color: "waiting", label: atMost, read: samples => quantiles(samples, name, 0.95) })
 
 const charts = [
   rate("Requests", "apus_requests_total", "running"),
@@ -39,14 +50,13 @@ export class NodeActivity extends View {
   /** @type {{ values: { kind: string, status: string }, count: number }[] | undefined} */
   census
   /** @type {import("./metrics.js").Sample[]} */
-  #samples = []
+  #samples = loadSamples()
 
   render() {
     const { value, error } = this.polls.get("metrics", metricsPolling)
-    const last = this.#samples.at(-1)
-    if (value && value !== last) {
-      this.#samples = [...last && value.time - last.time < gapMs ? this.#samples.slice(-pointsMax) : [],
-        value]
+    if (value && value.time !== this.#samples.at(-1)?.time) {
+      this.#samples = appendSample(this.#samples, value, charts.map(({ name }) => name))
+      storeSamples(this.#samples)
     }
     const hasCharts = value && !error
     if (!hasCharts && !this.census?.length) return undefined
@@ -73,15 +83,25 @@ export class NodeActivity extends View {
     const values = read(this.#samples)
     const peak = Math.max(...values.map(value => Number.isFinite(value) ? value ?? 0 : 0), 0)
     const current = values.at(-1)
+    const times = this.#samples.map(({ time }) => time)
+    const end = times[times.length - 1]
+    const span = windowsMs.find(length => length >= end - times[0]) ?? end - times[0]
+    const position = time => 100 * (1 - (end - time) / span)
     return h("figure.chart", { class: color },
-      h("figcaption", h("small", title), h("b", current === undefined ? "–" : label(current))),
+      h("figcaption", h("small", title), h("b", current === undefined ? "–" : label(current)),
+        peak > 0 && h("small", `peak ${label(peak)}`)),
       h("svg", {
-        viewBox: `0 0 ${pointsMax} 10`, preserveAspectRatio: "none", role: "img",
-        "aria-label": `${title} since the page opened, peak ${label(peak)}`,
+        viewBox: "0 0 100 10", preserveAspectRatio: "none", role: "img",
+        "aria-label": `${title} in the last ${duration(span)}, peak ${label(peak)}`,
       }, values.map((value, index) => {
-        const height = value ? Math.min(10, Math.max(0.3, 10 * value / peak)) : 0
-        return h("rect", { x: pointsMax - values.length + index, y: 10 - height, width: 0.8, height })
-      })))
+        if (!value) return undefined
+        // A bar covers the time between two samples, so it shows the average while the page was not visible.
+        const [from, to] = [times[index], times[index + 1]]
+        const [x, height] = [position(from), Math.min(10, Math.max(0.3, 10 * value / peak))]
+        return h("rect", { x, y: 10 - height, width: position(to) - x, height },
+          h("title", `${label(value)}, ${duration(end - to)} ago`))
+      })),
+      h("div.time-axis", [end - span, end].map(time => h("time", clock(time, time)))))
   }
 }
 

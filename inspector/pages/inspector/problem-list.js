@@ -1,10 +1,11 @@
+import { parse } from "./apus/json.js"
 import { openBulk } from "./bulk.js"
 import { commands } from "./commands.js"
 import { h } from "./dom.js"
 import { filterOf, queryOfGroup } from "./filter.js"
 import { actorLink, badge } from "./parts.js"
-import { byUrgency, problemsMax } from "./problems.js"
-import { link } from "./route.js"
+import { attentionReasons, byUrgency, needsRestart, problemsMax } from "./problems.js"
+import { link, requestPath, typedAddress } from "./route.js"
 import { may } from "./session.js"
 import { brief, count, several, since } from "./words.js"
 
@@ -17,21 +18,39 @@ const remedies = {
 /**
  * The table of problems on the home page.
  * @param {{ groups: import("./problems.js").Problem[], more: boolean } | undefined} response
+ * @param {import("./poll.js").Polls} polls
  */
-export function problemList(response) {
+export function problemList(response, polls) {
   if (!response?.groups.length) return undefined
   const headings = ["Status", "Cause", "Runs", "Oldest", "Bulk action"]
   return h("section.card", { key: "problems", "aria-labelledby": "problems" },
     h("h2", { id: "problems" }, "Problems"),
     h("table.list.problems",
       h("thead", h("tr", headings.map(heading => h("th", { scope: "col" }, heading)))),
-      h("tbody", byUrgency(response.groups).map(row))),
+      h("tbody", byUrgency(response.groups).map(problem => row(problem, remediesFor(problem, polls))))),
     response.more && h("p.notice", `These are the ${problemsMax} most frequent causes. `,
       h("a", { href: link({ query: { failing: "true" } }) }, "List all runs with an error")))
 }
 
-/** @param {import("./problems.js").Problem} problem */
-function row({ values, count: runs, oldest, message, example }) {
+/**
+ * The commands that can fix a problem. For failed runs, the history of the group's example decides.
+ * @param {import("./problems.js").Problem} problem
+ * @param {import("./poll.js").Polls} polls
+ * @returns {string[]}
+ */
+function remediesFor({ values: { status }, example = "" }, polls) {
+  if (!may("operate")) return []
+  const { kind, key } = typedAddress(example) ?? {}
+  // A browser cannot request the keys `.` and `..`.
+  if (status !== "failed" || !kind || !key || /^\.\.?$/.test(key.join())) return remedies[status] ?? []
+  const { value, error } = polls.get(`${requestPath({ kind, key })}/history`,
+    { intervalMs: 60_000, bytesPerSecond: 200, read: text => needsRestart(parse(text).entries) })
+  if (value === undefined && !error) return []
+  return value ? ["restart"] : remedies.failed
+}
+
+/** @param {import("./problems.js").Problem} problem @param {string[]} offers the names of commands */
+function row({ values, count: runs, oldest, message, example }, offers) {
   const { kind, status, step, errorType } = values
   const query = queryOfGroup(values)
   return h("tr", { key: JSON.stringify(values) },
@@ -40,7 +59,26 @@ function row({ values, count: runs, oldest, message, example }) {
       message && h("div.message", example && [actorLink(example), ": "], brief(message, 240))),
     h("td.runs", h("a", { href: link({ query }) }, several(runs, "run"))),
     h("td.time", oldest && since(oldest, Date.now())),
-    h("td.actions", may("operate") && remedies[status]?.map(name =>
+    h("td.actions", offers.map(name =>
       h("button", { onclick: () => openBulk(name, filterOf(query)) },
         `${commands[name].title} (${count(runs)})…`))))
+}
+
+/**
+ * The table of failed answers, dead letters and open approvals on the home page.
+ * @param {{ reason: string, poll: import("./poll.js").Poll }[]} counts the actors for each reason, by kind
+ */
+export function attentionList(counts) {
+  const rows = counts.flatMap(({ reason, poll }) => (poll.value?.groups ?? []).map(group => {
+    const [{ title, color, noun, advice }, { kind }] = [attentionReasons[reason], group.values]
+    const href = link({ query: { kind, attention: reason } })
+    return h("tr", { key: `${reason} ${kind}` },
+      h("td", h("span.badge", { class: color }, title)), h("td", h("b", kind)),
+      h("td.runs", h("a", { href }, several(group.count, noun))), h("td.cause.quiet", advice))
+  }))
+  const headings = ["Reason", "Kind", "Actors", "Next step"]
+  return rows.length > 0 && h("section.card", { key: "attention", "aria-labelledby": "attention" },
+    h("h2", { id: "attention" }, "Needs attention"),
+    h("table.list.attention",
+      h("thead", h("tr", headings.map(heading => h("th", { scope: "col" }, heading)))), h("tbody", rows)))
 }

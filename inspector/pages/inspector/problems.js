@@ -16,6 +16,43 @@ export const problemsMax = 20
 export const problemsPath = `actors/count?failing=true&group=kind,status,step,errorType&limit=${problemsMax}`
 export const problemTotalsPath = "actors/count?failing=true&group=status"
 
+/**
+ * The reasons why an actor needs attention although its run has no error, by the value of the `attention`
+ * filter. `view` is the tab of the actor's page that has the remedy.
+ * @type {Record<string, { title: string, color: string, noun: string, condition: string, advice: string,
+ *   view: string, intervalMs: number }>}
+ */
+export const attentionReasons = {
+  failedAnswer: {
+    title: "Failed answer", color: "failed", noun: "chat", condition: "with a failed answer",
+    advice: "Read the error in the conversation, and retry.", view: "chat", intervalMs: 3_000,
+  },
+  deadLetters: {
+    title: "Dead letters", color: "retrying", noun: "actor", condition: "with dead letters",
+    // The node scans queued messages for this count.
+    advice: "Redeliver or cancel the messages.", view: "queues", intervalMs: 10_000,
+  },
+  approval: {
+    title: "Needs approval", color: "waiting", noun: "chat", condition: "awaiting approval",
+    advice: "Approve or reject the tool call.", view: "chat", intervalMs: 3_000,
+  },
+}
+
+/**
+ * Whether a failed run was rolled back, so that the node would refuse to recover it.
+ * @param {readonly any[]} entries the run's history
+ * @returns {boolean} false if a compensation failed, because a recovery retries that compensation
+ */
+export function needsRestart(entries) {
+  const last = entries.findLast(({ kind }) => kind !== "rollback")
+  // Compensations for a failure that the code caught, or for a cancelled branch, do not prevent a recovery.
+  const handled = entries.filter(entry =>
+    entry.kind === "attempt" && entry !== last || entry.kind === "step" && entry.status === "cancelled")
+  const rollbacks = entries.filter(({ kind, status, path }) =>
+    kind === "rollback" && status !== "due" && !handled.some(scope => path.startsWith(`${scope.path}/`)))
+  return rollbacks.length > 0 && rollbacks.every(({ status }) => status !== "failed")
+}
+
 /** A run with one of these statuses is a problem only because one of its branches has an error. */
 const isActive = status => ["running", "waiting"].includes(groupOf(status)) && status !== "rollingBack"
 

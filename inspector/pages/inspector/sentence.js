@@ -1,5 +1,6 @@
 // What a run waits for, since when, and who can end that.
 
+import { needsRestart } from "./problems.js"
 import { brief, clock, duration, instant, several, since } from "./words.js"
 
 /**
@@ -86,7 +87,7 @@ const sayings = {
       if (queues.includes("chat-signals")) {
         return queues.includes("prompts")
           ? say(`Waiting for a prompt for ${ago}.`, "The agent is idle.", ["send:prompts", "cancel"])
-          : say(`Waiting for a tool call for ${ago}.`, "Open Conversation to approve or stop it.", ["cancel"])
+          : say(`Waiting for a tool call for ${ago}.`, "Approve or stop it in the conversation.", ["cancel"])
       }
       const names = queues.map(name => `“${name}”`).join(" or ")
       return say(`Waiting for a message in ${names} for ${ago}.`,
@@ -127,7 +128,7 @@ const sayings = {
   cancelled: ({ run, ago, detail }) =>
     say(`Cancelled ${ago} ago, after ${took(run)}.`, "", ["restart"], { detail }),
   failed: ({ run, ago, entries, detail }) => {
-    const isUndone = entries.some(({ kind, status }) => kind === "rollback" && status !== "due")
+    const isUndone = needsRestart(entries)
     return say(`Failed ${ago} ago, after ${took(run)}.`, isUndone
       ? "Steps were compensated, so restart the run instead of recovering it."
       : "Recover the run to retry from the failure.",
@@ -151,5 +152,8 @@ export function glance(run) {
   if (reason) return brief(reason, 200)
   if (status === "sleeping") return "timer"
   if (status === "running") return waitingFor ?? ""
+  if (waitingFor?.includes('"chat-signals"')) {
+    return waitingFor.includes('"prompts"') ? "waiting for a prompt" : "waiting for a tool call"
+  }
   return waitingFor ? `waiting for ${waitingFor}` : `took ${took(run)}`
 }

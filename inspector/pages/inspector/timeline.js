@@ -6,18 +6,21 @@ import { groupOf, isOpen as isInProgress } from "./statuses.js"
 import { makeScale } from "./timescale.js"
 import { durationOf, segmentsOf } from "./tree-times.js"
 import { View } from "./view.js"
-import { brief, clock, duration, several, short } from "./words.js"
+import { brief, clock, duration, instant, several, short } from "./words.js"
 import "./virtual-rows.js"
 
 /**
  * The operations of a run as rows in the order of the code, with bars in time.
  *
- * Properties: `tree`, the run; `selected`, the path of an operation; `select(path)` is called for another.
+ * Properties: `tree`, the run; `selected`, the path of an operation; `select(path)` is called for another;
+ * `commands`, the management commands that the actor has received.
  */
 export class RunTimeline extends View {
   /** @type {import("./tree.js").Operation | undefined} */
   tree
   selected = ""
+  /** @type {{ at: string, command: string, by?: string, outcome: string }[] | undefined} */
+  commands
   /** @type {(path: string) => void} */
   select = () => {}
   /** What somebody has opened or closed. @type {Map<string, boolean>} */
@@ -53,7 +56,8 @@ export class RunTimeline extends View {
     const now = Date.now()
     const work = rows.flatMap(row => workOf(row, now))
     if (rows.length === this.#rows.length && this.tree) {
-      work.push(moment(this.tree.start), moment(this.tree.end ?? now))
+      work.push(moment(this.tree.start), moment(this.tree.end ?? now),
+        ...this.#marks().map(({ time }) => moment(time)))
     }
     this.#scale = makeScale(work, now)
     // The axis is drawn before the rows, so a new scale needs another pass.
@@ -62,11 +66,22 @@ export class RunTimeline extends View {
     this.#seen = seen
   }
 
+  /** @returns {Mark[]} the recoveries and rewinds of the run that is shown */
+  #marks() {
+    const { start = 0, end = Infinity } = this.tree ?? {}
+    return (this.commands ?? []).flatMap(({ at, command, by, outcome }) => {
+      const [time, verb] = [instant(at) ?? 0, markedCommands[command.split(" ")[0]]]
+      if (!verb || time < start || time > end) return []
+      return [{ time, outcome, label: `${verb}${by ? ` by ${by}` : ""} at ${clock(time, Date.now())}` }]
+    })
+  }
+
   render() {
     if (!this.tree) return
     const rows = this.#fold()
     if (rows.length === 0) return h("p.empty", "The run has no recorded operations yet.")
     const now = Date.now()
+    const marks = this.#marks()
     const { ticks, folds, begin } = this.#scale
     return [
       h("div.axis", h("span.from", this.tree.failures > 0 && h("button.quiet.failed", {
@@ -76,14 +91,16 @@ export class RunTimeline extends View {
         ticks.map(({ place, label }) => h("span", { style: { left: percent(place) } }, label)),
         folds.map(({ from, to, label }) => h("span.folded", {
           title: `${label} of idle time, not to scale`, style: extent(from, to),
-        }, label)))),
+        }, `${label} idle`)))),
       h("virtual-rows", {
         id: "operations", ".role": "tree", ".label": "Operations", ".rows": rows, ".selected": this.#current,
-        ".prepare": seen => this.#measure(seen), ".draw": row => drawRow(row, this.#scale, now),
+        ".prepare": seen => this.#measure(seen), ".draw": row => drawRow(row, this.#scale, marks, now),
         ".choose": (row, how) => this.#choose(row, how),
       }),
       // Always present, so that a fold does not change the number of visible rows, and thereby the folds.
       h("p.fold-legend", folds.length > 0 && [h("span.hatch"), "Idle time, not to scale"]),
+      marks.length > 0 && h("ol.marks", { "aria-label": "Recoveries and rewinds" },
+        marks.map(({ label, outcome }) => h("li", { title: outcome }, label))),
     ]
   }
 
@@ -126,6 +143,11 @@ export class RunTimeline extends View {
   }
 }
 
+/** @typedef {{ time: number, label: string, outcome: string }} Mark */
+
+/** @type {Record<string, string | undefined>} */
+const markedCommands = { recover: "Recovered", rewind: "Rewound" }
+
 const percent = part => `${(part * 100).toFixed(3)}%`
 
 /** @param {number} from @param {number} to positions from 0 to 1 */
@@ -155,9 +177,10 @@ const segmentTitles = { failed: "Failed attempt", attempt: "Attempt", retry: "Ba
 /**
  * @param {import("./folding.js").Row} row
  * @param {import("./timescale.js").Scale} scale
+ * @param {Mark[]} marks
  * @param {number} now
  */
-function drawRow({ depth, label, operation, period, isOpen }, scale, now) {
+function drawRow({ depth, label, operation, period, isOpen }, scale, marks, now) {
   const { status = "completed", kind, children = [], entry } = operation ?? {}
   const { start = 0, end } = operation ?? period ?? {}
   const time = durationOf(operation ?? /** @type {any} */ ({ ...period, status }), now)
@@ -174,6 +197,8 @@ function drawRow({ depth, label, operation, period, isOpen }, scale, now) {
       operation && h("span.caption", { class: operation.isWinner && "winner" }, captionOf(operation))),
     h("span.line",
       scale.folds.map(({ from, to }) => h("span.folded", { style: extent(from, to) })),
+      marks.filter(mark => mark.time >= (scale.begin ?? 0) && mark.time <= (scale.end ?? 0)).map(mark =>
+        h("span.mark", { title: mark.label, style: { "--at": percent(scale.at(mark.time)) } })),
       time !== undefined && bar([groupOf(status), shape, isInProgress(status) && "open"], start, end, ""),
       operation && hasAttempts(kind) && segmentsOf(operation).map(({ type, ...segment }) =>
         bar([type === "failed" ? "failed" : groupOf(status), type], segment.start, segment.end,

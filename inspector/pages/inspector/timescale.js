@@ -8,6 +8,7 @@ import { short } from "./words.js"
  * @property {{ from: number, to: number, label: string }[]} folds the positions of folded periods
  * @property {{ place: number, label: string }[]} ticks times since the start, up to the first fold
  * @property {number} [begin] milliseconds since 1970
+ * @property {number} [end]
  */
 
 /**
@@ -42,7 +43,7 @@ export function makeScale(work, now) {
     return places[index] + part * (places[index + 1] - places[index])
   }
   return {
-    at, begin: pieces[0].from, ticks: ticksOf(pieces[0], places[1], at),
+    at, begin: pieces[0].from, end: pieces[pieces.length - 1].to, ticks: ticksOf(pieces[0], places[1], at),
     folds: pieces.flatMap(({ from, to, isFold }, index) =>
       isFold ? [{ from: places[index], to: places[index + 1], label: short(to - from) }] : []),
   }

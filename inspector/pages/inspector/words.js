@@ -71,3 +71,6 @@ export function brief(text, most = 120) {
 
 /** A key with its parts apart, as it is to be read. @param {readonly string[]} key */
 export const keyText = key => key.map(part => part === "" ? "“”" : part).join(" / ")
+
+/** Whether a queue or an action is an implementation detail of the agent library. @param {string} name */
+export const isInternal = name => name === "chat-signals" || name === "chat-sub-agent"

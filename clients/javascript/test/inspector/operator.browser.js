@@ -84,7 +84,7 @@ test("the list is paged and filtered on the node, with the filter in the URL", (
 }))
 
 test("a failed order is found by its customer ID and recovered", () => onPage("/", async page => {
-  await page.shows("3 runs failed, 2 runs retrying.")
+  await page.shows("3 runs failed, 2 runs retrying, 1 actor with dead letters.")
   await search(page, "cus-4700")
   await showsKeys(page, ["o-1000", "o-1017", "o-1034"])
   await click(page, ".actors tr:has(.badge.failed) a")
@@ -128,7 +128,10 @@ test("Retry now skips a delay of ten minutes", () => onPage("/actors/order/o-100
 }))
 
 test("dead letters are cancelled and redelivered", () =>
-  onPage("/actors/mailer/receipts?view=queues", async page => {
+  onPage("/", async page => {
+  await click(page, ".attention a")
+  await showsKeys(page, ["receipts"])
+  await click(page, ".address a")
   const { messages } = await describe("mailer/receipts/queues/bounced")
   await click(page, `[aria-label="Cancel message ${messages[0].id}"]`)
   await page.press("Cancel message", "dialog")

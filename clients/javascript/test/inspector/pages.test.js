@@ -302,6 +302,37 @@ test("the home page groups retrying runs by step, and applies a command to the g
   await page.close()
 })
 
+test("a problem offers Restart after a rollback, and the timeline marks Recover and Rewind", async () => {
+  await nodes.hinder({ path: "/v1/charges", status: 402 })
+  await ask(`${actor("checkout/declined")}/queues/orders`, "POST", { body: { id: "1" } })
+  await ask(actor("orderProcessor/declined"), "PUT")
+  const page = await open("#/")
+  await page.shows("2 runs failed")
+  await nodes.release()
+  for (const [command, kind, status] of [
+    ["Restart", "checkout", "waiting"], ["Recover", "orderProcessor", "completed"],
+  ]) {
+    await page.press(`${command} (1)…`)
+    await page.press(`${command} 1`, "dialog")
+    await page.shows(`${command} 1 of 1: 1 changed`)
+    await until(`${kind} is ${status}`,
+      async () => (await ask(actor(`${kind}/declined`))).run.status === status)
+  }
+
+  const bars = () => page.evaluate("document.querySelectorAll('.chart rect').length")
+  const barsBefore = await until("the charts have bars", bars)
+  await ask(`${actor("orderProcessor/declined")}/rewind`, "POST", { step: "fulfill", by: "Ada" })
+  await page.evaluate("location.hash = '#/actors/orderProcessor/declined'")
+  await page.shows(/Recovered.* at [^]*Rewound by Ada at/)
+  await until("each of the three steps has both marks",
+    () => page.evaluate("document.querySelectorAll('.line .mark').length === 6"))
+  await page.evaluate("location.hash = '#/'")
+  await page.shows("Step attempts")
+  assert.ok(await bars() >= barsBefore, "the charts keep their history")
+  await page.isSound()
+  await page.close()
+})
+
 test("an open race shows both branches, and its winner afterwards", async () => {
   await ask(actor("auction/lamp"), "PUT")
   const page = await open("#/actors/auction/lamp?view=graph")

@@ -8,8 +8,8 @@ const { duration, instant } = await import(`${pages}/words.js`)
 const route = await import(`${pages}/route.js`)
 const { changes } = await import(`${pages}/cluster-changes.js`)
 const { filterOf, queryOfGroup, typedCondition } = await import(`${pages}/filter.js`)
-const { summarize } = await import(`${pages}/problems.js`)
-const { parseMetrics, quantiles, rates } = await import(`${pages}/metrics.js`)
+const { needsRestart, summarize } = await import(`${pages}/problems.js`)
+const { appendSample, parseMetrics, quantiles, rates } = await import(`${pages}/metrics.js`)
 
 const now = Date.parse("2026-03-01T12:00:00Z")
 const time = seconds => new Date(now + seconds * 1_000).toISOString()
@@ -143,4 +143,21 @@ test("rates and quantiles come from consecutive metrics, and a restart yields no
   const samples = [sample(0, 10, 0), sample(20, 30, 2), sample(21, 40, 4), sample(21, 40, 5), sample(1, 1, 6)]
   assert.deepEqual(rates(samples, "steps"), [10, 5, 0, undefined])
   assert.deepEqual(quantiles(samples, "took", 0.95), [0.01, 1, undefined, undefined])
+})
+
+test("the chart history survives storage, and drops old samples and those from before a clock change", () => {
+  const append = (samples, minute) => JSON.parse(JSON.stringify(appendSample(samples,
+    parseMetrics(`steps ${60 * minute}\ntook_bucket{le="+Inf"} ${minute}`, minute * 60_000),
+    ["steps", "took"])))
+  const samples = [0, 10, 11, 21, 20].reduce(append, [])
+  assert.deepEqual(samples.map(sample => sample.time / 60_000), [10, 11, 20])
+  assert.deepEqual([rates(samples, "steps"), quantiles(samples, "took", 1)], [[1, 1], [Infinity, Infinity]])
+})
+
+test("a failed run needs a restart only if its failure was compensated completely", () => {
+  const undone = { kind: "rollback", path: "try/reserve/rollback", status: "completed" }
+  const [attempt, failed] = [{ kind: "attempt", path: "try" }, { kind: "step", path: "b", status: "failed" }]
+  for (const entries of [[failed, undone], [undone, attempt]]) assert.equal(needsRestart(entries), true)
+  const recoverable = [[failed], [failed, undone, { ...undone, status: "failed" }], [undone, attempt, failed]]
+  for (const entries of recoverable) assert.equal(needsRestart(entries), false)
 })

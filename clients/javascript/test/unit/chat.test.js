@@ -158,3 +158,16 @@ test("a regenerated answer replaces the finished one, and a deleted exchange dis
   await node.reply("deleteExchange")
   assert.deepEqual(node.chat.state.messages, [])
 })
+
+test("a prompt follows its answer's status, and a streamed answer receives its stored details", async () => {
+  const node = await openChat({ ...running, messages: [{ ...prompt("p"), metadata: { status: "queued" } }] })
+  const stream = node.take("uiStream")
+  await node.chunks(stream, ...opening, ...words("ok"))
+  assert.equal(node.chat.state.messages[0].metadata.status, "running")
+  await node.chunks(stream, { type: "finish" })
+  node.world.last.say({ type: "reply", id: stream.id, output: null })
+  await settle()
+  const stored = { ...answer("p"), metadata: { status: "completed", finishedAt: "2026-03-01T12:00:00Z" } }
+  await node.page({ messages: [prompt("p"), stored] })
+  assert.deepEqual(node.chat.state.messages[1], stored)
+})
