@@ -1,12 +1,13 @@
 import { useEffect, useState } from "react"
+import type { Entry } from "apus"
 import { createApus } from "apus/react"
 import { nodes } from "./nodes.js"
 
 const { useActor, useWorkflow, useOnline } = createApus(nodes)
 
-/** Follows an order. Using the actor begins the order if it is a new one. */
+/** Follows an order. `useActor` creates a new order, which starts its run. */
 export function OrderProgress({ order }: { order: string }) {
-  const { connection, connStatus } = useActor({ name: "orderProcessor", key: [order] })
+  const { connection, error } = useActor({ name: "orderProcessor", key: [order] })
   const [status, setStatus] = useState("pending")
 
   useEffect(() => {
@@ -14,24 +15,52 @@ export function OrderProgress({ order }: { order: string }) {
     connection?.on("statusUpdated", (next: string) => setStatus(next))
   }, [connection])
 
-  if (connStatus !== "connected") return <p>Connecting…</p>
-  return <p>Order status: <strong>{status}</strong></p>
+  return <p>Order status: <strong>{status}</strong> {error && <span role="alert">{error.message}</span>}</p>
 }
 
-/** Shows what its run does, and stops it. */
+const steps = {
+  "validate": "Check the order", "charge-payment": "Charge the card", "fulfill": "Ship the parcel",
+}
+
+/** Shows the steps of the order's run, with buttons to pause, resume, recover and cancel the run. */
 export function OrderRun({ order }: { order: string }) {
-  const { status, run, pause, resume, cancel } = useWorkflow({ name: "orderProcessor", key: [order] })
-  if (!run) return null
-  const by = "a customer"
-  return <p>
-    The run is {status}{run.waitingFor && `: ${run.waitingFor}`}{" "}
-    {status === "paused" && <button onClick={() => resume({ by })}>Go on</button>}
-    {status === "running" && <button onClick={() => pause({ by })}>Pause</button>}
-    {status !== "completed" && status !== "cancelled" && <button onClick={() => cancel({ by })}>Cancel</button>}
-  </p>
+  const { run, entries = [], pause, resume, recover, cancel } =
+    useWorkflow({ name: "orderProcessor", key: [order], history: true })
+  const [error, setError] = useState("")
+  if (!run) return <p>Connecting…</p>
+
+  const perform = (command: typeof pause) => () =>
+    command({ by: "a customer" }).then(() => setError(""), failure => setError(failure.message))
+  const entryOf = (step: string) => entries.find(({ path }) => path === step)
+  const current = Object.keys(steps).find(step => entryOf(step)?.status !== "completed")
+  const isActive = ["pending", "running", "retrying"].includes(run.status)
+  return <>
+    <ol>
+      {Object.entries(steps).map(([step, title]) => <Step key={step} title={title} entry={entryOf(step)}
+        status={step === current ? run.status : entryOf(step)?.status} />)}
+    </ol>
+    <div className="controls">
+      <p role="status">The run {run.status === "failed" ? "has" : "is"} {run.status}.</p>
+      {isActive && <button onClick={perform(pause)}>Pause</button>}
+      {run.status === "paused" && <button className="primary" onClick={perform(resume)}>Resume</button>}
+      {run.status === "failed" && <button className="primary" onClick={perform(recover)}>Retry</button>}
+      {(isActive || run.status === "paused") && <button onClick={perform(cancel)}>Cancel</button>}
+    </div>
+    {error && <p role="alert">{error}</p>}
+  </>
+}
+
+function Step({ title, status, entry }: { title: string; status?: string; entry?: Entry }) {
+  const failure = entry?.failure ?? entry?.failures?.at(-1)
+  return <li className={status}>
+    <b>{title}</b> <span className="status">{status}</span>
+    {entry?.attempts > 1 && <span className="note"> · {entry?.attempts} attempts</span>}
+    {failure && <p className="note">Last error: {failure.message}</p>}
+  </li>
 }
 
 export function ConnectionNotice() {
-  if (useOnline()) return null
-  return <p role="alert">The connection is lost. The order goes on, and so will this page.</p>
+  return useOnline()
+    ? <p className="note">Kill the node and start it again. Completed steps are not repeated.</p>
+    : <p role="alert">The connection is lost. The order is saved, and this page reconnects automatically.</p>
 }

@@ -1,6 +1,7 @@
 import { StrictMode } from "react"
 import { createRoot } from "react-dom/client"
 import { ConnectionNotice, OrderProgress, OrderRun } from "./OrderProgress.tsx"
+import { nodes } from "./nodes.js"
 
 const order = new URLSearchParams(location.search).get("order") ?? "order-123"
 
@@ -10,4 +11,8 @@ createRoot(document.querySelector("main")!).render(
     <OrderProgress order={order} />
     <OrderRun order={order} />
     <ConnectionNotice />
+    <nav>
+      <a href={`?order=order-${Date.now().toString(36)}`}>New order</a>
+      <a href={`${nodes[0]}/#/actors/orderProcessor/${encodeURIComponent(order)}`}>Inspector</a>
+    </nav>
   </StrictMode>)

@@ -10,6 +10,7 @@ import { createServer } from "node:http"
 import { createRequire } from "node:module"
 import { dirname, extname, join, normalize } from "node:path"
 import { fileURLToPath, pathToFileURL } from "node:url"
+import { serveServices } from "./services.js"
 
 const here = dirname(fileURLToPath(import.meta.url))
 const require = createRequire(import.meta.url)
@@ -100,5 +101,6 @@ export function serve({ port = 0, folder = here, nodes = [], onPost } = {}) {
 if (import.meta.url === pathToFileURL(process.argv[1]).href) {
   const nodes = process.argv.slice(2)
   await serve({ port: 8000, nodes: nodes.length > 0 ? nodes : ["http://127.0.0.1:7420"] })
-  console.log("the page is at http://localhost:8000")
+  await serveServices({ port: 7501 })
+  console.log("start the node with APUS_OUTSIDE_URL=http://127.0.0.1:7501, and open http://localhost:8000")
 }

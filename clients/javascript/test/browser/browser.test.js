@@ -3,7 +3,9 @@ import { after, before, test } from "node:test"
 import { setTimeout as pause } from "node:timers/promises"
 import { fileURLToPath } from "node:url"
 import { serve } from "../../../../Examples/OrderProgress/serve.js"
+import { serveServices } from "../../../../Examples/OrderProgress/services.js"
 import { Address } from "../../src/address.js"
+import { seriousFindings } from "../support/axe.js"
 import { Chromium } from "../support/chromium.js"
 import { Cutter } from "../support/cutter.js"
 import { Nodes, programs } from "../support/nodes.js"
@@ -170,6 +172,40 @@ test("a page that its browser has put aside comes back as it was, and is connect
   await page.evaluate("history.back()")
   await page.shows("online connected")
   assert.deepEqual(await page.evaluate("[window.isTheSame, window.wasPutAside]"), [true, true])
+  await page.close()
+})
+
+test("hooks notice a change of create, of the input, and of a value beside a bigint", async () => {
+  const page = await open("Changing")
+  await page.shows("connected: absent")
+  await page.evaluate("setOptions({ input: { customer: 7, id: 1n } })")
+  await page.shows("disconnected: validation_error")
+  await page.evaluate("setOptions({ input: { customer: '7', id: 1n } })")
+  await page.shows(/^connected: 7/)
+  const [first, reordered, next] = await page.evaluate(`import("/apus/react/use-actor.js").then(module =>
+    [{ a: 2n ** 60n, b: 1 }, { b: 1, a: 2n ** 60n }, { a: 2n ** 60n + 1n, b: 1 }].map(module.valueIdentity))`)
+  assert.equal(first, reordered)
+  assert.notEqual(first, next)
+  isSound(page)
+  await page.close()
+})
+
+test("Examples/OrderProgress shows a pause, an automatic retry, a failure and its recovery", async t => {
+  const shopURLs = []
+  const servers = [await serve({ nodes: shopURLs }), await serveServices({ delayMs: 400 })]
+  t.after(() => servers.forEach(server => server.close()))
+  const [origin, services] = servers.map(server => `http://127.0.0.1:${server.address().port}`)
+  const shop = await Nodes.start({ origins: [origin], services })
+  t.after(() => shop.stop())
+  shopURLs.push(...shop.urls)
+  const page = await browser.open(origin)
+  await page.press("Pause")
+  await page.press("Resume")
+  await page.shows(/card completed.*provider is busy.*parcel failed.*out of paper/s)
+  assert.deepEqual(await seriousFindings(page), [])
+  await page.press("Retry")
+  await page.shows(/Order status: fulfilled.*parcel completed/s)
+  assert.deepEqual(page.complaints, [])
   await page.close()
 })
 

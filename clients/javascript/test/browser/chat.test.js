@@ -56,7 +56,11 @@ test("an approval survives a reload, and the inspector shows the conversation", 
   await hasStatus(page, "approval")
   assert.deepEqual(await seriousFindings(page), [])
 
-  const inspector = await browser.open(`${nodes.urls[1]}/#/actors/chat/refund`)
+  const inspector = await browser.open(`${nodes.urls[1]}/`)
+  await inspector.shows("1 chat awaiting approval")
+  await inspector.evaluate("document.querySelector('.attention a').click()")
+  await inspector.shows("waiting for a tool call")
+  await inspector.evaluate("document.querySelector('.address a').click()")
   await inspector.shows("needs approval")
   assert.doesNotMatch(await inspector.evaluate("document.body.innerText"), /chat-signals/)
   assert.deepEqual(await seriousFindings(inspector), [])
@@ -65,7 +69,7 @@ test("an approval survives a reload, and the inspector shows the conversation", 
   const { text, status } = await storedAnswer("refund")
   assert.deepEqual([await shownText(page), status], [text, "completed"])
   await page.shows("refund done")
-  await inspector.shows("output tokens")
+  await inspector.shows(/Agent .*\d\d:\d\d · after [^]*Approved at [^]*output tokens/)
   assert.deepEqual([...page.complaints, ...inspector.complaints], [])
   await Promise.all([page.close(), inspector.close()])
 })
@@ -85,12 +89,60 @@ test("a second tab follows an answer and stops it, and the stored text is the te
 test("a failed answer appears on the inspector's home page, and the user can retry it", async () => {
   const prompt = { content: "hello", budget: { steps: 0 } }
   await ask(`${nodes.urls[0]}/actors/chat/failed/actions/prompt`, "POST", prompt)
-  const inspector = await browser.open(`${nodes.urls[await nodes.owner(new Address("chat", "failed"))]}/`)
-  await inspector.shows("1 failed answer")
+  const otherNode = (await nodes.owner(new Address("chat", "failed")) + 1) % 3
+  const inspector = await browser.open(`${nodes.urls[otherNode]}/`)
+  await inspector.shows("1 chat with a failed answer")
   const page = await open("failed")
+  await page.shows("Answer failed")
   await page.press("Retry")
   await page.shows("a story, or say \"remember\"")
+  await inspector.call("Page.bringToFront")
+  await inspector.shows("All is well")
   await Promise.all([page.close(), inspector.close()])
+})
+
+test("a prompt to a paused chat is marked as queued, and one to a cancelled chat as not sent", async () => {
+  const page = await open("paused")
+  await hasStatus(page, "ready")
+  const command = name => ask(`${nodes.urls[0]}/actors/chat/paused/${name}`, "POST", {})
+  await command("pause")
+  await page.press("What is your return policy?")
+  await page.shows(/Queued[^]*its run is paused/)
+  await command("resume")
+  await page.shows("Bank transfer\t5 days")
+  assert.doesNotMatch(await page.text, /Queued/)
+  await command("cancel")
+  await page.call("Input.insertText", { text: "hello" })
+  await page.press("Send")
+  await page.shows(/hello\s+Not sent/)
+  await command("restart")
+  await page.press("Send again")
+  await page.shows("I am a demo model")
+  assert.doesNotMatch(await page.text, /Not sent/)
+  await page.close()
+})
+
+test("Markdown becomes elements, while HTML, links and arithmetic stay text", async () => {
+  const cases = {
+    "# A\r\n**b** *c* `*d*`": "<h2>A</h2><p><strong>b</strong> <em>c</em> <code>*d*</code></p>",
+    "3. a\n   - b\n4. c": '<ol start="3"><li>a<ul><li>b</li></ul></li><li>c</li></ol>',
+    "```sh\n# a\n```\nb\n\n```\n- c": "<pre><code># a\n</code></pre><p>b</p><pre><code>- c</code></pre>",
+    "<img src=x> ![a](/b) 2*3*4 2**3**4": "<p>&lt;img src=x&gt; ![a](/b) 2*3*4 2**3**4</p>",
+  }
+  const page = await open("markdown")
+  await hasStatus(page, "ready")
+  await page.evaluate(`Promise.all([import("react"), import("react-dom/client"), import("/Markdown.tsx")])
+    .then(([{ createElement }, { createRoot }, { Markdown }]) => {
+      window.boxes = ${JSON.stringify(Object.keys(cases))}.map(text => {
+        const box = document.createElement("div")
+        createRoot(box).render(createElement(Markdown, { text }))
+        return box
+      })
+    })`)
+  await until("all cases are rendered", () => page.evaluate("boxes.every(box => box.innerHTML)"))
+  assert.deepEqual(await page.evaluate("boxes.map(box => box.innerHTML)"), Object.values(cases))
+  assert.deepEqual(page.complaints, [])
+  await page.close()
 })
 
 // This test is last because it leaves a node down.

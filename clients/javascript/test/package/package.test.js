@@ -2,7 +2,7 @@ import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
 import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises"
 import { tmpdir } from "node:os"
-import { join } from "node:path"
+import { basename, join } from "node:path"
 import { after, before, test } from "node:test"
 import { fileURLToPath } from "node:url"
 import { promisify } from "node:util"
@@ -50,9 +50,13 @@ test("the types of the package hold, and catch what is wrong", async () => {
   await cp(join(debian, "@types"), join(folder, "node_modules/@types"), { recursive: true })
   await cp(join(here, "usage.tsx"), join(folder, "usage.tsx"))
   const flags = "--strict --noEmit --skipLibCheck --target ES2022 --jsx react-jsx --types react".split(" ")
-  await cp(join(source, "../../Examples/Chat/page/Chat.tsx"), join(folder, "Chat.tsx"))
+  for (const path of ["Chat/page/Chat.tsx", "Chat/page/Markdown.tsx", "OrderProgress/OrderProgress.tsx"]) {
+    // TypeScript 4 cannot import a file by its `.tsx` name.
+    const text = await readFile(join(source, "../../Examples", path), "utf8")
+    await writeFile(join(folder, basename(path)), text.replaceAll('.tsx"', '.js"'))
+  }
   await writeFile(join(folder, "nodes.d.ts"), "export const nodes: string[]")
-  await run("tsc", [...flags, "--module", "Node16", "usage.tsx", "Chat.tsx"], folder)
+  await run("tsc", [...flags, "--module", "Node16", "usage.tsx", "Chat.tsx", "OrderProgress.tsx"], folder)
 })
 
 test("the types that a node tells of its program fit the client", async () => {
@@ -66,7 +70,8 @@ test("the types that a node tells of its program fit the client", async () => {
   } finally { await nodes.stop() }
 })
 
-test("a page is rendered on a server without a connection", async () => {
+test("a page is rendered on a server without a connection, and its parameters are released", async () => {
   await cp(join(here, "server.mjs"), join(folder, "server.mjs"))
-  assert.equal(await run(process.execPath, ["server.mjs"], folder), "<p>idle counter false true</p> idle\n")
+  assert.equal(await run(process.execPath, ["--expose-gc", "server.mjs"], folder),
+    "<p>idle counter false true</p> idle\n")
 })

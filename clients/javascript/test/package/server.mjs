@@ -3,7 +3,7 @@ import { createApus } from "apus/react"
 import { createElement } from "react"
 import { renderToString } from "react-dom/server"
 
-const { client, useActor, useWorkflow, useOnline } = createApus("/apus")
+const { client, useActor, useConnection, useWorkflow, useOnline } = createApus("/apus")
 
 function Page() {
   const { connection, connStatus, useEvent } = useActor({ name: "counter", key: "a" })
@@ -16,3 +16,10 @@ globalThis.WebSocket = class { constructor() { throw new Error("a server has con
 globalThis.fetch = () => { throw new Error("a server has asked") }
 console.error = complaint => { throw new Error(complaint) }
 console.log(renderToString(createElement(Page)), client.status)
+
+const parameters = new WeakRef({ user: "ada" })
+const Room = () => useConnection({ name: "room", key: "a", parameters: parameters.deref() }).status
+renderToString(createElement(Room))
+await new Promise(resolve => setTimeout(resolve))
+globalThis.gc()
+if (parameters.deref()) throw new Error("useConnection retains the parameters of a server render")

@@ -56,9 +56,13 @@ export class Nodes {
   /** @type {Program[]} */
   all = []
 
-  /** @param {{ count?: number, origins?: string[], token?: string, program?: string }} [options] */
-  static async start({ count = 1, origins = [], token, program = "announced" } = {}) {
+  /**
+   * @param {{ count?: number, origins?: string[], token?: string, program?: string, services?: string }}
+   *   [options] `services` is a URL that replaces the standard mock services
+   */
+  static async start({ count = 1, origins = [], token, program = "announced", services } = {}) {
     const nodes = new Nodes()
+    nodes.services = services
     nodes.token = token
     nodes.program = program
     nodes.folder = await mkdtemp(join(tmpdir(), "apus-nodes-"))
@@ -81,7 +85,8 @@ export class Nodes {
     if (this.count > 1) args.push("--mesh", `127.0.0.1:${this.ports[this.count + index]}`)
     for (const origin of this.origins) args.push("--allow-origin", origin)
     this.all[index] = await Program.start(this.program, args, {
-      APUS_OUTSIDE_URL: this.outside.url, ...this.token && { APUS_OPERATOR_TOKEN: this.token },
+      APUS_OUTSIDE_URL: this.services ?? this.outside.url,
+      ...this.token && { APUS_OPERATOR_TOKEN: this.token },
     })
   }
 

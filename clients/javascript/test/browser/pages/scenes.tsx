@@ -85,7 +85,17 @@ function Announced() {
   return <p>{connStatus}, event {status}, state {state?.status}</p>
 }
 
+/** Renders `useActor` with the options that the test passes to `setOptions`. */
+function Changing() {
+  const [options, setOptions] = useState({ create: false })
+  Object.assign(window, { setOptions })
+  const order = { name: "order", key: "changing" }
+  const { connStatus, error } = useActor({ ...order, ...options })
+  const { state } = useActorState(order)
+  return <p>{connStatus}: {(error as any)?.code ?? state?.customer ?? "absent"}</p>
+}
+
 const Strict = () => <Statuses order={query.get("order")!} />
-const Scene = { Announced, Strict, Counters, Chosen, Run, Wrong, Connection }[query.get("scene")!]!
+const Scene = { Announced, Changing, Strict, Counters, Chosen, Run, Wrong, Connection }[query.get("scene")!]!
 Object.assign(window, { client })
 createRoot(document.querySelector("main")!).render(<StrictMode><Scene /></StrictMode>)
