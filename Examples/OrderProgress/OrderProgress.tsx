@@ -55,7 +55,7 @@ function Step({ title, status, entry }: { title: string; status?: string; entry?
   return <li className={status}>
     <b>{title}</b> <span className="status">{status}</span>
     {entry?.attempts > 1 && <span className="note"> · {entry?.attempts} attempts</span>}
-    {failure && <p className="note">Last error: {failure.message}</p>}
+    {failure && <p className="note">Last error: {failure.message.replace(/^POST .*? \d{3}: /, "")}</p>}
   </li>
 }
 

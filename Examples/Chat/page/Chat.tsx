@@ -79,9 +79,7 @@ function Message({ message, agent }: { message: ChatMessage; agent: AgentUse }) 
   const { status = "sending", error } = message.metadata ?? {}
   if (message.role === "user") {
     return <article className="user">
-      {message.parts.map((part, index) => <p key={index} className="text">
-        {"text" in part ? part.text : part.type === "file" && `Attached: ${part.filename ?? part.mediaType}`}
-      </p>)}
+      <p className="text">{message.parts.map(part => "text" in part && part.text)}</p>
       {promptNotes[status] && <p className="note">{promptNotes[status]}</p>}
     </article>
   }

@@ -28,7 +28,7 @@ const blockRules: Rule[] = [
 const inlineRules: Rule[] = [
   [/`([^`\n]+)`/, ([, code]) => <code>{code}</code>],
   [/\B\*\*([^*\s][^*\n]*)\*\*/, ([, text]) => <strong>{inline(text)}</strong>],
-  [/\B\*([^*\s][^*\n]*)\*\B/, ([, text]) => <em>{inline(text)}</em>],
+  [/(?<![\w*])\*([^*\s][^*\n]*)\*\B/, ([, text]) => <em>{inline(text)}</em>],
 ]
 
 /** Repeatedly applies the rule that matches first, and passes the text between the matches to `plain`. */

@@ -383,8 +383,16 @@ export interface ChatMessage {
 export type ChatPart =
   | { type: "step-start" }
   | { type: "text" | "reasoning"; text: string; state?: "streaming" | "done" }
-  | { type: "file"; mediaType: string; filename?: string; url: string }
   | ToolPart
+
+/** A file in a prompt's `parts`. `ChatPart` omits it, so that existing exhaustive switches compile. */
+export interface FilePart {
+  type: "file"
+  mediaType: string
+  filename?: string
+  /** The blob's path on a node. */
+  url: string
+}
 
 export interface ToolPart {
   /** `tool-` followed by the tool's name. */

@@ -5,7 +5,7 @@ import type {
 } from "./index.js"
 
 export { ApusError, createClient } from "./index.js"
-export type { ChatMessage, ChatPart, ToolPart } from "./index.js"
+export type { ChatMessage, ChatPart, FilePart, ToolPart } from "./index.js"
 
 type AnyMethods = Record<string, (...input: any[]) => Promise<any>>
 type Methods<Table> = {

@@ -102,7 +102,9 @@ export class ActorChat extends View {
 function attachment({ url, filename = "File", mediaType }) {
   const download = async () =>
     open(await /** @type {any} */ (client).authorizedURL(`${url}?download=true`), "_blank", "noopener")
-  return h("p.buttons", h("button.chip", { onclick: download }, `${filename} (${mediaType})`))
+  // The download includes the user's token, so it must stay on this node.
+  const disabled = !url.startsWith("/v2/actors/")
+  return h("p.buttons", h("button.chip", { disabled, onclick: download }, `${filename} (${mediaType})`))
 }
 
 /** The chat's state reports a failed command. */

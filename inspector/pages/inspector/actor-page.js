@@ -196,7 +196,8 @@ export class ActorPage extends View {
 }
 
 const waiting = ({ queues }) => {
-  const sum = Object.keys(queues).reduce((sum, name) => sum + (isInternal(name) ? 0 : Number(queues[name])), 0)
+  const sum = Object.keys(queues).filter(name => !isInternal(name))
+    .reduce((total, name) => total + Number(queues[name]), 0)
   return sum > 0 && h("span.count", { title: "Queued messages" }, count(sum))
 }
 

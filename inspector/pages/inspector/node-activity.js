@@ -89,7 +89,7 @@ export class NodeActivity extends View {
     const position = time => 100 * (1 - (end - time) / span)
     return h("figure.chart", { class: color },
       h("figcaption", h("small", title), h("b", current === undefined ? "–" : label(current)),
-        peak > 0 && h("small", `peak ${label(peak)}`)),
+        h("small", `peak ${peak > 0 ? label(peak) : "–"}`)),
       h("svg", {
         viewBox: "0 0 100 10", preserveAspectRatio: "none", role: "img",
         "aria-label": `${title} in the last ${duration(span)}, peak ${label(peak)}`,

@@ -44,7 +44,7 @@ export const attentionReasons = {
  * @returns {boolean} false if a compensation failed, because a recovery retries that compensation
  */
 export function needsRestart(entries) {
-  const last = entries.findLast(({ kind }) => kind !== "rollback")
+  const last = entries.filter(({ kind }) => kind !== "rollback").at(-1)
   // Compensations for a failure that the code caught, or for a cancelled branch, do not prevent a recovery.
   const handled = entries.filter(entry =>
     entry.kind === "attempt" && entry !== last || entry.kind === "step" && entry.status === "cancelled")

@@ -8,7 +8,7 @@ import { Address } from "../../src/address.js"
 import { seriousFindings } from "../support/axe.js"
 import { Chromium } from "../support/chromium.js"
 import { Cutter } from "../support/cutter.js"
-import { Nodes, programs } from "../support/nodes.js"
+import { Nodes, freePorts, programs } from "../support/nodes.js"
 import { until } from "../support/until.js"
 
 /** @type {string[]} */
@@ -192,14 +192,18 @@ test("hooks notice a change of create, of the input, and of a value beside a big
 
 test("Examples/OrderProgress shows a pause, an automatic retry, a failure and its recovery", async t => {
   const shopURLs = []
-  const servers = [await serve({ nodes: shopURLs }), await serveServices({ delayMs: 400 })]
+  const servers = [await serve({ nodes: shopURLs })]
   t.after(() => servers.forEach(server => server.close()))
-  const [origin, services] = servers.map(server => `http://127.0.0.1:${server.address().port}`)
-  const shop = await Nodes.start({ origins: [origin], services })
+  const origin = `http://127.0.0.1:${servers[0].address().port}`
+  const [port] = await freePorts(1)
+  const shop = await Nodes.start({ origins: [origin], services: `http://127.0.0.1:${port}` })
   t.after(() => shop.stop())
   shopURLs.push(...shop.urls)
   const page = await browser.open(origin)
   await page.press("Pause")
+  await page.shows("The run is paused")
+  // The services start only now, so that the run cannot end before the pause.
+  servers.push(await serveServices({ port, delayMs: 0 }))
   await page.press("Resume")
   await page.shows(/card completed.*provider is busy.*parcel failed.*out of paper/s)
   assert.deepEqual(await seriousFindings(page), [])
