@@ -45,7 +45,7 @@ let exampleTests = examples.map { "\($0)/\($0)Tests.swift" } + ["Shared/FakeServ
 let otherExampleFiles =
     examples.map { "\($0)/README.md" } + [
         "README.md", "Demo", "ExampleNode", "OrderProgress", "OutsideWorldServer", "Chat/Node", "Chat/page",
-        "Chat/run", "Chat/serve.js", "ChatRoom/page", "ChatRoom/serve.js", "HelpDesk",
+        "Chat/run", "Chat/serve.js", "ChatRoom/page", "ChatRoom/serve.js", "HelpDesk", "package.json",
     ]
 
 /// The files to exclude from one of the targets that share the Examples folder.
