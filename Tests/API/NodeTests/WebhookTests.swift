@@ -46,6 +46,7 @@ private struct Build: DurableActor {
         [
             Webhook("github", to: \.pushes, signature: .github(secrets: ["s"])) { request in
                 let push = try request.decode(Push.self)
+                if push.id == "slow" { usleep(1_500_000) }
                 return WebhookMessage(push, key: ["a"], eventID: push.id)
             }
         ]
@@ -105,6 +106,15 @@ struct WebhookTests {
         let node = try await ApusNode.start(Bank(), configuration)
         try await body(Provider(address: node.address))
         try await node.stop()
+    }
+
+    @Test("A handler may take longer for a large body")
+    func handlerMayTakeLongerForALargeBody() async throws {
+        let github = SignatureScheme.Format.header(name: "X-Hub-Signature-256", prefix: "sha256=")
+        let event = #"{"id": "slow"}"# + String(repeating: " ", count: 1 << 20)
+        try await withNode { (provider) async throws in
+            #expect(try await provider.post("build/github", github, event).status == 200)
+        }
     }
 
     @Test("Only a signed event creates an actor and each event arrives once")

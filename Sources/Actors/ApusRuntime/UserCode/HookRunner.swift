@@ -102,7 +102,7 @@ final class HookRunner: Sendable {
     private static let abandonedThreadsMax = 32
     private static let tickMicros: UInt64 = 20_000
     /// The time limit of one call. It is counted in ticks, so that a process pause causes no timeout.
-    private static let ticksMax = 50
+    private let ticksMax: Int
 
     private let name: String
     private let failure: ActorError
@@ -114,7 +114,12 @@ final class HookRunner: Sendable {
     ///   - name: names the hook in the log.
     ///   - failure: the reply if the hook traps, takes too long, or throws anything but an `ActorError`.
     ///   - timeout: the limit for asynchronous work.
-    init(name: String, failure: ActorError, logger: Logger, timeout: Duration = .seconds(5)) {
+    ///   - blockingLimit: the limit for work that does not suspend.
+    init(
+        name: String, failure: ActorError, logger: Logger, timeout: Duration = .seconds(5),
+        blockingLimit: Duration = .seconds(1)
+    ) {
+        ticksMax = Int(blockingLimit / .microseconds(Self.tickMicros))
         (self.name, self.failure, self.logger, self.timeout) = (name, failure, logger, timeout)
         apus_guests_install()
     }
@@ -204,7 +209,7 @@ final class HookRunner: Sendable {
             let (isOver, hookCall) = state.withLock { state -> (Bool, HookCall?) in
                 let now = (state.completed, state.queuedCalls.isEmpty)
                 (seen, ticks) = (now, now == seen ? ticks + 1 : 0)
-                guard trap != nil || ticks >= Self.ticksMax else { return (false, nil) }
+                guard trap != nil || ticks >= ticksMax else { return (false, nil) }
                 let hookCall = state.queuedCalls.popFirst()
                 if let hookCall { state.abandonedCounts[hookCall.source, default: 0] += 1 }
                 state.worker = state.queuedCalls.isEmpty ? nil : startWorker()
@@ -214,7 +219,7 @@ final class HookRunner: Sendable {
             guard let hookCall else { return worker.parker.unpark() }
             let located = trap?.located()
             let loss =
-                located.map(ThreadLoss.trapped) ?? .held(.microseconds(Self.tickMicros) * Self.ticksMax)
+                located.map(ThreadLoss.trapped) ?? .held(.microseconds(Self.tickMicros) * ticksMax)
             logger.critical("\(name) \(loss.description)")
             if let trap, trap.isFatal { apus_guest_end_process(trap.signal) }
             if trap == nil,

@@ -19,6 +19,10 @@ extension WebhookRoute {
         let failure = ActorError(
             .internalError, "the webhook's handler failed; see the node's log for details")
         let runner = HookRunner(name: "the webhook \(path)", failure: failure, logger: logger)
+        // Decoding attachments can take seconds, which must neither count as a hang nor delay small events.
+        let largeBodyRunner = HookRunner(
+            name: "the webhook \(path)", failure: failure, logger: logger, timeout: .seconds(30),
+            blockingLimit: .seconds(30))
         // Anyone can send a verification request, so its traps must not disable the delivery of events.
         let verifier =
             handlesVerification
@@ -29,12 +33,13 @@ extension WebhookRoute {
             // Only the event that keeps trapping is blocked, so other events are still delivered.
             let isEvent = request.method == "POST"
             let source = String(XXH64.hash(isEvent ? request.body : Array(request.target.utf8)))
+            let selected = !isEvent ? verifier : request.body.count > 1 << 20 ? largeBodyRunner : runner
             let error: ActorError? = await withCheckedContinuation { continuation in
                 let work = HookRunner.Work.asynchronous {
                     let result = try await handle(request)
                     outcome.withLock { $0 = result }
                 }
-                (isEvent ? runner : verifier).run(work, for: source) { continuation.resume(returning: $0) }
+                selected.run(work, for: source) { continuation.resume(returning: $0) }
             }
             if let error { throw error }
             return outcome.withLock { $0 }
