@@ -11,6 +11,7 @@ private struct LedgerKey: ActorKeyConvertible {
 
 private struct Ledger: DurableActor {
     typealias Input = String
+    struct Queues: Declarations { let payments = Queue<Int>() }
     struct State: DurableState { var lines: [String] = [] }
     struct Actions: Declarations {
         let lines = Query<[String]> { $0.state.lines }
@@ -24,6 +25,11 @@ private struct Ledger: DurableActor {
     }
 
     let options: ActorOptions = ActorOptions(creation: .explicit)
+    let webhooks: [Webhook<Self>] = [
+        Webhook("paid", to: \.payments, signature: .github(secrets: ["s"])) { _ in
+            WebhookMessage(1, key: LedgerKey(number: 1), eventID: "1")
+        }
+    ]
 
     func onCreate(_ turn: inout Turn<Self>, input: String?) { turn.state.lines = [input ?? "new"] }
     func onDestroy(_ turn: inout Turn<Self>) {
@@ -103,6 +109,19 @@ struct CooperationTests {
         #expect(text.contains(#""undelivered":{"count":2"#) && text.contains(#""action":"addKey""#))
     }
 
+    @Test("An explicit kind with an input is never created without one")
+    func explicitCreationRequiresTheInput() async throws {
+        let node = try await TestNode(Firm())
+        let ledger = node.client.ledger("acme", "1")
+        let early = await #expect(throws: ActorError.self) {
+            try await node.sendWebhook("paid", of: \.ledger, body: "")
+        }
+        let empty = await #expect(throws: ActorError.self) { try await ledger.create() }
+        #expect(early?.httpStatus == 404 && empty?.httpStatus == 400)
+        #expect(try await ledger.create("opened"))
+        try await node.sendWebhook("paid", of: \.ledger, body: "")
+    }
+
     private func description(_ node: TestNode<Firm>) async throws -> String {
         try await node.client.connection.describe(#require(ActorAddress(path: "clerk/c"))).text
     }
@@ -111,7 +130,7 @@ struct CooperationTests {
     func destructionWaitsForAParkedActor() async throws {
         let node = try await TestNode(Firm())
         let (clerk, ledger) = (node.client.clerk("c"), node.client.ledger("acme", "1"))
-        try await ledger.create()
+        try await ledger.create("new")
         _ = try await ledger.steer(.park(reason: "audit"))
         try await clerk.perform(["destroy"])
         try await node.settle()
@@ -127,7 +146,7 @@ struct CooperationTests {
         let (ledger, address) = (
             node.client.ledger("acme", "1"), try #require(ActorAddress(path: "ledger/acme/1"))
         )
-        try await ledger.create()
+        try await ledger.create("new")
         for name in ["add", "append", "addKey"] {
             let error = await #expect(throws: ClientError.self) {
                 try await node.client.connection.call(address, name, Payload(#""x""#))
@@ -158,7 +177,7 @@ struct CooperationTests {
         #expect(try await pages.next()?.actors.count == 0)
         let creation = Task {
             try await Task.sleep(for: .milliseconds(300))
-            try await node.client.ledger("a").create()
+            try await node.client.ledger("a").create("new")
         }
         #expect(try await pages.next()?.actors.first?.state?.lines == ["new"])
         try await creation.value

@@ -7,13 +7,20 @@ import ApusProtocol
 struct KindAdmission {
     let shard: Shard
 
-    /// Throws `actor.not_found` if the kind requires explicit creation, and the operation is not one.
+    /// Throws if the kind requires explicit creation, and the operation is not one or lacks the input.
     func checkCreation(of address: ActorAddress, by operation: ActorRequest.Operation?) throws(ActorError) {
-        guard try shard.kind(address).options.creation == .explicit, operation?.definition != .getOrCreate
-        else { return }
-        if case .request(let caller)? = shard.caller, caller.request.isWebhookEvent { return }
+        let kind = try shard.kind(address)
+        guard kind.options.creation == .explicit else { return }
+        var needsInput: Bool { kind.declaration { _ in .unknown }.input != nil }
+        if let operation, operation.definition == .getOrCreate {
+            guard operation.input == .null, needsInput else { return }
+            throw .validation("creating \(address) requires an input", field: "input")
+        }
+        var isWebhook = false
+        if case .request(let caller)? = shard.caller { isWebhook = caller.request.isWebhookEvent }
         // The blobs of an event precede its message.
-        if case .blob(.write(let write))? = operation, case .webhook = write.origin { return }
+        if case .blob(.write(let write))? = operation, case .webhook = write.origin { isWebhook = true }
+        if isWebhook, !needsInput { return }
         var error = ActorError.notFound(address)
         error.message += "; actors of this kind must be created explicitly"
         throw error

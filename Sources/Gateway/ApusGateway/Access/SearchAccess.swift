@@ -46,7 +46,13 @@ struct SearchAccess {
             search.keyPatterns = try await authorizer(caller).get().patterns(within: search.keyPatterns)
             return search
         }
-        guard caller.scopes.allow(scope) else { throw forbidden(scope) }
+        guard caller.scopes.allow(scope) else {
+            var error = forbidden(scope)
+            if scope == .read, caller.scopes.allow(.follow) {
+                error.message += "; with follow, name exactly one kind that implements `authorizeSearch`"
+            }
+            throw error
+        }
         if let kind = search.filter.kinds.first(where: { !mayList($0) }) { throw forbidden(scope(for: kind)) }
         let granted = caller.grant?.kinds ?? []
         let guarded: [String] = Array(policy.authorizers.keys) + policy.searchAuthorizers.keys

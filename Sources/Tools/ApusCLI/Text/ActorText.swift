@@ -21,6 +21,12 @@ package enum ActorText {
         if let attributes = actor.attributes {
             facts.append(("attributes", Phrases.oneLine("\(attributes)")))
         }
+        if let count = actor.undelivered?["count"]?.integer,
+            let last = actor.undelivered?["last"]?.array?.last
+        {
+            let (target, reason) = (last["to"]?.string ?? "", last["error"]?.string ?? "")
+            facts.append(("undelivered", Phrases.oneLine("\(count); the latest, to \(target): \(reason)")))
+        }
         return facts
     }
 

@@ -35,7 +35,7 @@ struct UserSearchTests {
         (#""may":["read"],"keys":["ab/%"]"#, "kind=shared", nil),
         (#""may":["read"],"kinds":["plain"]"#, "kind=shared", nil),
         (#""may":["read"],"name":"nobody""#, "kind=shared", nil),
-        (#""may":["operate"],"name":"nobody""#, "kind=shared", ["a", "a,1", "a,2", "ab,1"]),
+        (#""may":["operate"]"#, "kind=shared", ["a", "a,1", "a,2", "ab,1"]),
         (#""may":["call"]"#, "kind=shared", nil), (#""may":["follow"]"#, "kind=shared&error=x", nil),
         (#""may":["follow"]"#, "kind=plain", nil), (#""may":["follow"]"#, "limit=9", nil),
         (#""may":["read"]"#, "kind=guarded", nil), (#""may":["read"]"#, "kind=mistaken", nil),
@@ -71,7 +71,7 @@ struct UserSearchTests {
             let count = try await world.get("/actors/count?" + query, token: token).body["count"]?.integer
             #expect(count == keys?.count, "\(grant) \(query)")
         }
-        let schema = try await world.get("/openapi.json").description
+        let schema = try await world.get("/api/openapi.json").description
         #expect(schema.contains("notepad") && !schema.contains("actions/add"))
     }
 }

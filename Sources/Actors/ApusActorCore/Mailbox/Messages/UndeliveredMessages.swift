@@ -7,9 +7,13 @@ package struct UndeliveredMessage: Hashable, Sendable {
     /// Precedes the action's name in `queue` if the message was a one-way call.
     package static let actionPrefix: String = "apus:action:"
 
-    /// Returns the queue or the action that a stored `queue` refers to.
+    /// Returns the queue, action or operation that a stored `queue` refers to.
     package static func destination(_ queue: String) -> (noun: String, name: String) {
-        (queue.hasPrefix(actionPrefix) ? "action" : "queue", String(queue.trimmingPrefix(actionPrefix)))
+        if queue == actionPrefix + "apus:start" { return ("operation", "create") }
+        if queue == actionPrefix + "apus:destroy" { return ("operation", "destroy") }
+        return (
+            queue.hasPrefix(actionPrefix) ? "action" : "queue", String(queue.trimmingPrefix(actionPrefix))
+        )
     }
 
     /// When the failure was reported, in microseconds since 1970.
