@@ -84,7 +84,10 @@ package struct FanOutItems: Hashable, Sendable {
                 return .reordered
             }
         }
-        if usesIDs, matches(in: items).contains(where: { $0.key != $0.value }) { return .reordered }
+        // A value can equal another item's earlier value by coincidence, but an ID cannot.
+        if matches(in: items).contains(where: { $0.key != $0.value }) {
+            return usesIDs ? .reordered : .unknown
+        }
         let stableRows = Set(rows.map { row in row.filter { stablePaths.contains($0.key) } })
         return !stablePaths.isEmpty && stableRows.count >= Set(identities).count ? .unchanged : .unknown
     }

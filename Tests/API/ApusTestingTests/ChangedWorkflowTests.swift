@@ -115,7 +115,7 @@ struct ChangedWorkflowTests {
     /// Handles one of three items, deploys other items, and handles the rest.
     private func fanOut<Old: Sendable, New: Sendable>(
         _ old: [Old], _ oldName: @escaping @Sendable (Old) -> String, _ new: [New],
-        _ newName: @escaping @Sendable (New) -> String
+        _ newName: @escaping @Sendable (New) -> String, isInterrupted: Bool = false
     ) async throws -> String {
         func body<Item: Sendable>(
             _ items: [Item], _ name: @escaping @Sendable (Item) -> String
@@ -133,6 +133,8 @@ struct ChangedWorkflowTests {
         let node = try await Node.running(body(old, oldName))
         try await node.job.send(true, to: \.go)
         try await node.settle()
+        // The deploy is a crash, which interrupts the run unless its actor has hibernated.
+        if !isInterrupted { try await node.advance(by: .minutes(1)) }
         try await node.change(to: body(new, newName))
         for _ in 0..<2 { try await node.job.send(true, to: \.go) }
         let end = try await node.settled()
@@ -176,6 +178,10 @@ struct ChangedWorkflowTests {
         #expect(try await change(to: "bcd", { Array($0.enumerated()) }, { $0.element }) == "a stalled")
         #expect(try await change(to: "cab", { Array(zip(1...3, $0)) }, { $0.1 }) == "a stalled")
         #expect(try await change(to: "xac", \.self, \.self) == "axc xac")
+        #expect(
+            try await fanOut(["a", "b"], \.self, ["a", "x"], \.self, isInterrupted: true) == "a stalled")
+        let pairs = ["aaa", "baa"].map { names in names.map { ("\($0)", 0) } }
+        #expect(try await fanOut(pairs[0], { $0.0 }, pairs[1], { $0.0 }) == "aba baa")
     }
 
     @Test("A fan-out over the state survives appended items, and any values after its end")

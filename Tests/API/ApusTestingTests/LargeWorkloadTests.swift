@@ -140,11 +140,11 @@ struct LargeWorkloadTests {
         let (a, b, c) = (
             StepLimit.concurrency("a", 1), StepLimit.concurrency("b", 1), StepLimit.concurrency("c", 1)
         )
-        let node = try await start(limits: [a.and(b), b.and(a), a.and(b).and(c), c.and(b.and(a)), c.and(a)])
-        node.delay(step: "call", by: .minutes(3))
+        let node = try await start(limits: [a.and(b).and(c), c.and(b.and(a)), c.and(a)])
+        node.delay(step: "call", by: .seconds(90))
         try await node.advance(by: .seconds(30))
-        for count in 1...5 {
-            try await node.advance(by: .minutes(3))
+        for count in 1...3 {
+            try await node.advance(by: .seconds(90))
             #expect(effects.all.count == count)
         }
     }

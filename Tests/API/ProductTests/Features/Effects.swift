@@ -99,6 +99,8 @@ struct Effects: Feature {
 
     private func checkHistory(contains effects: [MockServices.Effect], _ actor: TestActor) async throws {
         var (missing, history) = (effects, "")
+        // A paged fan-out removes its finished pages from the history.
+        missing.removeAll { $0.outcome != .inFlight && $0.path.contains("/paged/") }
         for isPrevious in [false, true] where !missing.isEmpty {
             history += try await actor.world.history(of: actor.key, previous: isPrevious)
             missing.removeAll { history.contains($0.key) }
