@@ -25,7 +25,7 @@ struct RecordReader: Sendable {
     }
 
     func read<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
-        try read(type) { try PayloadCoding.decode(type, from: bytes) }
+        try read(type) { try PayloadCoding.decodeWithPaths(type, from: bytes) }
     }
 
     /// Stalls the run if `decode` throws.

@@ -33,6 +33,9 @@ enum RunExplanation {
     private static func statusText(_ run: RunRecord, _ parking: Parking?, next: UInt64?) -> String {
         let since = time(run.since)
         if let parking {
+            if parking.hasUnreadableState {
+                return "The actor is parked until you deploy compatible code: \(parking.reason)"
+            }
             if parking.isStall {
                 return "Some of the actor's work waits for compatible code: \(parking.reason)"
             }

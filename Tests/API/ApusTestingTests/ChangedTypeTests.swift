@@ -81,9 +81,18 @@ private struct Reader<Count: Counting>: DurableActor {
     }
 }
 
+private struct Till<Amount: Codable & Sendable & LosslessStringConvertible>: DurableActor {
+    struct State: DurableState { var total: Amount? }
+    struct Actions: Declarations { let wake = Action<NoInput, NoOutput> { _ in } }
+    func onCreate(_ turn: inout Turn<Self>, input: NoInput?) { turn.state.total = Amount("19.99") }
+}
+
+private struct Store<Amount: Codable & Sendable & LosslessStringConvertible>: Registry {
+    let till = Till<Amount>()
+}
 private struct Library<Count: Counting>: Registry { let reader = Reader<Count>() }
 
-@Suite("Changed types outside the state", .timeLimit(.minutes(1)))
+@Suite("Changed types", .timeLimit(.minutes(1)))
 struct ChangedTypeTests {
     @Test("Messages and calls wait for code that has their kind and decodes them", arguments: [false, true])
     func messagesWait(lacksKind: Bool) async throws {
@@ -116,6 +125,19 @@ struct ChangedTypeTests {
         try await node.client.author("call").create()
         try await node.settle()
         #expect(try await node.client.author("call").snapshot().run?.status == "failed")
+    }
+
+    @Test("The explanation of a parked actor names the retyped property and the remedy")
+    func retypedNumberIsExplained() async throws {
+        let node = try await TestNode(Store<Double>())
+        let till = node.client.till("a")
+        try await till.create()
+        _ = try await node.deploy(switchingTo: Store<Int>())
+        await #expect(throws: (any Error).self) { try await till.wake() }
+        let explanation: String = try await till.snapshot().run?.explanation ?? ""
+        for part in ["deploy compatible code", #""total" must be an integer"#, "state migration"] {
+            #expect(explanation.contains(part))
+        }
     }
 
     @Test("A loop state keeps unread properties, and follows declared renames")

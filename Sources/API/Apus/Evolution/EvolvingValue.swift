@@ -13,7 +13,7 @@ struct EvolvingValue<Value: Codable> {
     }
 
     func decode(_ stored: [UInt8]) throws -> Value {
-        try PayloadCoding.decode(Value.self, from: coding.withCurrentNames(stored))
+        try PayloadCoding.decodeWithPaths(Value.self, from: coding.withCurrentNames(stored))
     }
 
     mutating func encode(_ value: Value) throws -> [UInt8] {

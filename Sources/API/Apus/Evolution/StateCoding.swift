@@ -87,8 +87,8 @@ package final class StateCoding: Sendable {
         guard version < migrations.count else {
             throw EvolutionError(
                 """
-                the state has \(version) migrations applied, but this code declares only \
-                \(migrations.count); deploy the newer release
+                the state has applied migration \(version), which this code does not declare; \
+                deploy the newer release
                 """)
         }
         func readSource<Source: DurableState>(_: Source.Type) throws -> (any DurableState, UnreadValues?) {
@@ -117,7 +117,7 @@ package final class StateCoding: Sendable {
         _: State.Type, from stored: [UInt8], _ removed: [PropertyChange]
     ) throws -> Loaded<State> {
         let json = withCurrentNames(stored)
-        var loaded = Loaded(state: try PayloadCoding.decode(State.self, from: json), plain: json)
+        var loaded = Loaded(state: try PayloadCoding.decodeWithPaths(State.self, from: json), plain: json)
         loaded.collections = EncodedCollections()
         do {
             // Usually the type writes exactly the stored bytes, so nothing can be unread.

@@ -145,11 +145,12 @@ struct Activation: ActorProcedure {
         } catch {
             let reason =
                 error is DecodingError
-                ? PayloadCoding.explain(error) : actor.turns.failureRecord(of: error).message
+                ? PayloadCoding.explain(error) + "; restore the type, or add a state migration"
+                : actor.turns.failureRecord(of: error).message
             actor.replayCheck?.finish("the state cannot be read: \(reason)")
             if partition.actors.unreadable[actor.id] == nil {
                 shard.logger.error("cannot decode the stored state of \(address): \(reason)")
-                noteUnreadable(ActorError.stateUnreadable.message)
+                noteUnreadable(Parking.unreadableStatePrefix + reason.prefix(bytes: 512))
             }
             block(.stateUnreadable, state: stored.state)
         }
@@ -223,6 +224,13 @@ struct Activation: ActorProcedure {
             run.resumeAfterUpgrade()
         }
     }
+}
+
+extension Parking {
+    fileprivate static let unreadableStatePrefix: String =
+        "the stored state cannot be decoded as the kind's State type: "
+
+    var hasUnreadableState: Bool { reason.hasPrefix(Self.unreadableStatePrefix) }
 }
 
 extension ActorError {

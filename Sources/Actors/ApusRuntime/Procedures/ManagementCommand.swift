@@ -22,7 +22,7 @@ struct ManagementCommand {
     /// The error to report if the deployed code cannot read the actor's state or database.
     private var unreadable: ActorError? {
         actor.partition.actors.unreadable[actor.id].map {
-            $0.reason == ActorError.stateUnreadable.message ? .stateUnreadable : .databaseUnreadable
+            $0.hasUnreadableState ? .stateUnreadable : .databaseUnreadable
         }
     }
 
