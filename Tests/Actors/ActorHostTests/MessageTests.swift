@@ -319,6 +319,8 @@ struct MessageTests {
             }
         }
         try await live(script) { node in
+            // From format version 4, the messages would wait for their kind instead of returning.
+            node.store.formatVersion = .v3
             try await node.create()
             try await node.until("the queue is full") {
                 try await Self.description(node, "e").contains(#""jobs":5"#)

@@ -46,7 +46,7 @@ struct RefusedRequestTests {
         #expect(seen == [] && effects.isEmpty)
     }
 
-    @Test("W60: an invalid message from another actor creates no actor")
+    @Test("W60: an oversized message from another actor creates no actor")
     func messages() async throws {
         let (seen, _) = try await WorkflowHarness { _ in
             Earlier.Program { workflow in
@@ -57,7 +57,8 @@ struct RefusedRequestTests {
             try node.deploy(
                 Later.Program { workflow in
                     try await workflow.send(
-                        "tell", "no status", to: \Wrong.Order.Queues.marks, of: \Wrong.order, "b")
+                        "tell", String(repeating: "x", count: 70_000), to: \Wrong.Order.Queues.marks,
+                        of: \Wrong.order, "b")
                 })
             try await node.create("order", "a")
             try await node.until("it comes back") {
