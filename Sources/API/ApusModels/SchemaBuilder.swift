@@ -57,7 +57,7 @@ final class SchemaBuilder {
             return (["anyOf": .array(attempts.map(\.recorder.schema))], attempts.compactMap(\.value).first)
         }
         var (recorder, value) = attempts[0]
-        for variant in SchemaRecorder.samples.indices.dropFirst() where value == nil {
+        for variant in ProbeSample.all.indices.dropFirst() where value == nil {
             (recorder, value) = SchemaRecorder.run(type, self, variant: variant)
         }
         if value == nil, recorder.hasUnreadFields { incompleteTypes.append("\(type)") }
@@ -89,19 +89,7 @@ final class SchemaBuilder {
             Listed.allCases.compactMap { $0 as? Value }
         }
         if let iterable = type as? any CaseIterable.Type { return listed(iterable) }
-        guard type is any RawRepresentable.Type || type is any CodingKey.Type, MemoryLayout<Value?>.size == 1
-        else { return nil }
-        // Safe: the ABI fixes that metadata begins with its kind and, for an enumeration, its descriptor.
-        let metadata = unsafeBitCast(type as Any.Type, to: UnsafeRawPointer.self)
-        let enumerationKind = 0x201
-        guard metadata.load(as: Int.self) == enumerationKind else { return nil }
-        let descriptor = metadata.load(fromByteOffset: MemoryLayout<Int>.size, as: UnsafeRawPointer.self)
-        let payloadCases = descriptor.load(fromByteOffset: 20, as: UInt32.self) & 0xFF_FFFF
-        guard payloadCases == 0,
-            let count = UInt8(exactly: descriptor.load(fromByteOffset: 24, as: UInt32.self))
-        else { return nil }
-        // Safe: Swift numbers such cases from zero, and uses the remaining numbers for `nil`.
-        return (0..<count).compactMap { unsafeBitCast($0, to: Value?.self) }
+        return type is any RawRepresentable.Type || type is any CodingKey.Type ? EnumCases.all(of: type) : nil
     }
 
     private func builtIn(_ type: any Decodable.Type) -> (schema: RawJSON, value: Any)? {

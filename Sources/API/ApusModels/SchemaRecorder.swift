@@ -1,13 +1,9 @@
 import Apus
+import ApusBase
 
 /// A decoder that supplies sample values, and records the calls of one `init(from:)` as a JSON Schema.
 final class SchemaRecorder: Decoder, SingleValueDecodingContainer, UnkeyedDecodingContainer {
     private struct NoSample: Error {}
-
-    static let samples: [(text: String, number: Int)] = [
-        ("", 0), ("a", 1), ("1", 2), ("2000-01-01T00:00:00Z", 10), ("a@example.org", 100),
-        ("https://example.org/", -1),
-    ]
 
     private let builder: SchemaBuilder
     /// The index of the enumeration case or of the sample to supply.
@@ -91,7 +87,7 @@ final class SchemaRecorder: Decoder, SingleValueDecodingContainer, UnkeyedDecodi
     func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
         builder.remainingCalls -= 1
         guard builder.remainingCalls > 0 else { throw NoSample() }
-        let (built, sample) = (builder.build(type), Self.samples[variant % Self.samples.count])
+        let (built, sample) = (builder.build(type), ProbeSample.all[variant % ProbeSample.all.count])
         single = built.schema
         if let example, let value = try? PayloadCoding.decode(type, from: example.bytes) { return value }
         if type == String.self, let text = sample.text as? Value { return text }

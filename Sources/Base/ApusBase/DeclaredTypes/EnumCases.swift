@@ -1,5 +1,5 @@
 /// Lists the cases of an enum that is not `CaseIterable`, using the runtime metadata of Swift's stable ABI.
-enum EnumCases {
+package enum EnumCases {
     private static let enumMetadataKind: Int = 0x201
 
     /// Returns the numbers of cases with and without a payload; nil if the type is not an enum.
@@ -16,7 +16,7 @@ enum EnumCases {
     }
 
     /// Returns all values of an enum without payloads, whose representation is the index of its case.
-    static func all<Value>(of type: Value.Type) -> [Value]? {
+    package static func all<Value>(of type: Value.Type) -> [Value]? {
         guard let counts = counts(of: type), counts.withPayload == 0, MemoryLayout<Value>.size <= 2 else {
             return nil
         }

@@ -181,11 +181,11 @@ package struct TypeProbe {
 }
 
 /// A sample string and integer to return to a type that is being probed.
-struct ProbeSample {
-    var text: String
-    var number: Int
+package struct ProbeSample: Sendable {
+    package var text: String
+    package var number: Int
 
-    static let all = [
+    package static let all: [ProbeSample] = [
         ProbeSample(text: "", number: 0), ProbeSample(text: "a", number: 1),
         ProbeSample(text: "1", number: 2),
         ProbeSample(text: "2000-01-01T00:00:00Z", number: 10),
