@@ -33,7 +33,10 @@ extension ActorError {
     public static func notFound(_ address: ActorAddress) -> ActorError {
         // An empty last key part usually results from a trailing slash in the path.
         let isCutOff = address.key.parts.count > 1 && address.key.parts.last == ""
-        let hint = isCutOff ? "; the last part of its key is empty" : ""
+        var hint = isCutOff ? "; the last part of its key is empty" : ""
+        if address.key.parts.count == 1, address.key.parts[0].utf8.contains(UInt8(ascii: "/")) {
+            hint = "; if its key has several parts, pass them separately instead of joining them with a slash"
+        }
         return ActorError(.actorNotFound, "actor \(address) does not exist" + hint)
     }
     /// Suggests the closest known name.
