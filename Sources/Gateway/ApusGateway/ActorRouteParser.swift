@@ -67,7 +67,11 @@ struct ActorRouteParser {
             return .actor(address, .request, ["method": method, "target": target])
         case ("blobs", 1) where method == "POST" || method == "PUT":
             // `URLSearchParams` and curl encode a space as a plus sign.
-            return .upload(address, name: HTTPRoute.parameters(query.replacing("+", with: " "))["name"])
+            let values = HTTPRoute.parameters(query.replacing("+", with: " "))
+            if let unknown = values.keys.sorted().first(where: { $0 != "name" && $0 != "access_token" }) {
+                throw .init(error: .badRequest("unknown parameter \"\(unknown.prefix(64))\"; expected name"))
+            }
+            return .upload(address, name: values["name"])
         case ("blobs", 2) where isRead:
             let forcesDownload = query.split(separator: "&").contains {
                 ["download", "download=", "download=true", "download=1"].contains($0)
@@ -90,6 +94,11 @@ struct ActorRouteParser {
                 known.selector.map({ values[$0.name] == $0.value }) ?? true
             else { continue }
             if known.selector != nil || byMethod[known.method] == nil { byMethod[known.method] = definition }
+        }
+        if byMethod.isEmpty, Self.definitions[word] == nil {
+            var notFound = HTTPRoute.nothing
+            notFound.error.message += "; separate the parts of a key with commas"
+            throw notFound
         }
         let definition = try HTTPRoute.choose(byMethod, method)
         if let name = definition.route?.placeholder { values[name] = try Self.name(route) }

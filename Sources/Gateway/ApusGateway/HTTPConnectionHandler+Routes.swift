@@ -128,7 +128,10 @@ extension HTTPConnectionHandler {
 
     private func receiveWebhook(_ name: String, of kind: String, _ exchange: HTTPExchange) {
         guard let webhook = gateway.configuration.webhook(name, of: kind), let raw = exchange.raw
-        else { return answer(HTTPAnswer(ActorError(.routeNotFound, "no kind declares this webhook"))) }
+        else {
+            let message = "kind \"\(kind.prefix(64))\" declares no webhook \"\(name.prefix(64))\""
+            return answer(HTTPAnswer(ActorError(.routeNotFound, message)))
+        }
         let methods = webhook.handlesVerification ? ["GET", "HEAD", "POST"] : ["POST"]
         guard methods.contains(exchange.method.rawValue) else {
             return answer(HTTPAnswer(HTTPRoute.notAllowed(exchange.method.rawValue, methods)))

@@ -101,7 +101,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         case (.head(let head), .idle): begin(head)
         case (.body(let part), .receiving(let exchange)):
             guard exchange.body.readableBytes + part.readableBytes <= exchange.bodyBytesMax else {
-                answer(HTTPAnswer(.tooLarge("the body", limit: exchange.bodyBytesMax)), closing: true)
+                answer(HTTPAnswer(exchange.oversizedBodyError), closing: true)
                 return
             }
             let before = exchange.body.readableBytes
@@ -134,7 +134,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             return answer(HTTPAnswer(refusal), closing: true)
         }
         if let declared = exchange.declaredBytes, declared > exchange.bodyBytesMax {
-            return answer(HTTPAnswer(.tooLarge("the body", limit: exchange.bodyBytesMax)), closing: true)
+            return answer(HTTPAnswer(exchange.oversizedBodyError), closing: true)
         }
         guard exchange.expectsContinue else { return }
         // The client has not sent its body yet, so reject an invalid request now.

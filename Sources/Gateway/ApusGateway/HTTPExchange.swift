@@ -121,6 +121,12 @@ final class HTTPExchange {
         }
     }
 
+    /// The error for a body above `bodyBytesMax`. For a rejected form, the size is not the actual problem.
+    var oversizedBodyError: ActorError {
+        if isMultipart, case .failure(let rejection) = route { return rejection.error }
+        return .tooLarge("the body", limit: bodyBytesMax)
+    }
+
     /// The position after which a streamed reply resumes. It is `nil` for `onRequest`, which reads
     /// `Last-Event-ID` itself.
     var streamPosition: String? { raw == nil && lastEventID?.isEmpty == false ? lastEventID : nil }

@@ -83,6 +83,8 @@ struct BlobRouteTests {
         #expect(
             try await wire.send("GET \(path)?download").headers["content-disposition"]
                 == "attachment; filename=\"_ ___.png\"; filename*=UTF-8''%C3%BC%20%22%0D%0A.png")
+        #expect(try await wire.send("POST album/a/blobs?nmae=a").status == 400)
+        #expect(try await wire.send("POST album/a/b/blobs").text.contains("commas"))
         for (header, status) in [("Content-Type: multipart/form-data", 400), ("Content-Encoding: gzip", 415)]
         {
             #expect(try await wire.send("POST album/a/blobs", "x", headers: [header]).status == status)
