@@ -15,7 +15,7 @@ public struct VerifyAccount: DurableActor {
     /// One side of a transfer.
     public struct Entry: Codable, Sendable {
         public var transfer: Int
-        /// Negative for the source account.
+        /// The change of the balance, which is negative for the source account.
         public var amount: Int
     }
     public struct State: DurableState {
@@ -147,7 +147,7 @@ public struct VerifyAlarm: DurableActor {
         /// The time at which the alarm was set. All times are in microseconds since 1970.
         public var setAt: UInt64 = 0
         public var dueAt: UInt64 = 0
-        /// Should contain exactly one time after the alarm has fired.
+        /// The times at which the alarm fired. A correct run records exactly one.
         public var firedAt: [UInt64] = []
         public init() {}
     }

@@ -56,8 +56,8 @@ package struct ChaosReport: Sendable {
         return caveats
     }
 
-    /// 1 for lost, duplicated or early operations or inconsistent responses; 75 if the run is inconclusive or
-    /// the cluster did not recover; otherwise 0.
+    /// The probe's exit code. It is 1 if operations were lost, duplicated or early, or if responses were
+    /// inconsistent. It is 75 if the run is inconclusive or the cluster did not recover, and otherwise 0.
     package var exitCode: Int32 {
         if lost + doubled + early + contradictions > 0 || linearizability.explanation != nil { return 1 }
         return caveats.isEmpty ? 0 : 75

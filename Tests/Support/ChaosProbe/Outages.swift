@@ -7,8 +7,8 @@ package struct Outages: Hashable, Sendable {
     package let fault: String
     /// The number of times the fault was injected.
     package private(set) var occurrences = 0
-    /// For each interrupted actor, the microseconds from the fault to the end of the first successful call
-    /// that started after it. Sorted.
+    /// The recovery time of each interrupted actor in microseconds, in ascending order. It lasts from the
+    /// fault to the end of the first successful call that started after the fault.
     package private(set) var waits: [Int64] = []
     /// The longest duration, including retries, of any call that overlapped such a fault.
     package private(set) var longestCall: Int64 = 0

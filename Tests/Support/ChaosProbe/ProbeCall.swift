@@ -3,7 +3,7 @@ import Foundation
 /// One probe call, from its first attempt to its response. Times are in microseconds since 1970.
 package struct ProbeCall: Codable, Hashable, Sendable {
     package var actor: Int
-    /// The probe uses a new set of counter actors in each round.
+    /// The number of the call's round. The probe uses a new set of counter actors in each round.
     package var round: Int
     package var client: Int
     /// The increment, or nil for a read.
@@ -40,8 +40,8 @@ package struct FaultLine: Codable, Hashable, Sendable {
     /// Milliseconds since 1970.
     package var at: Int64
     package var fault: String
-    /// `inject`, `struck` (a delayed fault took effect) or `heal`. For cluster recovery, `whole` or
-    /// `not-whole`.
+    /// The event: `inject`, `struck` (a delayed fault took effect) or `heal`. The values `whole` and
+    /// `not-whole` report whether the cluster recovered.
     package var act: String
     package var node: String
     package var detail: String?

@@ -1,6 +1,6 @@
 /// A log entry: the epoch in which it was appended, and the value that a client wrote.
 struct Entry: Equatable {
-    /// Zero means no entry, because epochs start at 1.
+    /// The packed epoch and value. Zero means that there is no entry, because epochs start at 1.
     let bits: UInt8
     init(bits: UInt8) { self.bits = bits }
     init(epoch: UInt8, value: UInt8) { bits = epoch << 4 | value }

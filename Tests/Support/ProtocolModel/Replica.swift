@@ -18,16 +18,17 @@ struct Replica {
     var disk = Disk()
     /// The log, including unflushed entries.
     var log = Log()
-    /// Owner only: each node's store and the index that it acknowledged.
+    /// Each node's store and the index that it has acknowledged. Only an owner uses this.
     var progress = Progress()
     var role = Role.down
     var epoch: UInt8 = 0
-    /// Owner only: the in-sync set as of `revision`. `pending` contains the requested additions.
+    /// The in-sync set that the owner knows as of `revision`. `pending` contains the additions that the owner
+    /// has requested.
     var isr = NodeSet()
     var pending = NodeSet()
     var revision: UInt8 = 0
     var commit: UInt8 = 0
-    /// Owner only: the log length at the start of its epoch.
+    /// The length of the owner's log at the start of its epoch.
     var epochStart: UInt8 = 0
     /// Whether the process recovered its log from disk. Used for R20.
     var isRecoveredFromDisk = false

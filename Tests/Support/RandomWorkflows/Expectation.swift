@@ -23,7 +23,7 @@ package struct Expectation {
         var place: String
         var kind: String
         var status: String
-        /// Whether the operation is sure to finish. Otherwise its entry may be missing or unfinished.
+        /// Whether the operation is certain to finish. If it is not, its entry may be missing or unfinished.
         var isCertain: Bool
     }
     /// The expected entries, in program order.

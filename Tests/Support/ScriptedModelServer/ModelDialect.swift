@@ -29,7 +29,7 @@ struct StreamEvent {
 
 /// The content of one response.
 struct Generation {
-    /// Unique for each request.
+    /// The response's ID, which is unique for each request.
     var id: String
     var model: RawJSON
     var reply: ScriptedReply

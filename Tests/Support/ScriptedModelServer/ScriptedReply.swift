@@ -4,7 +4,7 @@ import ApusModels
 package struct ScriptedReply: Codable, Sendable {
     package struct Call: Codable, Sendable {
         package var name: String
-        /// JSON text, which may be invalid on purpose.
+        /// The call's arguments as JSON text, which a test may make invalid on purpose.
         package var arguments: String
 
         package init(_ name: String, _ arguments: String = "{}") {

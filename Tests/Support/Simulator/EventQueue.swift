@@ -5,7 +5,8 @@ import HeapModule
 
 /// The pending events, ordered by virtual time and then by insertion order.
 struct EventQueue {
-    /// Indirect, because the heap copies its entries often and a packet is large.
+    /// A scheduled event. The enum is indirect because the heap copies its entries often and a packet is
+    /// large.
     indirect enum Event {
         case tick(machine: Int, process: Int)
         case arrive(Packet, line: SimulatedNetwork.Line, connection: UInt64)

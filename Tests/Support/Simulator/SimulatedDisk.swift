@@ -30,7 +30,7 @@ struct SimulatedPartition {
     var baseEpochs: [EpochStart] = []
     var records: [LogRecord] = []
     var tables = Tally()
-    /// Replaces `tables` in whole-node simulations.
+    /// The rows of real actors, which whole-node simulations use instead of `tables`.
     var rows: PartitionRows?
     /// The latest time of any record that was ever in the log.
     var time: UInt64 = 0

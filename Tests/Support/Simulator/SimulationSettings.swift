@@ -80,8 +80,8 @@ package struct Extremes: Hashable, Sendable {
     /// How long the controller waits for an absent node. A returning node is trusted after `stableTicks`.
     package var awaitTicks: UInt64 = 40
     package var stableTicks: UInt64 = 40
-    /// The failure timeout for a silent, unreachable node. `silentTicks` applies if the node is still
-    /// reachable.
+    /// The number of ticks after which a node that sends no heartbeats and is unreachable is declared down.
+    /// `silentTicks` applies if the node is still reachable.
     package var unreachableTicks: UInt64 = 40
     package var silentTicks: UInt64 = 120
     package var breakerPercent = 20

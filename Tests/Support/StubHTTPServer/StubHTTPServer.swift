@@ -90,7 +90,7 @@ package struct StubResponse: Sendable {
         try await channel.writeAndFlush(HTTPServerResponsePart.head(head))
     }
 
-    /// Returns when the socket has accepted the bytes.
+    /// Sends a part of the body, and returns when the socket has accepted the bytes.
     package func write(_ bytes: [UInt8]) async throws {
         try await channel.writeAndFlush(HTTPServerResponsePart.body(.byteBuffer(ByteBuffer(bytes: bytes))))
     }

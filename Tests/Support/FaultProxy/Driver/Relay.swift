@@ -130,7 +130,7 @@ final class Relay {
 final class RelaySide: TCPSocketOwner {
     let way: RelayDirection
     private(set) var socket: TCPSocket?
-    /// Cleared when the socket closes.
+    /// The relay that receives this socket's events, or nil after the socket has closed.
     var relay: Relay?
 
     init(_ way: RelayDirection, on loop: EventLoop) {

@@ -124,7 +124,7 @@ struct Errand: DurableActor {
     struct State: DurableState {
         var done: [Int] = []
         var idleRounds = 0
-        /// How often each job was tried.
+        /// The number of attempts of each job, by job ID.
         var tries: [Int: Int] = [:]
     }
     struct Job: Codable, Sendable {

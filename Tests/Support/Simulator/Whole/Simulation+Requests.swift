@@ -15,8 +15,8 @@ extension Simulation {
         let operation: RequestFrame.Operation
         switch draw(0...(plan.hasJobs ? 99 : 84)) {
         case 0..<20: operation = .call(action: "bump", input: .null)
-        // Destroy only an existing actor. A rejection is not recorded, so a delayed duplicate could succeed
-        // later.
+        // Destroy only an existing actor, because a rejection is not recorded and a delayed duplicate of the
+        // request could succeed later.
         case 27..<30 where whole.callers[index].scratch != nil:
             (kind, target, operation) = (.scrap, whole.callers[index].scratchAddress, .destroy)
         case 20..<30:

@@ -23,7 +23,7 @@ struct WholeRun {
     /// The earliest time of the next convergence check.
     var nextConvergenceCheck: UInt64 = 0
 
-    /// `clocks` contains each machine's initial wall-clock time.
+    /// Creates the state of a simulation. `clocks` contains each machine's initial wall-clock time.
     init(_ plan: WholePlan, cluster: ClusterID, ring: HashRing, clocks: [UInt64]) {
         self.plan = plan
         self.ring = ring
