@@ -3,7 +3,7 @@ import ApusClient
 import ApusTesting
 import Testing
 
-/// A scripted model whose responses are changed afterward.
+/// Wraps a scripted model, and applies `change` to each response before returning it.
 private struct Altered: ChatModel {
     let model: ScriptedModel
     let change: @Sendable (inout ModelResponse, ModelRequest) -> Void

@@ -4,7 +4,8 @@ import ApusClient
 import ApusTesting
 import Testing
 
-// Private types have no symbols to find, so they behave as in a release build.
+// These types are private, so the symbol lookup of debug builds cannot find their methods. The tests
+// therefore exercise the behavior of a release build.
 private protocol Clerk: ChatAgent { init() }
 extension Clerk {
     func run(_ workflow: inout Workflow<Self>) async throws {

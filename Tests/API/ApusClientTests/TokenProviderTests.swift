@@ -7,7 +7,7 @@ import Logging
 import Synchronization
 import Testing
 
-/// Accepts `a.b.NUMBER`. Token 2 expires after a second.
+/// A verifier that accepts tokens of the form `a.b.NUMBER`. Token 2 expires after a second.
 private final class NumberedTokens: JWTVerifier {
     let seen = AsyncStream<String>.makeStream()
 

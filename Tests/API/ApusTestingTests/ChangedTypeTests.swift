@@ -29,7 +29,7 @@ private struct Rejected: Codable {
     init(from decoder: any Decoder) throws { throw Unretryable("invalid") }
 }
 
-/// The key selects the operation.
+/// An actor whose key selects the operation that it performs.
 private struct Author: DurableActor {
     static let keys: [String] = ["send", "call", "async", "start"]
 

@@ -13,7 +13,7 @@ import Testing
 
 private struct Cursor: Defaulted { var page: Int = 1 }
 
-/// Each key selects the data that its actor stores.
+/// An actor whose key selects the type of data that it stores.
 private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop: Defaulted>: DurableActor {
     struct State: DurableState { var value: Value? }
     struct Queues: Declarations { let unread = Queue<Value>(), stop = Queue<Bool>() }

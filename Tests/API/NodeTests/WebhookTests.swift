@@ -37,7 +37,7 @@ private struct Account: DurableActor {
     }
 }
 
-/// Its run takes one event and ends.
+/// An actor whose run ends after it receives one event.
 private struct Build: DurableActor {
     struct Push: Codable, Sendable { var id: String, at: Date? }
     struct Queues: Declarations { let pushes = Queue<Push>(capacity: 1) }
@@ -79,7 +79,7 @@ struct WebhookTests {
                 "POST", "/webhooks/account/stripe", body, headers: [header.name: header.value])
         }
 
-        /// Declares every body as a form, as curl does.
+        /// Posts a webhook request with the content type of a form, which is curl's default for any body.
         func post(_ path: String, _ format: SignatureScheme.Format, _ body: String) async throws -> HTTPAnswer
         {
             var headers = ["Content-Type": "application/x-www-form-urlencoded"]

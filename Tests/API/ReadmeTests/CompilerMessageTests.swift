@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-/// The members of a kind that contain one mistake, and a part of the compiler's first message.
+/// A test case: the source of an actor with one mistake, and text that the first diagnostic must contain.
 private struct Mistake {
     let members: String
     let message: String

@@ -324,7 +324,7 @@ final class ActorRestoreTests {
         var broken = image
         broken.head?.state = []
         await #expect(throws: OperatorFailure.self) { try await self.restore.apply(broken, from: "then") }
-        // A rejected image leaves the actor running, and no restore to undo.
+        // After an image is rejected, the actor keeps running and there is no restore to undo.
         try await addLedgerEntry()
         await #expect(throws: OperatorFailure.self) { try await self.restore.replacedImage() }
         try await performRequest(.steer(Steering(.park(reason: "wrong"))))

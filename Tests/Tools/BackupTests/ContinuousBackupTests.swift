@@ -9,7 +9,8 @@ import Testing
 @testable import ApusBackup
 @testable import ApusCLI
 
-/// Ships hand-written records of two partitions. Each record stores its time, which is in whole seconds.
+/// A test node that ships synthetic records of two partitions to a continuous backup. Each record contains
+/// its own timestamp in whole seconds, so tests can identify the restored records.
 private final class ShippingNode {
     private final class Clock: Sendable { let micros: Atomic<UInt64> = Atomic(1_000_000) }
 
@@ -35,7 +36,7 @@ private final class ShippingNode {
         try? FileManager.default.removeItem(atPath: directory)
     }
 
-    /// Starts a shipper that knows nothing of its predecessor, as after a crash or a failover.
+    /// Starts a new shipper without the previous shipper's memory, as happens after a crash or a failover.
     func restart(origin: UInt8 = 0, owning partitions: [Int] = [0, 1]) async throws {
         stop()
         var settings = ContinuousBackup.Settings(destination: folder.store)
@@ -297,7 +298,7 @@ struct ContinuousBackupTests {
         #expect(throws: OperatorFailure.self) { try store("password") }
         try plain.write(stored, to: "other")
         await #expect(throws: OperatorFailure.self) { try await store(key).read("other") }
-        // Created with Python's cryptography package.
+        // This encrypted sample was created with Python's cryptography package.
         let golden =
             "QVBVU0VOQzFssWB69UZ1SQABAgMEBQYHCAkKCwwNDg8QERITFBUWF15qG18K6vEs8iLZ+CbBnrrSAZD/V14THQ=="
         try plain.write(Array(Data(base64Encoded: golden) ?? Data()), to: "golden")

@@ -8,12 +8,12 @@ import Testing
 struct PackPlanTests {
     private static let packPages = 64
 
-    /// A backup folder in memory, in which a page's contents are its digest.
+    /// An in-memory backup folder that represents each page by its digest.
     private struct Archive {
         var index = PageIndex()
         var packs: [[PageDigest]] = []
 
-        /// Returns the number of pages written.
+        /// Backs up the pages, and returns the number of pages that had to be written.
         mutating func save(_ pages: [PageDigest], losing lost: Int? = nil) -> Int {
             let plan = PackPlan(
                 pages: pages, previous: index, isIntact: { $0 != lost }, packPagesMax: packPages)

@@ -68,7 +68,8 @@ struct LoadModelTests {
         }
         #expect(verdict(model([(0, 3, 3)], unknown: [4]), [0: 11]).doubled == 1)
         #expect(verdict(model([(0, 3, 3)], unknown: [4]), [0: 2]).lost == 1)
-        // The excess is below the unknown total, but is not the sum of any subset.
+        // The counter's excess is less than the sum of the increments with unknown outcomes, but no subset of
+        // those increments adds up to it.
         #expect(verdict(model([(0, 3, 3)], unknown: [4, 8]), [0: 9]).doubled == 1)
         #expect(verdict(model([(0, 3, 3)], unknown: [4, 8]), [0: 11]) == LoadFindings())
     }

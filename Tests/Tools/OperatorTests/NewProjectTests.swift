@@ -2,7 +2,7 @@ import ApusCLI
 import Foundation
 import Testing
 
-/// `make guide` builds and tests the generated package.
+/// Tests the files that `apus new` generates. `make guide` also builds and tests the generated package.
 @Suite("apus new")
 struct NewProjectTests {
     private static let repository: URL = (0..<4).reduce(URL(fileURLWithPath: #filePath)) { url, _ in

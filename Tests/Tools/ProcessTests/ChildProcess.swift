@@ -149,7 +149,7 @@ final class ProcessOutput: Sendable {
     }
 
     private let state = Mutex(State())
-    /// Fulfilled at the end of the output.
+    /// A promise that is fulfilled when the process closes its output.
     let end = Promise<Bool>()
 
     var text: String { state.withLock { $0.lines.joined(separator: "\n") } }

@@ -18,7 +18,6 @@ final class ClusterFixture: LoadTarget {
         var process: ChildProcess?
     }
 
-    /// The fixture's options.
     struct Setup: Sendable {
         var size = 3
         /// Whether mesh traffic passes through a fault-injecting proxy.

@@ -5,7 +5,7 @@ import Synchronization
 /// Counters with known expected values. Each increment adds one, has its own idempotency key and returns the
 /// total, so the next increment reveals a loss or a duplicate.
 final class Counting: Sendable {
-    /// A counter returned an unexpected total.
+    /// The error that is thrown when a counter returns an unexpected total.
     struct Miscount: Error, CustomStringConvertible {
         var description: String
     }
@@ -39,7 +39,7 @@ final class Counting: Sendable {
         }
     }
 
-    /// Stops starting increments. Running increments complete.
+    /// Prevents new increments from starting. Increments in progress still complete.
     func finish() { isFinished.store(true, ordering: .relaxed) }
 
     /// Increments all counters through any node until `finish` is called.

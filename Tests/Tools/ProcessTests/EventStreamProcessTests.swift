@@ -8,7 +8,7 @@ extension ProcessTests {
     struct EventStreamProcessTests {
         private static let keys = (0..<9).map { "o\($0)" }
 
-        /// The test neither declares the node down nor reconnects the streams.
+        /// Failure detection and reconnection must be automatic, so the test triggers neither.
         @Test("A41: event streams continue without gaps or duplicates when the owner is killed")
         func ownerKilled() async throws {
             try await ClusterFixture.with { fixture in

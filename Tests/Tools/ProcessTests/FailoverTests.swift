@@ -68,7 +68,8 @@ extension ProcessTests {
                         }
                         try await Task.sleep(for: .milliseconds(Int.random(in: 0...400, using: &random)))
                         try await fixture.start(victim)
-                        // Otherwise the next kill could take a partition's only replica offline.
+                        // Wait for replication, because the next kill could otherwise stop a partition's only
+                        // replica.
                         try await fixture.waitUntilFullyReplicated(client)
                         if number % 20 == 0 { print("\(number) of \(rounds) rounds") }
                     }

@@ -153,7 +153,8 @@ extension ProcessTests {
             try await ProcessFixture.with { fixture in
                 try await SmallDisk.with(fixture.directory + "/disk", options: "size=24m") { disk in
                     let data = disk + "/data"
-                    // With a reserve, the node would reject the requests before the journal fails.
+                    // Disable the disk reserve, which would make the node reject requests before its journal
+                    // fails.
                     let process = try await fixture.startNode(
                         data: data, environment: ["APUS_DISK_RESERVE_MIB": "0"])
                     for number in 0..<20 { _ = try await increment(fixture, key: "early-\(number)") }

@@ -15,7 +15,7 @@ final class ProcessFixture: LoadTarget {
     var outside: ChildProcess { world.process }
     var outsidePort: Int { world.port }
     private let node = Mutex<RunningNode?>(nil)
-    /// Fulfilled with the port when the node is up, and replaced when it stops.
+    /// A promise of the node's port. It is fulfilled when the node starts, and replaced when the node stops.
     private let portWhenUp = Mutex(Promise<Int>())
 
     /// The duration of each start, for the test's output.

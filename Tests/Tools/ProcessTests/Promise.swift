@@ -1,6 +1,6 @@
 import Synchronization
 
-/// A wait timed out.
+/// The error that is thrown when a wait times out.
 struct DeadlineExceeded: Error, CustomStringConvertible {
     var what: String
     var limit: Duration

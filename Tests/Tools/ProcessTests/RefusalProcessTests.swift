@@ -54,7 +54,7 @@ extension ProcessTests {
             try replace(node, with: kept)
         }
 
-        /// A node of another cluster runs at the third node's address.
+        /// Checks that a node of another cluster is rejected when it runs at the third node's address.
         private static func wrongCluster(_ fixture: ClusterFixture) async throws {
             let foreignNode = try fixture.spawn(last, data: fixture.directory + "/stranger")
             _ = try await foreignNode.line(containing: "listening on ", within: .seconds(60))
@@ -74,7 +74,8 @@ extension ProcessTests {
             try await foreignNode.terminateAtOnce()
         }
 
-        /// A node with a future protocol version connects with the third node's certificate.
+        /// Checks that a node with a future protocol version is rejected, even with the third node's
+        /// certificate.
         private static func otherVersion(_ fixture: ClusterFixture) async throws {
             let directory = try MemberDirectory.open(fixture.all[last].data)
             defer { directory.lock.release() }

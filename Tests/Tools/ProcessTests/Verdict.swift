@@ -3,7 +3,7 @@ struct Verdict: Sendable {
     enum Fault: Hashable, Sendable {
         /// An acknowledged change is missing, or a reply has a total that never existed.
         case lost(String)
-        /// Something happened twice: a turn, a completed step, a message.
+        /// A turn, a completed step or a message took effect twice.
         case doubled(String)
         /// No serial execution has the observed order.
         case disordered(String)

@@ -1,6 +1,7 @@
 import ApusAgents
 
-/// A tool loop as a worker's job. The comparison with the reference run verifies that its tool runs once.
+/// Runs a tool loop as a worker's job. The comparison with the reference run verifies that each tool call
+/// executes once.
 struct Agents: Feature {
     enum Operation: Codable { case generate(Int) }
 

@@ -19,8 +19,8 @@ struct Approvals: Feature {
     private var approved: Set<Int> = []
     /// The jobs whose stop was acknowledged before their approval.
     private var stopped: Set<Int> = []
-    /// Whether the model is exact. It is not after a command or restore that may repeat jobs or requeue
-    /// messages.
+    /// Whether the expected values are exact. They become inexact after a command or a restore that may
+    /// repeat jobs or requeue messages.
     private var isExact = true
 
     /// Whether an approval job was started, so that the run also consumes messages other than jobs.

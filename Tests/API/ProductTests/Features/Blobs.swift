@@ -14,7 +14,7 @@ struct Blobs: Feature {
     }
 
     private var isUsed: Bool = false
-    /// The blobs of clients and turns. Those of steps have negative names.
+    /// The names of the blobs that clients and turns stored. Blobs that steps stored have negative names.
     private var numbers: Set<Int> = []
 
     static var targets: [String] { ActorKeys.workers }

@@ -22,7 +22,8 @@ struct CodeChanges: Feature {
         case finish
     }
 
-    /// Each deploy takes seconds in a cluster, and may count as a crash of the hanging steps.
+    /// The maximum number of deploys in a script. Each deploy takes seconds in a cluster, and may count as a
+    /// crash of the hanging steps.
     private static let deploysMax = 2
     private var deploys = 0
     private var data: DataChanges = DataChanges()

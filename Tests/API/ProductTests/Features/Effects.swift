@@ -123,7 +123,7 @@ struct Effects: Feature {
             interrupted = actor.effectsInFlight
             let last = actor.effects.last { firstEffect <= $0.offset && $0.offset < effectCount }?.element
             if actor.status == "paused", let last, last.outcome == .cutOff { interrupted.append(last) }
-            // After a crash earlier in this line, steps have run again under their old keys.
+            // If a node crashed earlier in this script line, steps have run again with their old keys.
             let known = Set(actor.world.effectsBeforeLine.map(\.key))
             let repeated = actor.effects.last { $0.offset >= effectCount && known.contains($0.element.key) }
             if let repeated { resets.append(repeated.offset + 1) }

@@ -15,7 +15,7 @@ struct IdempotencyKeys: Feature {
         case request(key: Int, route: Route, value: Int)
     }
 
-    /// The last two keys are equal as Swift strings but have different bytes.
+    /// The idempotency keys. The last two are equal as Swift strings, but have different bytes.
     static let keys = ["order-7", "caf\u{E9}", "cafe\u{301}"]
 
     /// The first request under each key.

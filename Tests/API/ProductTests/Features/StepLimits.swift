@@ -110,7 +110,8 @@ struct StepLimits: Feature {
         guard case .job(let id) = operation else { return 0 }
         let key = limitKey(of: workflow.key.parts[0])
         _ = try await workflow.forEach("limited", over: [0, 1, 2]) { branch, index in
-            // The rates never bind, but their windows must survive every operation.
+            // These rates are too high to delay a step, but their stored windows must survive every
+            // operation.
             let limit = StepLimit.concurrency(key, 2).rate(1_000, per: .seconds(1)).rate(
                 9_000, per: .hours(1))
             return try await branch.step("call", limit: limit, timeout: nil) {

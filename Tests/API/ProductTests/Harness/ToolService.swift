@@ -23,7 +23,8 @@ enum ToolService {
 
     private static let started = Mutex<MCPClient?>(nil)
 
-    /// Nil until `start` has returned. A run cannot await the server outside a step.
+    /// The client, or nil until `start` has returned. It is stored here because a run cannot await the
+    /// server's start outside a step.
     static var client: MCPClient? { started.withLock { $0 } }
 
     static func start() async throws {

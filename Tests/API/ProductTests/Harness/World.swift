@@ -23,7 +23,7 @@ struct Response: CustomStringConvertible {
 /// The expected state of one actor.
 struct ActorModel {
     var isParked = false
-    /// One value for each of `Features.all`.
+    /// The model of each feature in `Features.all`.
     var features: [any Feature] = Features.all.map { $0.init() }
 }
 

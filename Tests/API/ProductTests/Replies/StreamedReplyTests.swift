@@ -75,7 +75,7 @@ private struct Checks {
         #expect(isReached, "\(count) producers should be running")
     }
 
-    /// Waits until the producers have stopped yielding, and returns their count of values.
+    /// Waits until the producers have stopped yielding, and returns the number of values that they yielded.
     private func awaitStall() async throws -> Int {
         var (last, stableRounds) = (0, 0)
         while stableRounds < 5, last < 2_000 {
