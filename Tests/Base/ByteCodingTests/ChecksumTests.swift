@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Checksums")
 struct ChecksumTests {
-    /// RFC 3720, appendix B.4, and the check value of the CRC catalogue.
+    /// The test vectors come from RFC 3720, appendix B.4, and from the CRC catalogue.
     @Test("CRC32C yields the vectors of RFC 3720")
     func crc32cYieldsTheVectorsOfRFC3720() {
         #expect(CRC32C.checksum([UInt8](repeating: 0, count: 32)) == 0x8A91_36AA)

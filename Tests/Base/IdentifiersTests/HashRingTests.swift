@@ -38,7 +38,8 @@ struct HashRingTests {
         for index in 0..<perPartition * partitionCount {
             counts[Int(ring.partition(of: try address("order", "\(index)")).rawValue)] += 1
         }
-        // Chi-squared has mean n - 1 and variance 2 (n - 1); six standard deviations never happen by chance.
+        // Chi-squared has mean n - 1 and variance 2 (n - 1). A uniform hash is very unlikely to deviate by
+        // six standard deviations.
         let squares = counts.map { Double(($0 - perPartition) * ($0 - perPartition)) / Double(perPartition) }
         let chiSquared = squares.reduce(0, +)
         let degrees = Double(partitionCount - 1)

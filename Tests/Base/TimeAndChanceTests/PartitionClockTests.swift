@@ -41,7 +41,7 @@ struct PartitionClockTests {
         let hour = 3600 * Self.second
         let now = clock.advance(
             to: reading(wall: Self.start + hour + Self.second, monotonic: 6 * Self.second))
-        // One second has passed; 1 % of drift and 0.2 s of correction are allowed on top.
+        // One second has passed. The clock may additionally drift by 1% and be corrected by 0.2 s.
         #expect(now.rawValue >= Self.start + Self.second)
         #expect(now.rawValue <= Self.start + Self.second + 10_000 + 200_000)
     }

@@ -30,7 +30,7 @@ struct SteadyClockTests {
         }
         for (tenths, time) in shown.enumerated() {
             let off = Int64(time) - Int64(Self.start + UInt64(tenths) * 100_000)
-            // At most 1% of the roughly 20 seconds for which the system clock was wrong.
+            // The error is at most 1% of the roughly 20 seconds for which the system clock was wrong.
             #expect(abs(off) <= 220_000, "after \(tenths) tenths of a second")
         }
         // The clock converges again at the same rate.

@@ -33,7 +33,7 @@ struct UpgradeTests {
                 })
         }
 
-        /// Waits until every member has a matching map, and returns the newest.
+        /// Waits until every member has a matching map, and returns the newest of those maps.
         @discardableResult
         func map(
             _ what: String, where isMatch: @escaping @Sendable (ClusterMap) -> Bool

@@ -326,7 +326,7 @@ struct ElectionScriptTests {
             """)
     }
 
-    /// Tests the check-quorum rule.
+    /// A leader steps down when it loses contact with a majority (the check-quorum rule).
     @Test("A leader without a quorum steps down")
     func leaderWithoutQuorumStepsDown() {
         expect(

@@ -166,7 +166,7 @@ import Testing
         )
     }
 
-    /// This is safe because a replica that left the in-sync set cannot own the next epoch.
+    /// This behavior is safe, because a replica that left the in-sync set cannot own the next epoch.
     @Test("A read does not wait for a member that was removed")
     func aReadDoesNotWaitForAMemberThatWasRemoved() throws {
         var pair = Pair()

@@ -65,7 +65,7 @@ import Testing
     func evenSplit() throws {
         var settings = Self.settings(
             1, Self.cuts([(from: [0, 1], to: [2, 3]), (from: [2, 3], to: [0, 1])]))
-        // With three replicas on four machines, each side has at least one.
+        // With three replicas on four machines, each side of the network partition has at least one replica.
         (settings.machines, settings.copies) = (4, 3)
         let report = try Simulation.run(settings)
         let served = Self.served(report, after: 9_000_000)

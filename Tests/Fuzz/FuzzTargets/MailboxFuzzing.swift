@@ -58,7 +58,7 @@ extension FuzzTarget {
         return (try? RetentionItem.decode(RetentionItem.encode(time))) == time ? nil : "\(time) changed"
     }
 
-    /// Another event can be appended after any restored retained event.
+    /// Any retained event that can be restored allows another event to be appended.
     package static let retainedEvents = FuzzTarget("RetainedEvents", corpus: [retained.id, retained.value]) {
         bytes in
         var events = RetainedEvents()

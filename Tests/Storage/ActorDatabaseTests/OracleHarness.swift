@@ -7,7 +7,7 @@ final class OracleHarness {
     private let plain = PlainDatabase()
     private var database: ActorDatabase
     private var sql: RandomSQL
-    /// Commits that the table does not have yet.
+    /// The commits that have not yet been applied to the page table.
     private var unapplied: [(change: DatabaseChange, revision: UInt64)] = []
     /// The executed operations, for failure reports.
     private(set) var history: [String] = []
@@ -76,7 +76,7 @@ final class OracleHarness {
         try commit()
     }
 
-    /// - Returns: false if the transaction was aborted.
+    /// Runs one statement on both databases. Returns false if the transaction was aborted.
     private func perform(_ statement: String) throws -> Bool {
         var code: Int32 = 0
         do throws(DatabaseError) { try database.execute(SQL(text: statement)) } catch {

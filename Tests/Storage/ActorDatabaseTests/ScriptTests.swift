@@ -27,7 +27,7 @@ struct ScriptTests {
     @Test(
         "A script keeps or deletes child rows as its author intends",
         arguments: [
-            // Prisma, Drizzle and Diesel.
+            // These scripts have the form of the migrations that Prisma, Drizzle and Diesel generate.
             (
                 """
                 /* Warnings: */ PRAGMA defer_foreign_keys=ON; PRAGMA foreign_keys=OFF; \(rebuild)

@@ -8,7 +8,7 @@ struct ValueTests {
     private let database = ActorDatabase(source: PageTable())
 
     init() {
-        // 2023-11-14 22:13:20.123
+        // The transaction's time is 2023-11-14 22:13:20.123 UTC.
         database.begin(at: TransactionContext(microseconds: 1_700_000_000_123_456, seed: 7))
     }
 

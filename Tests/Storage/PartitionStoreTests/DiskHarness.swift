@@ -67,7 +67,8 @@ final class DiskHarness {
     var received = CallbackRecorder()
     /// The logs as acknowledged, or as recovered at the last start.
     var durable: ModelLogs
-    /// Entries that are appended but not yet acknowledged. `appended` is `durable` plus these.
+    /// The entries that are appended but not yet acknowledged. `appended` contains `durable` and these
+    /// entries.
     var pending: [ModelEntry] = []
     var appended: ModelLogs
     /// The end index of each batch in `pending`.
@@ -197,7 +198,7 @@ final class DiskHarness {
         disk.heal()
     }
 
-    /// - Returns: false if the disk failed.
+    /// Opens the store. Returns false if the disk failed.
     private func open() throws -> Bool {
         let opened: PartitionStore
         do throws(StoreError) {

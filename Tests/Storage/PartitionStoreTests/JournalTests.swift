@@ -52,8 +52,8 @@ import Testing
 }
 
 @Suite struct ChainVerifierTests {
-    /// The rows before record 25 are deleted. A second, deeper truncation must not keep the hash from the
-    /// first.
+    /// The rows before record 25 are deleted. A second truncation to an earlier position must not reuse the
+    /// hash that the first truncation stored.
     @Test("Consecutive truncations into deleted rows leave a valid log")
     func consecutiveTruncationsIntoDeletedRowsLeaveValidLog() throws {
         var log = LogMaker(0)

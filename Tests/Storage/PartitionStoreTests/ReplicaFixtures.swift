@@ -49,6 +49,6 @@ final class ReplicaListener: Sendable {
         store.append(writes, batch: batch)
     }
 
-    /// Waits for everything appended, or for a failure.
+    /// Waits until all appended entries are durable, or until the store fails.
     func waitUntilDurable() { listener.waitUntilDurable(batch: next.withLock { $0 }) }
 }

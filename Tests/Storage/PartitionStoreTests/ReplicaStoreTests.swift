@@ -338,7 +338,7 @@ import Testing
             return answer.withLock { $0 }
         }
         let replica = ReplicaListener(store)
-        // The same position twice in one row.
+        // Append two records with the same position in one journal row.
         replica.append([
             (log.partition, .append([first, old].map(\.logRecord))),
             (log.partition, .truncate(after: first.position)),

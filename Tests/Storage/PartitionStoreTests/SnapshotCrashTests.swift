@@ -245,7 +245,7 @@ import Testing
         let forged: [(SnapshotHeader, [SnapshotChunk])] = [
             (later, forge(later) { _ in }),
             (reader.header, forge(reader.header) { $0[0] = 0 }),
-            // A corrupt table page.
+            // This snapshot contains a corrupt table page.
             (
                 reader.header,
                 forge(reader.header) { bytes in

@@ -67,7 +67,7 @@ import Testing
             replica.follow(owner)
             let records = try owner.log(after: .zero)
             replica.append(records)
-            // Uncommitted records that are not in the owner's log.
+            // Give the replica uncommitted records that are not in the owner's log.
             var fork = owner.log
             replica.replica.append([
                 (replica.partition, .append([fork.create("x"), fork.create("y")].map(\.logRecord)))

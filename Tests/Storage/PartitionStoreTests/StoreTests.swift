@@ -324,7 +324,7 @@ import Testing
         defer { close(descriptor) }
         var range = flock()
         (range.l_type, range.l_start, range.l_len) = (Int16(F_RDLCK), 0x4000_0002, 510)
-        // F_OFD_GETLK, which also sees the locks of this process.
+        // Command 36 is F_OFD_GETLK, which also reports the locks of this process.
         return fcntl(descriptor, 36, &range) == 0 && range.l_type == F_WRLCK
     }
 
