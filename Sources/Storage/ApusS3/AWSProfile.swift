@@ -13,7 +13,7 @@ struct AWSProfile: Sendable {
         let named = credentialsFile ?? environment["AWS_SHARED_CREDENTIALS_FILE"]
         let credentials = section(of: named ?? folder.map { $0 + "credentials" })
         values = section(of: configuration)
-        // The parts of a key must come from one file.
+        // The key ID, the secret and the session token must all come from the same file.
         if named != nil || credentials["aws_access_key_id"] != nil {
             values = values.filter { !$0.key.hasPrefix("aws_") }
         }

@@ -2,7 +2,7 @@
 import ApusTransport
 import Foundation
 
-/// Keeps an S3 key until half of its lifetime has passed, or until S3 rejects it.
+/// Caches S3 credentials until half of their lifetime has passed, or until S3 rejects them.
 actor S3CredentialCache {
     private let file: String?
     private let environment: [String: String]
@@ -26,7 +26,7 @@ actor S3CredentialCache {
         let task = loading ?? Task { try await renew(at: now) }
         loading = task
         do { return try await task.value } catch {
-            // The old key bridges an outage of its source.
+            // If the credential source is unavailable, keep using the cached key until it expires.
             guard let cached, cached != rejected, now < cached.expiry ?? .distantFuture else { throw error }
             renewal = now + 30
             return cached

@@ -3,7 +3,8 @@ import ApusHTTP
 import ApusTransport
 import Foundation
 
-/// The origin of an S3 key. A source on the network is used only if a variable states its whole URL.
+/// A source of S3 credentials. A network source is used only if an environment variable specifies its
+/// complete URL.
 enum S3CredentialSource: Sendable, Equatable {
     case key(S3Credentials)
     case webIdentity(url: String, role: String, session: String, tokenFile: String)

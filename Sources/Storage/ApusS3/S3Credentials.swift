@@ -5,6 +5,6 @@ struct S3Credentials: Sendable, Equatable {
     var keyID: String
     var secret: String
     var sessionToken: String?
-    /// The end of a temporary key, if its source states one.
+    /// The expiry time of a temporary key, if its source reports one.
     var expiry: Date?
 }

@@ -7,9 +7,11 @@ import Foundation
 
 /// A backup folder in S3-compatible object storage.
 struct S3Store: BackupStore {
-    /// The total pause between the attempts of one request. S3 returns SlowDown while it scales.
+    /// The maximum total delay between the retries of one request. It is long because S3 returns SlowDown
+    /// while it scales.
     private static let retryPeriod: Duration = .seconds(120)
-    /// The same for a server that cannot be reached, which usually means that a setting is wrong.
+    /// The maximum total delay between retries if the server is unreachable. It is short because the usual
+    /// cause is a wrong setting.
     private static let connectPeriod: Duration = .seconds(10)
 
     let folder: S3Location

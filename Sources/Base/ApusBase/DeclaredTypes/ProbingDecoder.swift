@@ -8,9 +8,9 @@ final class ShapeRecorder {
     private(set) var usedSample = false
     /// Whether decoding was incomplete, so the type may have more fields.
     private var isIncomplete = false
-    /// A shape that fails to decode, to reveal whether the type falls back to another.
+    /// A shape that the decoder rejects on purpose, to reveal whether the type falls back to another shape.
     private let rejectedShape: TypeShape?
-    /// The key to present to an enum with associated values.
+    /// The index of the case whose key the decoder presents to an enum with associated values.
     var caseIndex: Int?
     /// The last nested container, which holds the associated values of that case.
     fileprivate(set) var nested: (key: String, recorder: ShapeRecorder)?
@@ -109,7 +109,8 @@ private struct ProbingFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
     let decoder: ProbingDecoder
     private var recorder: ShapeRecorder { decoder.recorder }
     var codingPath: [any CodingKey] { [] }
-    /// Enums with associated values look up their case here. The shape is therefore incomplete.
+    /// The keys in which an enum with associated values looks up its case. A type that reads them may have
+    /// other fields, so its shape is marked as incomplete.
     var allKeys: [Key] {
         recorder.markIncomplete()
         guard let index = recorder.caseIndex, let keys = EnumCases.all(of: Key.self) else { return [] }

@@ -79,7 +79,8 @@ package struct TypeProbe {
         if type is any RawRepresentable.Type, let values = EnumCases.all(of: type) {
             let names: [String] = values.map { value in
                 let raw: Any = (value as? any RawRepresentable)?.rawValue ?? value
-                // A number includes the name of its case, because reordering the cases changes its meaning.
+                // Include the case's name with a numeric raw value, because reordering the cases changes the
+                // number's meaning.
                 return raw as? String ?? "\(value)=\(raw)"
             }
             return ProbeResult(shape: .literals(names), value: values.first)

@@ -12,7 +12,8 @@ package struct Incarnation: RawRepresentable, Hashable, Comparable, Sendable {
     package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// One arc of the hash ring. Partitions are the unit of ownership, replication and logs.
+/// Identifies a partition, which is a range of the hash ring. Each partition has its own owner, replicas and
+/// log.
 package struct PartitionID: RawRepresentable, Hashable, Comparable, Sendable {
     package var rawValue: UInt32
     package init(rawValue: UInt32) { self.rawValue = rawValue }

@@ -4,8 +4,8 @@ import ApusStorage
 import ApusTransport
 import Synchronization
 
-/// One round of base backups. It runs beside the shipping of records, and copies each partition on its own,
-/// so messages are never paused.
+/// One round of base backups, which runs concurrently with the shipping of records. It copies each partition
+/// independently, so messages between partitions are never paused.
 final class BaseBackups: Sendable {
     private let backup: ContinuousBackup
     private let state: Mutex<(finished: [Int: Generation.Entry], succeeded: Bool?)> = Mutex(([:], nil))
@@ -15,7 +15,7 @@ final class BaseBackups: Sendable {
     /// Whether every partition was backed up without an error, or `nil` while the round is running.
     var succeeded: Bool? { state.withLock { $0.succeeded } }
 
-    /// Removes the entries whose new base backups are durable.
+    /// Removes and returns the entries whose new base backups are durable.
     func takeFinished() -> [Int: Generation.Entry] { state.withLock { exchange(&$0.finished, with: [:]) } }
 
     func run(_ entries: [Int: Generation.Entry]) async {
@@ -73,7 +73,8 @@ final class BaseBackups: Sendable {
         }
         defer { reader.end() }
         let (header, time) = (reader.header, backup.now())
-        // Another backup or a snapshot transfer can hold an older image.
+        // The export shares an image that another backup or a snapshot transfer holds, and that image can be
+        // too old.
         guard header.mark.position >= committed else {
             throw OperatorFailure.ended("the state store of partition \(partition.rawValue) is busy")
         }

@@ -9,7 +9,7 @@ extension Catalog {
             throw OperatorFailure.ended(
                 "no backups were deleted, because \(file) is damaged; remove that file")
         }
-        // While a gap is open, the state before it is the only one that can be restored.
+        // While a gap is open, only times before the gap can be restored, so their files must not expire.
         guard let period = periods().last else { return }
         let horizon = min(horizon, period.upperBound)
         var needed = Set(generations.map(\.name).filter { $0.time >= horizon })

@@ -4,7 +4,7 @@ import ApusTransport
 /// All generations of a timeline, arranged by partition. It determines which times can be restored, and from
 /// which files.
 package struct Catalog: Sendable {
-    /// A stretch of one partition's log without a gap.
+    /// A contiguous range of one partition's shipped log, between two gaps.
     struct Chain: Sendable {
         /// The gap before the chain.
         var gap: Generation.Gap?
@@ -16,7 +16,7 @@ package struct Catalog: Sendable {
 
     package let timeline: Timeline
     package let startedAt: UInt64
-    /// Times before this one have expired.
+    /// The earliest time that retention has not deleted.
     let earliest: UInt64
     private(set) var generations: [(name: Generation.Name, contents: Generation)] = []
     /// The generations that cannot be read.
@@ -112,7 +112,8 @@ package struct Catalog: Sendable {
         }
         let lists = try await Array(starts).mapConcurrently(width: 16) { name, start in
             let all = try await timeline.segments(of: name)
-            // The segments up to `time` reveal any earlier loss, but not the loss of their successor.
+            // A restore detects a missing segment from the segments that follow it. It reads none after
+            // `time`, so check here that the last needed segment exists.
             let past = all.last { $0.end <= time }
             if let next = all.first(where: { $0.end > time }), past?.end ?? name.time < time,
                 next.sequence != past.map({ $0.sequence + 1 }) ?? 0

@@ -9,20 +9,21 @@ struct ConsistentCut {
     typealias Run = [(record: SealedRecord, counts: [MessageCount])]
 
     struct Log {
-        /// The last record that arrived in order.
+        /// The position of the last record that has arrived together with all of its predecessors.
         var position: UInt64
         var hash: UInt64
         /// The time of the last accepted record, or else of the base backup.
         var time: UInt64
-        /// The partition lost records before this time, so older dependencies on it may never be satisfied.
+        /// The time before which the partition may have lost records. The cut ignores older dependencies on
+        /// this partition, because they may never be satisfied.
         var forkedAt: UInt64 = 0
         /// The position that the log is known to have reached.
         var expected: UInt64 = 0
         /// Whether later records are ignored.
         var isClosed: Bool = false
-        /// Runs whose predecessors have not arrived.
+        /// Batches of records whose preceding records have not arrived yet.
         var early: [Run] = []
-        /// Records that wait for another partition.
+        /// Records that depend on a record of another partition that has not been accepted yet.
         var blocked: Run.SubSequence = []
 
         var hasMissingRecords: Bool { !isClosed && (position < expected || !early.isEmpty) }
@@ -56,7 +57,8 @@ struct ConsistentCut {
         if position > logs[partition]?.expected ?? .max { logs[partition]?.expected = position }
     }
 
-    /// Adds consecutive records of one partition. Runs can overlap, and arrive in any order.
+    /// Adds a batch of consecutive records of one partition. Batches can overlap, and can arrive in any
+    /// order.
     mutating func add(_ run: Run) {
         guard let first = run.first?.record, first.time <= time else { return }
         let partition = Int(first.partition.rawValue)
@@ -115,7 +117,7 @@ struct ConsistentCut {
         logs[partition]?.time = last.time
     }
 
-    /// Removes the accepted records, which must be applied.
+    /// Removes and returns the accepted records. The caller must apply them to the state stores.
     mutating func takeAccepted() -> [Int: [SealedRecord]] {
         acceptedBytes = 0
         return exchange(&accepted, with: [:])

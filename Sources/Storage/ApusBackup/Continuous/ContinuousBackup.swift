@@ -17,7 +17,7 @@ package final class ContinuousBackup: Sendable {
         package var baseInterval: Duration = .seconds(3_600)
         /// The time between two uploads of records.
         package var interval: Duration = .seconds(1)
-        /// The memory for records that have not been shipped.
+        /// The maximum memory for records that have not been shipped, in bytes.
         package var bufferBytes: Int = 128 << 20
 
         package init(destination: any BackupStore) { self.destination = destination }
@@ -29,7 +29,8 @@ package final class ContinuousBackup: Sendable {
     private struct State {
         var task: Task<Void, Never>?
         var metadata: Metadata = { (nil, nil) }
-        /// All changes before this instant can be restored. Nil until that is first the case.
+        /// The instant before which all changes can be restored, or nil until every partition has a base
+        /// backup.
         var completeAt: ContinuousClock.Instant?
         var shipped: [Int: RecordTap.Ownership]?
         var tokens: (table: AccessTable?, encoded: Data?)
@@ -41,7 +42,8 @@ package final class ContinuousBackup: Sendable {
     private final class BlockingExecutor: TaskExecutor {
         func enqueue(_ job: consuming ExecutorJob) {
             let job = UnownedJob(job)
-            // Each serial queue can have its own thread.
+            // Each job gets a new serial queue, because Dispatch starts a thread for a serial queue even if
+            // its other threads are blocked.
             DispatchQueue(label: "apus.backup").async {
                 job.runSynchronously(on: self.asUnownedTaskExecutor())
             }

@@ -18,7 +18,7 @@ package struct Generation: Codable, Sendable {
     struct Base: Codable, Hashable, Sendable {
         /// A time at which the copy was current.
         var time: UInt64
-        /// Nil if the partition was empty.
+        /// The files of the copy, or nil if the partition was empty.
         var part: BackupManifest.Part?
 
         var position: UInt64 { part?.position ?? 0 }
@@ -27,7 +27,7 @@ package struct Generation: Codable, Sendable {
 
     /// A break in a partition's shipped log. It lasts until the next base backup.
     struct Gap: Codable, Hashable, Sendable {
-        /// The last time that can be restored.
+        /// The last time before the gap that can be restored.
         var after: UInt64
         /// The position after which shipping resumed.
         var position: UInt64
@@ -36,16 +36,18 @@ package struct Generation: Codable, Sendable {
     }
 
     struct Entry: Codable, Sendable {
-        /// The owner's epoch, which exposes the late uploads of a former owner. It is 0 on a single node.
+        /// The owner's epoch, or 0 on a single node. Readers use it to ignore the late uploads of a former
+        /// owner.
         var epoch: UInt64
-        /// Nil during a gap.
+        /// The latest base backup, or nil during a gap.
         var base: Base?
         /// The most recent gap, even if it has ended.
         var gap: Gap?
-        /// The last shipped record. Its hash is unknown directly after a gap.
+        /// The position of the last shipped record. `hash` is that record's hash, or nil directly after a
+        /// gap.
         var position: UInt64
         var hash: UInt64?
-        /// All records that were committed before this time have been shipped.
+        /// The time before which all committed records have been shipped.
         var completeAt: UInt64
 
         mutating func beginGap(resumingAfter position: LogPosition, isFork: Bool) {
@@ -66,7 +68,7 @@ package struct Generation: Codable, Sendable {
 
     package var files: [String] { entries.values.flatMap { $0.base?.part?.files ?? [] } }
 
-    /// Returns nil if the file is damaged.
+    /// Decodes a generation file. Returns nil if the file is damaged.
     package static func decode(_ bytes: [UInt8]) -> Generation? {
         guard let found = try? JSONDecoder().decode(Self.self, from: Data(bytes)),
             found.manifest.origin != nil,

@@ -15,7 +15,7 @@ struct MessageCount: Sendable {
         var partition: Int
         var peer: Int
 
-        /// The peer's count that must be at least as high.
+        /// The key of the peer's count that this count must not exceed, or nil for a count of sent messages.
         var bound: Key? {
             guard stage != .sent else { return nil }
             return Key(

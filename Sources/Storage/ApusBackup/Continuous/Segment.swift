@@ -5,7 +5,7 @@ import ApusStorage
 package struct Segment: Sendable {
     struct Name: Hashable, Sendable {
         var generation: Generation.Name
-        /// Counts from 0 in each generation.
+        /// The segment's number within its generation, starting at 0.
         var sequence: UInt64
         /// The time of the oldest record.
         var start: UInt64
@@ -15,12 +15,12 @@ package struct Segment: Sendable {
 
     private static let version: UInt8 = 1
 
-    /// The generation's partitions have shipped all records that were committed before this time.
+    /// The time before which all committed records of the generation's partitions have been shipped.
     var completeAt: UInt64 = 0
     /// The last record of each partition in this and all earlier segments of the generation. A new owner
     /// therefore reads only the last segment.
     var ends: [Int: (position: UInt64, hash: UInt64)] = [:]
-    /// Consecutive records of one partition each.
+    /// The segment's records. Each inner array contains consecutive records of one partition.
     var runs: [[SealedRecord]] = []
 
     package func encoded() -> [UInt8] {
@@ -36,7 +36,7 @@ package struct Segment: Sendable {
         }
         writer.varint(runs.count)
         for run in runs { writer.varint(run.count) }
-        // Records have their own checksums.
+        // The checksum covers only the header, because each record has its own checksum.
         writer.fixed(XXH64.hash(writer.bytes))
         for run in runs { for record in run { writer.raw(record.bytes) } }
         return writer.bytes

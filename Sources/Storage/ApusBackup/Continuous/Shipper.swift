@@ -4,14 +4,15 @@ import ApusReplicationCore
 import ApusStorage
 import Foundation
 
-/// The rounds of a `ContinuousBackup`. Only one task uses it.
+/// Uploads committed records in rounds, and schedules base backups. Only the task of its `ContinuousBackup`
+/// uses it.
 struct Shipper {
     /// The size at which a segment is full, and the next round starts without a pause.
     private static let segmentBytes: Int = 64 << 20
 
     private let backup: ContinuousBackup
     private let timeline: Timeline
-    /// The progress of each partition once `uploads` is empty.
+    /// Each partition's shipping progress, including the files that are still in `uploads`.
     private var entries: [Int: Generation.Entry] = [:]
     /// The files to write, in order. A failed upload is repeated unchanged.
     private var uploads: [(file: String, bytes: [UInt8])] = []
@@ -22,7 +23,8 @@ struct Shipper {
     /// The latest time in a file name. Names must not go backward, even if the clock does.
     private var lastTime: UInt64 = 0
     private var bases: BaseBackups?
-    /// When to publish the finished base backups of a running round, or else to allow the next round.
+    /// While base backups are running, the time at which to publish the finished ones. Otherwise, the
+    /// earliest start of the next base backups.
     private var basesDue: ContinuousClock.Instant = .now
     private var baseFailures: Int = 0
     private var bytesSinceBases: Int = 0
@@ -56,8 +58,8 @@ struct Shipper {
         }
     }
 
-    /// Creates the timeline. Repeats this if the folder is emptied or replaced, which uploads alone cannot
-    /// detect.
+    /// Creates the timeline, and creates it again if the backup folder was emptied or replaced. Uploads
+    /// succeed in that case, so a periodic check is necessary.
     private mutating func checkFolder() async throws {
         guard nextFolderCheck <= .now else { return }
         if let name = generation?.name, !entries.isEmpty,
@@ -150,7 +152,7 @@ struct Shipper {
         while last < end, room > 0 {
             var next = backup.tap.take(partition, after: last.rawValue, through: end)
             if next.isEmpty {
-                // Small reads, because the journal thread cannot commit meanwhile.
+                // Keep each read small, because the journal thread cannot commit while it reads.
                 let read: [LogRecord]? = await withCheckedContinuation { continuation in
                     backup.store.readLog(of: id, after: last, bytesMax: 256 << 10) {
                         continuation.resume(returning: $0)
@@ -189,7 +191,7 @@ struct Shipper {
         guard bases == nil, basesDue <= .now else { return }
         let interval = UInt64(backup.settings.baseInterval.wholeMicroseconds)
         func age(_ entry: Generation.Entry) -> UInt64 { now - min(now, entry.base?.time ?? now) }
-        // The amount of records to replay determines how long a restore takes.
+        // Start base backups early after many records, because a restore must replay all of them.
         let isLong =
             bytesSinceBases > max(1 << 30, entries.values.reduce(0) { $0 + ($1.base?.part?.bytes ?? 0) })
         let isDue = entries.values.contains { $0.position > $0.base?.position ?? 0 && age($0) >= interval }

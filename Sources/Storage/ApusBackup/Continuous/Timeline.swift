@@ -4,11 +4,11 @@ import Foundation
 /// The files of one continuous backup. A restored cluster keeps its ID but reuses log positions, so it starts
 /// a new timeline.
 package struct Timeline: Sendable {
-    /// The file by which a timeline is found.
+    /// The contents of the file that identifies a timeline in the backup folder.
     struct Marker: Codable {
         var format: Int = 1
         var startedAt: UInt64
-        /// Retention may have deleted the files of earlier times.
+        /// The earliest time that can be restored. Retention may have deleted the files of earlier times.
         var earliest: UInt64 = 0
     }
 
@@ -17,7 +17,7 @@ package struct Timeline: Sendable {
     static let skewMax: UInt64 = 300_000_000
 
     let store: any BackupStore
-    /// The cluster ID, a period and a suffix.
+    /// The timeline's name, in the form `CLUSTER-ID.SUFFIX`.
     package let name: String
 
     package var cluster: String { String(name.prefix { $0 != "." }) }
@@ -101,7 +101,8 @@ package struct Timeline: Sendable {
         var depths: [UInt64: Int] = [:]
         for name in names.reversed() {
             depths[name.node, default: 0] += 1
-            // The newest entry can be from a node that had lost the partition without noticing.
+            // Always read each node's last two generations, because the newest entry can come from a node
+            // that had lost the partition without noticing.
             guard found.count < partitions.count || depths[name.node, default: 0] <= 2,
                 let bytes = try await readUnlessDamaged(file(name)), let generation = Generation.decode(bytes)
             else { continue }
@@ -122,8 +123,7 @@ package struct Timeline: Sendable {
         return (found, time)
     }
 
-    /// Reads a file. Unlike a failed request, a file that cannot be decrypted yields no bytes instead of an
-    /// error.
+    /// Reads a file. Returns an empty array if the file cannot be decrypted, and nil if it does not exist.
     func readUnlessDamaged(_ file: String) async throws -> [UInt8]? {
         guard let encrypted = store as? EncryptedStore else { return try await store.read(file) }
         return try await encrypted.base.read(file).map { encrypted.decrypt($0, named: file) ?? [] }

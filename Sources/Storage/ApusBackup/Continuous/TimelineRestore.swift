@@ -11,7 +11,7 @@ package struct TimelineRestore: Sendable {
         package var warnings: [String] = []
     }
 
-    /// The amount of records that is applied at once.
+    /// The total size of the records that are applied in one batch.
     private static let batchBytes: Int = 64 << 20
     /// The time within which a sender normally deletes an acknowledged message, in microseconds.
     private static let settlingTime: UInt64 = 60_000_000
@@ -145,7 +145,8 @@ package struct TimelineRestore: Sendable {
         _ records: [Int: [SealedRecord]], _ files: inout [PartitionID: ScratchFile]
     ) async throws {
         let empty = try StagedBackup.emptyStateStore(scratch: "\(directory)/apus-\(UUID()).new")
-        // A generation starts up to a round after the first record in a newer format.
+        // Select generations by their progress instead of their start time, because a generation can start
+        // one round after the first record in a newer format.
         let known = catalog.generations.filter {
             $0.contents.entries.values.contains { $0.completeAt <= time }
         }

@@ -1,7 +1,7 @@
 import ApusBase
 import ApusTransport
 
-/// Stores state stores in a backup folder as packs of pages, and reassembles them.
+/// Saves a partition's state store in a backup folder as packs of pages, and reassembles it.
 package struct PartitionArchive: Sendable {
     package static let directory = "parts"
 
@@ -65,7 +65,8 @@ package struct PartitionArchive: Sendable {
         _ part: BackupManifest.Part, into directory: String, isAnonymous: Bool = false
     ) async throws(OperatorFailure) -> ScratchFile {
         let file = try ScratchFile(in: directory)
-        // Manifests without an index can list a wrong size.
+        // An anonymous file needs its exact size in advance, and manifests without an index can list a wrong
+        // size.
         if isAnonymous, part.index != nil { file.makeAnonymous(bytes: part.bytes) }
         if part.index == nil {
             try await copyWholeFile(of: part, to: file)

@@ -8,7 +8,7 @@ import Synchronization
 package final class ScratchFile: Sendable {
     package let path: String
     private let descriptor: Int32
-    /// The connection for `check`, if the file has no name.
+    /// The connection that `makeAnonymous` opened for `check` before it removed the file's name.
     private let connection: Mutex<Connection?> = Mutex(nil)
 
     package init(in directory: String) throws(OperatorFailure) {

@@ -34,7 +34,8 @@ package final class ActorDatabase: SQLPerformer {
     private var connection: DatabaseConnection?
     private(set) var moment = TransactionContext(microseconds: 0, seed: 0)
     private var phase = Phase.idle
-    /// Set during a bulk transaction, which has a connection of its own.
+    /// The options of the current bulk transaction, which has its own connection, or nil for other
+    /// transactions.
     private var bulk: BulkOptions?
     var upload: DatabaseUpload?
     var rejectedUpload: (version: String?, error: DatabaseError)?
@@ -178,7 +179,7 @@ package final class ActorDatabase: SQLPerformer {
     /// The number of commits since the pages were loaded.
     package var revision: UInt64 { pages?.revision ?? 0 }
 
-    /// The size after the last commit.
+    /// Returns the size of the database after the last commit.
     package func byteCount() throws(DatabaseError) -> Int {
         Int(try loadedPages().pageCount) * PageDelta.pageBytes
     }

@@ -1,7 +1,7 @@
 /// Settings of a bulk transaction, which keeps changed pages in temporary files and may be as large as the
 /// database.
 package struct BulkOptions: Sendable {
-    /// Selects the time limit.
+    /// The purpose of a bulk transaction, which determines its time limit.
     package enum Purpose: Sendable {
         /// Migrations and imports.
         case migration

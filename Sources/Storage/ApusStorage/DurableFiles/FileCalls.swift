@@ -3,7 +3,7 @@ import Synchronization
 
 /// The system calls that `DurableFile` uses. Tests replace them to simulate a failing disk.
 package struct FileCalls: Sendable {
-    /// Flags as for open(2); new files get the mode 0644.
+    /// Opens a file with the flags of open(2). A new file gets the mode 0644.
     package var open: @Sendable (_ path: UnsafePointer<CChar>, _ flags: Int32) -> Int32
     package var close: @Sendable (_ descriptor: Int32) -> Int32
     package var write:

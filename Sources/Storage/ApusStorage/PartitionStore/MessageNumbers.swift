@@ -1,10 +1,10 @@
 import ApusBase
 
-/// Aligns the message numbers of restored partitions that are not from the same moment.
+/// Aligns the message numbers of partitions that were restored to different points in time.
 ///
-/// A sender that is older than its receiver reuses numbers that the receiver has seen, so the receiver would
-/// drop new messages as duplicates. A consistent backup is not changed. `OutboxCore` and `InboxCore` define
-/// the items.
+/// A sender that was restored to an earlier time than its receiver reuses message numbers, so the receiver
+/// would drop new messages as duplicates. A consistent backup is not changed. `OutboxCore` and `InboxCore`
+/// define the items.
 struct MessageNumbers {
     /// The last number of each sender's streams. A stream ID is a direction and the other partition.
     private var sent: [PartitionID: [[UInt8]: UInt64]] = [:]

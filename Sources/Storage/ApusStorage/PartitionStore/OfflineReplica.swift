@@ -3,7 +3,8 @@ import Foundation
 
 /// An intact copy of one partition in the directory of a stopped node, or in a staged backup.
 package struct OfflineReplica: Sendable {
-    /// The last record, in the journal or else in the state store.
+    /// The partition's last record. It comes from the state store if the journal has no record of the
+    /// partition.
     package var end: LogEnd
     /// Whether the journal was verified. Otherwise, acknowledged records may be missing.
     package var hasJournal: Bool = false

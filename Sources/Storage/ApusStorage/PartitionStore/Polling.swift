@@ -5,7 +5,8 @@ import Foundation
 package struct Polling {
     private static let penaltyMax = 1_024
     private let limit: Duration
-    /// The number of waits that skip spinning after a miss. `skips` counts them down.
+    /// The number of waits that skip spinning after a spin has found no work. `skips` is the number that
+    /// remain.
     private var penalty = 0
     private var skips = 0
 

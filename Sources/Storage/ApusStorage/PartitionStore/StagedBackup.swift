@@ -9,8 +9,8 @@ import Foundation
 package struct StagedBackup {
     /// The cluster and hash ring of the backup.
     package struct Origin: Hashable, Sendable {
-        /// Preserved because it is part of run identifiers, which external services use to deduplicate
-        /// effects.
+        /// The cluster's ID. A restore preserves it, because it is part of the run identifiers with which
+        /// external services deduplicate effects.
         package var cluster: ClusterID
         package var ring: HashRing
         /// The cluster's replication settings as JSON, if they are known.
@@ -146,7 +146,8 @@ package struct StagedBackup {
     /// Returns the staged backup's cluster and hash ring, or nil if no backup is staged.
     /// - Throws: `.configuration` if a restore has begun but not finished.
     package func origin() throws(StoreError) -> Origin? {
-        // The `apus` tool of an earlier release writes no marker.
+        // The `apus` tool of an earlier release writes no marker, so detect its interrupted restore from the
+        // files that it left.
         let hasLeftovers =
             [folder, downloadPath].contains(where: StoreFile.exists)
             && ![ringPath, StoreOpener.identityPath(in: data)].contains(where: StoreFile.exists)

@@ -49,13 +49,13 @@ package struct StoreConfiguration: Sendable {
     package var witnessInterval: Duration = .seconds(1)
     /// Stops the journal's file from growing above this many pages of 4 KiB, as if the disk were full.
     package var journalPagesMax: Int?
-    /// With less free space than this, `isLowOnDisk` is true. The default, nil, is a tenth of the disk and at
-    /// most 1 GiB.
+    /// The free disk space below which `isLowOnDisk` is true. Nil selects a tenth of the disk, up to 1 GiB.
     package var diskReserveBytes: Int?
     /// Measures the disk of a directory.
     package var diskSpace: @Sendable (String) -> DiskSpace? = { DiskSpace(of: $0) }
 
-    /// Disables the store's threads. The caller drives it with the methods in `PartitionStore+Steps.swift`.
+    /// Whether the store runs without threads. The caller then drives it with the methods in
+    /// `PartitionStore+Steps.swift`.
     package var isStepped = false
     /// A monotonic clock for measuring intervals.
     package var clock: @Sendable () -> Duration = { [start = ContinuousClock.now] in

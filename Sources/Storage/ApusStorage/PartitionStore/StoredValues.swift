@@ -94,12 +94,12 @@ package struct GroupCommit: Hashable, Sendable {
 package struct StoredActor: Hashable, Sendable {
     package var id: ActorID
     package var address: ActorAddress
-    /// Microseconds since 1970.
+    /// The creation time, in microseconds since 1970.
     package var createdAt: UInt64
     package var state: [UInt8]?
     package var run: [UInt8]?
     package var input: [UInt8]?
-    /// Microseconds since 1970. Nil means never, and 0 means immediately.
+    /// The next wake time, in microseconds since 1970. Nil means never, and 0 means immediately.
     package var wakeAt: UInt64?
     /// The stored incremental edits that have been applied to `state`.
     package private(set) var stateEdits = StateEdits()

@@ -78,7 +78,7 @@ package final class Connection {
                 return SQLITE_OK
             }, pagesInLog)
         #if canImport(Darwin)
-        // Without these, a sync leaves the data in the drive's cache.
+        // On Apple platforms, a sync without these pragmas leaves the data in the drive's cache.
         try execute("PRAGMA fullfsync=ON; PRAGMA checkpoint_fullfsync=ON")
         #endif
     }
@@ -156,7 +156,7 @@ package final class Connection {
         guard second == SQLITE_OK else { throw SQLiteError(second, on: handle, operation: "keep \(path)") }
     }
 
-    /// Sizes the pool of small allocations; must come before the first statement.
+    /// Sets the size of SQLite's lookaside pool for small allocations. Call it before the first statement.
     package func setLookaside(slotBytes: Int, slots: Int) throws(SQLiteError) {
         let code = apus_set_lookaside(handle, Int32(slotBytes), Int32(slots))
         guard code == SQLITE_OK else { throw SQLiteError(code, on: handle, operation: "lookaside \(path)") }

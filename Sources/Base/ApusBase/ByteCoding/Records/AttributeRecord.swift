@@ -104,7 +104,8 @@ package struct AttributeSchema: Hashable, Sendable {
             || record.signature == AttributeSchema(attributes.filter { record.contains($0.name) }).signature
     }
 
-    /// Marks an actor for which these declarations trap. The actor counts as not indexed.
+    /// The signature that is stored for an actor whose attribute code traps. Such an actor counts as not
+    /// indexed.
     package var trapSignature: UInt64 { ~signature }
 
     package var isEmpty: Bool { attributes.isEmpty }

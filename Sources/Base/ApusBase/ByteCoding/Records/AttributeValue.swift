@@ -20,9 +20,10 @@ package struct AttributeValue: Hashable, Comparable, Sendable {
         case date(Int64)
     }
 
-    /// Only this many bytes of a string are indexed.
+    /// The maximum number of bytes of a string that are indexed.
     package static let stringBytesMax = 512
-    /// A longer string may be truncated, because truncation ends at a scalar of up to four bytes.
+    /// The length up to which an indexed string is known to be complete. Truncation keeps whole scalars, so a
+    /// truncated string can be a few bytes shorter than `stringBytesMax`.
     package static let exactBytesMax: Int = stringBytesMax - 4
     private static let signBit: UInt64 = 1 << 63
 

@@ -134,7 +134,7 @@ package struct TurnBody: Sendable {
     package var byteCount: Int { writer.count - JournalRecord.headerBytes }
     package var bytes: [UInt8] { Array(writer.bytes[JournalRecord.headerBytes...]) }
 
-    /// The `.turn` record with this body, and its link in the hash chain; the same as
+    /// Returns the `.turn` record with this body, and the record's hash. The result equals that of
     /// `JournalRecord.encoded()`.
     package consuming func sealed(
         partition: PartitionID, epoch: Epoch, position: LogPosition, time: UInt64, previousHash: UInt64

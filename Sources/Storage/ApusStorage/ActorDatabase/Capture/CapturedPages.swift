@@ -5,7 +5,7 @@ import ApusBase
 final class CapturedPages {
     private struct Page {
         var bytes: [UInt8]
-        /// Nil if not computed yet.
+        /// The hash of `bytes`, or nil if it has not been computed yet.
         var hash: UInt64?
     }
 
@@ -47,7 +47,7 @@ final class CapturedPages {
     private static let writtenPagesInMemoryMax = 2_048
     /// The directory for pages that do not fit in memory. Nil outside a bulk transaction.
     var spillDirectory: String?
-    /// Versions that exports are reading.
+    /// The earlier versions of the database that exports are still reading.
     var snapshots: [ExportSnapshot] = []
     private lazy var identity = UInt64.random(in: .min ... .max)
     /// The page count, including the current transaction's writes.
@@ -134,7 +134,8 @@ final class CapturedPages {
         lowestPageCount = pageCount
     }
 
-    /// Hands over the written pages instead of committing them. This object keeps showing the old content.
+    /// Returns the written pages as a staged change instead of committing them. Reads continue to return the
+    /// old content.
     func stage(in directory: String) throws(DatabaseError) -> StagedChange {
         defer { discard() }
         let pages = try spill(in: directory)

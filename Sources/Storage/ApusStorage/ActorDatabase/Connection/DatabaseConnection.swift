@@ -12,7 +12,7 @@ final class DatabaseConnection {
     var randomState: UInt64 = 0
     var faults: ((CaptureCall) -> Bool)?
 
-    /// True while an internal statement runs, which bypasses `StatementRules`.
+    /// Whether an internal statement is running. Internal statements bypass `StatementRules`.
     var isPrivileged = false
     /// The reason why the authorizer rejected the last statement.
     var refusal: String?
@@ -22,13 +22,14 @@ final class DatabaseConnection {
     var hasTemporaryObjects = false
     var deadline: ContinuousClock.Instant?
     var isCancelled: (@Sendable () -> Bool)?
-    /// True while a `ScriptSession` runs.
+    /// Whether a `ScriptSession` is running.
     var isInScript = false
     /// The intent of the script's most recently compiled statement.
     var intent: StatementIntent?
-    /// Makes page writes fail, so that closing does not roll back a bulk transaction page by page.
+    /// Whether the connection is closing. Page writes then fail, so that SQLite does not roll back a bulk
+    /// transaction page by page.
     private(set) var isClosing = false
-    /// SQLite's allocations in the current transaction.
+    /// The memory budget that counts SQLite's allocations in the current transaction.
     let budget = UnsafeMutablePointer<apus_memory_budget>.allocate(capacity: 1)
     /// The directory for SQLite's temporary files, or nil to keep temporary data in memory.
     private let scratchDirectory: String?

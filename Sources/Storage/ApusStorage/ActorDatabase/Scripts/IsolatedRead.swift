@@ -12,7 +12,8 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
     /// The number of reads that may run in the process at once, including abandoned ones.
     private static let threadsMax = 4
     private static let threads = DispatchSemaphore(value: threadsMax)
-    /// Statements that SQLite can interrupt report their own timeout within this period.
+    /// The extra time to wait after the timeout, so that an interruptible statement can report its own
+    /// timeout error.
     private static let grace = DispatchTimeInterval.milliseconds(500)
 
     private let lock = NSLock()

@@ -7,7 +7,7 @@ import CApusSQLite
 /// never triggers foreign key actions, because scripts drop a table in order to rebuild it.
 final class ScriptSession {
     private let connection: DatabaseConnection
-    /// False if foreign keys are off for the whole script.
+    /// Whether the script may enforce foreign keys. If not, enforcement is off for the whole script.
     private let allowsForeignKeys: Bool
     private var enforcesForeignKeys: Bool
     private var hasBegun = false

@@ -6,7 +6,8 @@ import ApusBase
 /// `@unchecked Sendable`: the thread that ran the transaction hands it over once and keeps no reference.
 package final class StagedChange: @unchecked Sendable {
     private let spool: PageSpool
-    /// Stored pages after this one were truncated during the transaction, and are zeros unless rewritten.
+    /// The last page that the transaction did not truncate. Later pages contain zeros unless the transaction
+    /// rewrote them.
     private let lastKeptPage: UInt32
     private var marker: StagingMarker
     /// The number of the next page to write, or 0 until the marker has been written.

@@ -7,7 +7,7 @@ package struct StagingCleanup: Sendable {
     package typealias Read = (_ from: [UInt8], _ through: [UInt8]) throws -> [(id: [UInt8], body: [UInt8])]
 
     private let isCommitted: Bool
-    /// Pages that may still have a shadow.
+    /// The pages whose staged replacements, the shadow items, may still be stored.
     private var shadowed: Range<UInt32>
     /// Pages past the end of the database that may still be stored.
     private var surplus: Range<UInt32>

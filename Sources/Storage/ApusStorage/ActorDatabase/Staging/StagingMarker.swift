@@ -27,7 +27,8 @@ package struct StagingMarker: Hashable, Sendable {
         (self.isCommitted, self.pagesBefore, self.pagesAfter) = (isCommitted, pagesBefore, pagesAfter)
     }
 
-    /// Version 1: the commit flag and both page counts, padded with zeros to the size of a page.
+    /// Encodes the marker in version 1: the commit flag and both page counts, padded with zeros to the size
+    /// of a page.
     package func encoded() -> [UInt8] {
         var writer = ByteWriter()
         writer.byte(1)

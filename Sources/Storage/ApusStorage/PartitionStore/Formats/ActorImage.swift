@@ -12,7 +12,7 @@ package struct ActorImage: Hashable, Sendable {
         package var position: LogPosition
         package var state: [UInt8]
         package var run: [UInt8]
-        /// Empty if the actor has no input.
+        /// The actor's creation input, or an empty array if it has none.
         package var input: [UInt8]
     }
 
@@ -26,8 +26,8 @@ package struct ActorImage: Hashable, Sendable {
         }
     }
 
-    /// Messages come last because a parked actor still receives them, and they must not shift the positions
-    /// of the other items.
+    /// The item spaces that an image includes. Messages come last, because a parked actor still receives them
+    /// and they must not shift the positions of the other items.
     package static let spaces: [ItemSpace] = [
         .page, .history, .actionTurn, .schedule, .retention, .attention, .message,
     ]
@@ -37,7 +37,7 @@ package struct ActorImage: Hashable, Sendable {
     private static let version: UInt8 = 1
     private static let pieceBytes = 1 << 20
 
-    /// Set only in the first chunk.
+    /// The actor's row, which only the first chunk contains.
     package var head: Head?
     package var items: [Item] = []
     package var isLast = true

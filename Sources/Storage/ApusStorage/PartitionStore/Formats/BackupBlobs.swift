@@ -1,6 +1,7 @@
 import ApusBase
 
-/// Reads one actor's published blobs from a backup's state store. They are too large for an `ActorImage`.
+/// Reads one actor's published blobs from a backup's state store. Blobs are not part of an `ActorImage`,
+/// because an image must fit in memory.
 package struct BackupBlobs {
     package let records: [BlobRecord]
     private let file: StateFile

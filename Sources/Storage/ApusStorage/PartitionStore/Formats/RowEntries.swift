@@ -27,7 +27,8 @@ enum RowEntries {
 }
 
 extension StoreError {
-    /// The error for a journal row that cannot be decoded: a newer format if the row is intact, else damage.
+    /// Returns the error for a journal row that cannot be decoded. The error reports a newer format if the
+    /// row's checksum is valid, and corruption otherwise.
     static func unreadableRow(_ row: [UInt8], sequence: UInt64, _ error: any Error) -> StoreError {
         let detail = "row \(sequence): \(error)"
         let isNewer = (error as? WireError)?.isUnknownFormat == true && BatchHeader.isIntact(row)

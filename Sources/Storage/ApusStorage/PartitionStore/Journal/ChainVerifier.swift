@@ -85,7 +85,7 @@ struct ChainVerifier {
                 """)
         }
         if chains[index].end == position { return }
-        // The hash belongs to the old end of the log.
+        // Clear the hash, because it belongs to the end of the log before the truncation.
         chains[index].hash = nil
         while let last = chains[index].records.last, last.position > position {
             chains[index].records.removeLast()

@@ -3,7 +3,7 @@ import ApusBase
 /// Commits, reads and trims journal rows. It owns the journal database, the witness and the row being built.
 /// `JournalWriter` uses it on the journal thread only.
 struct JournalRows {
-    /// Matches the total bytes that can be in flight to one node.
+    /// The size limit of the row cache. It equals the number of bytes that can be in flight to one node.
     private static let rowCacheBytesMax = 48 << 20
     private static let rowCacheIdle = Duration.seconds(1)
 

@@ -9,7 +9,7 @@ import Synchronization
 final class JournalWriter: Sendable {
     fileprivate struct WorkQueue {
         var entries: [JournalEntry] = []
-        /// Where each batch ends in `entries`.
+        /// The number of each batch, and the index in `entries` at which the batch ends.
         var batches: [(batch: UInt64, end: Int)] = []
         /// The last position appended, by partition.
         var ends: [LogPosition]
@@ -35,7 +35,7 @@ final class JournalWriter: Sendable {
         /// Entries taken from the work queue. Those before `next` are committed.
         var taken: [JournalEntry] = []
         var next = 0
-        /// Where each batch ends in `taken`.
+        /// The number of each batch, and the index in `taken` at which the batch ends.
         var batches: [(batch: UInt64, end: Int)] = []
         var durable: UInt64 = 0
         var onCommit: (@Sendable (GroupCommit) -> Void)?
@@ -242,7 +242,7 @@ final class JournalWriter: Sendable {
             read.reply(
                 try writer.records(of: read.partition, after: read.position, bytesMax: read.bytesMax))
         } catch {
-            // Every read gets a reply. The error then stops the store.
+            // Reply before rethrowing, because the error stops the store and every read must get a reply.
             read.reply(nil)
             throw error
         }

@@ -47,7 +47,7 @@ struct Retention {
         }
     }
 
-    /// Partitions that are not synced far enough for the journal to shrink to `target` bytes.
+    /// Returns the partitions that must be checkpointed before the journal can shrink to `target` bytes.
     func pinning(target: Int, synced: (PartitionID) -> LogPosition) -> [PartitionID] {
         var left = bytes
         var found: Set<PartitionID> = []

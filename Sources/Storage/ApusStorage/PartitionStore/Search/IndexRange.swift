@@ -12,29 +12,30 @@ package struct IndexRange: Hashable, Sendable {
         /// All actors, including tombstones. These terms are not stored, because the `actor` table is already
         /// indexed by key.
         case key = 0
-        /// Qualifier: the status.
+        /// Actors by run status. The qualifier is the status.
         case status
-        /// Qualifier: the status. Value: the time at which the run entered that status.
+        /// Actors by the time at which their runs entered a status. The qualifier is the status.
         case since
-        /// Value: the creation time.
+        /// Actors by creation time.
         case created
-        /// Qualifier: the name of the current step.
+        /// Actors by current step. The qualifier is the step's name.
         case step
         /// Runs that have an error.
         case error
-        /// Qualifier: the address of the parent.
+        /// Child runs by parent. The qualifier is the parent's address.
         case parent
-        /// Qualifier: the name, and optionally one value. Value: an `AttributeValue`, unless it is fixed.
+        /// Actors by search attribute. The qualifier is the attribute's name, optionally followed by one
+        /// `AttributeValue`. Without that value, the range is ordered by value.
         case attribute
-        /// Qualifier: the signature of the stored attributes.
+        /// Actors by the signature of their stored attributes, which is the qualifier.
         case signature
         /// Actors with queued messages.
         case queued
-        /// Qualifier: the name of an `AttentionReason`.
+        /// Actors that need attention. The qualifier is the name of an `AttentionReason`.
         case attention
     }
 
-    /// Sorts after every value and every key.
+    /// An upper bound that sorts after every value and every key.
     package static let end: [UInt8] = [0xFF]
 
     package let field: Field

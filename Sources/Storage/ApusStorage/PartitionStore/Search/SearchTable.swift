@@ -7,7 +7,8 @@ import ApusBase
 struct SearchTable {
     /// The table's name. Increment its suffix when the derivation of terms changes, to force a rebuild.
     private static let name = "search1"
-    /// Bounds the memory for sorting while the index is built.
+    /// The number of actors that are indexed together. It bounds the memory for sorting while the index is
+    /// built.
     private static let actorsPerBatch = 20_000
 
     private static let attributes = """

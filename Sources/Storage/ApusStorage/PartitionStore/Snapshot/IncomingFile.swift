@@ -11,7 +11,7 @@ final class IncomingFile: Sendable {
         var unsyncedBytes = 0
     }
 
-    /// Syncing after this many bytes avoids one large final sync, which would delay the journal's syncs.
+    /// The number of bytes between two syncs. One large final sync would delay the journal's syncs.
     private static let syncBytes = 8 << 20
 
     private let header: SnapshotHeader

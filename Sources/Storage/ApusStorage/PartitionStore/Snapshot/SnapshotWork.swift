@@ -34,7 +34,7 @@ final class SnapshotQueue: Sendable {
         waiting.withLock { $0.append(piece) }
     }
 
-    /// - Returns: whether there was anything to do.
+    /// Runs the next queued job, and returns false if there was none.
     func step() -> Bool {
         guard let piece = waiting.withLock({ $0.popFirst() }) else { return false }
         piece()

@@ -24,7 +24,7 @@ final class StateImage: Sendable {
     /// Whether the file must remain unchanged.
     var isHeld: Bool { pin.isHeld && state.withLock { $0.users > 0 && !$0.isBroken } }
 
-    /// - Returns: false if the image is no longer held.
+    /// Registers another reader of the image. Returns false if the image is no longer held.
     func addUser() -> Bool {
         guard pin.isHeld else { return false }
         return state.withLock { state in

@@ -70,7 +70,7 @@ final class Applier: Sendable {
 
     // MARK: Any thread
 
-    /// Bytes appended and not yet applied.
+    /// The total size of the records that are appended but not yet applied.
     var backlogBytes: Int { backlog.load(ordering: .relaxed) }
     func addBacklog(_ bytes: Int) { backlog.add(bytes, ordering: .relaxed) }
 

@@ -118,7 +118,7 @@ struct ApplyQueue {
         return bytes
     }
 
-    /// - Returns: whether a partition should be applied immediately.
+    /// Advances the committed positions, and returns whether a partition should be applied immediately.
     mutating func commit(_ marks: [DurableMark]) -> Bool {
         var isUrgent = false
         for mark in marks {
@@ -147,7 +147,7 @@ struct ApplyQueue {
         return true
     }
 
-    /// - Returns: whether the apply thread must be woken.
+    /// Marks the partitions as urgent, and returns whether the applier thread must be woken.
     mutating func request(_ partitions: [PartitionID]) -> Bool {
         var isNew = false
         for partition in partitions where markUrgent(Int(partition.rawValue)) { isNew = true }

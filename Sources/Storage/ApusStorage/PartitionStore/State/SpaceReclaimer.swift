@@ -35,8 +35,8 @@ struct SpaceReclaimer {
         return index
     }
 
-    /// Records a step that has written to the disk. The pause is as long as the step, so reclaiming takes at
-    /// most half of the thread's time.
+    /// Records a reclamation step that wrote to the disk, and pauses for as long as the step took.
+    /// Reclamation therefore uses at most half of the thread's time.
     mutating func didWork(on index: Int, from start: Duration, to end: Duration) {
         pausedUntil = end + (end - start)
         enqueue(index)

@@ -2,7 +2,8 @@ import ApusBase
 
 extension StateFile {
     private static let columns = "id, kind, key, created, wake, run, state, input"
-    /// Omits the state and input, which may be large and are stored last in the row.
+    /// The columns of an actor without its state and input, which may be large and are stored last in the
+    /// row.
     private static let headColumns = "id, kind, key, created, wake, run, NULL, NULL"
 
     private static let actorAtAddress = "SELECT \(columns) FROM actor WHERE kind = ?1 AND key = ?2"

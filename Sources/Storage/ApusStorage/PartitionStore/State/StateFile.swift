@@ -42,7 +42,7 @@ final class StateFile {
         try StoreFile.remove(scratch)
         do {
             let connection = try Connection(path: scratch, create: true)
-            // The copies are synced, not the template.
+            // The template needs no sync, because each copy of it is synced.
             try connection.pragma("synchronous=OFF")
             try connection.pragma("page_size=4096")
             // Allows the file to shrink. SQLite accepts this only before the first table exists.

@@ -9,7 +9,7 @@ import Synchronization
 final class StateStore: Sendable {
     private struct Contents {
         var file: StateFile?
-        /// Held only while the file is closed.
+        /// The lock that keeps other programs from opening the file while SQLite has it closed.
         var lock: ClosedFileLock?
         /// Whether the file exists, open or not.
         var isPresent = false
@@ -143,7 +143,8 @@ final class StateStore: Sendable {
         case postponed
     }
 
-    /// A rebuild locks the file, so files with more data than this are rebuilt only at startup.
+    /// The size above which a file is rebuilt only at startup, because a rebuild blocks all access to the
+    /// file.
     private static let rebuiltWhileServingBytesMax = 32 << 20
     /// When disk space is low, write-ahead logs above this size are truncated.
     private static let lowDiskLogBytesMax = 128 << 10
@@ -167,7 +168,7 @@ final class StateStore: Sendable {
         do throws(StoreError) {
             return try contents.withLock { (contents) throws(StoreError) -> Reclamation in
                 guard let file = try ensureOpen(&contents) else { return .finished }
-                // Without checkpoints, each step would only make the write-ahead log longer.
+                // A held image suspends checkpoints, so each step would only make the write-ahead log longer.
                 guard contents.image?.isHeld != true else { return .postponed }
                 return try reclaim(file, disk, logBytesMax, &contents)
             }
@@ -217,7 +218,7 @@ final class StateStore: Sendable {
         disk.measure()
         guard 3 * usage.usedBytes < disk.freeBytes else { return false }
         do { try file.rebuild(inMemory: usage.usedBytes <= Self.rebuiltWhileServingBytesMax) } catch {
-            // The file is unchanged and still reuses its free pages.
+            // A failed rebuild is harmless: the file is unchanged, and SQLite still reuses its free pages.
             contents.hasFailedToRebuild = true
         }
         try file.checkpoint(emptying: true)

@@ -29,16 +29,17 @@ struct TurnCoalescer {
     /// The net change of one actor. Range deletions must be written before the items.
     struct Change {
         var id: ActorID
-        /// Set if these records create the actor, so the state store has no rows for it yet.
+        /// The actor's address and creation time if these records create it. The state store then has no rows
+        /// for it yet.
         var created: (address: ActorAddress, time: UInt64)?
         var isDestroyed = false
         var state: [UInt8]?
         var run: [UInt8]?
         var input: [UInt8]?
-        /// Nil if unchanged. `.some(nil)` clears the wake time.
+        /// The new wake time. Nil leaves the wake time unchanged, and `.some(nil)` clears it.
         var wake: UInt64??
         var ranges: [ItemRange] = []
-        /// A nil value deletes the item.
+        /// The items to write. A nil value deletes the item.
         var items: [ItemKey: [UInt8]?] = [:]
         /// Database changes and all later page operations, in order. They depend on stored pages, so
         /// `StateFile` converts them to items.
