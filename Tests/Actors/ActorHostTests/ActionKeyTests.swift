@@ -39,9 +39,9 @@ struct ActionKeyTests {
         return try await node.call("till", "t", "keys")
     }
 
-    /// Returns the idempotency key that the till receives when a run calls it.
+    /// Returns the idempotency key that the `till` actor receives when a run calls it.
     ///
-    /// The till is first created and destroyed `earlier` times, which changes its actor ID.
+    /// That actor is first created and destroyed `earlier` times, which changes its actor ID.
     private func keyOfCall(_ order: String, earlier: Int = 0) async throws -> String {
         try await WorkflowHarness { _ in Store() }.runWithoutCrashes { node -> String in
             try await node.create("checkout", "c")

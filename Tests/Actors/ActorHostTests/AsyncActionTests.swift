@@ -87,7 +87,7 @@ struct AsyncActionTests {
                     node.crash()
                 }
             }
-            // Each request has one key, regardless of restarts.
+            // Each of the two requests keeps its idempotency key across restarts.
             #expect(node.effects.distinctNames.count == 2)
             return outputs + [try await node.call("fetcher", "a", "log")]
         }

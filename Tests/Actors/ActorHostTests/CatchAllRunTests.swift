@@ -4,7 +4,7 @@ import Synchronization
 import Testing
 import WorkflowTrials
 
-/// A naive retry loop mistakes the error that suspends a run for a step failure.
+/// Tests workflows whose retry loop catches every error, including the error that suspends a run.
 @Suite("Runs that catch every error")
 struct CatchAllRunTests {
     @Test("A run that catches every error does not spin or block unloading, and survives a restart")

@@ -4,7 +4,7 @@ import ApusRuntime
 import Testing
 import WorkflowTrials
 
-/// Orders parts from suppliers, each an actor with a run of its own.
+/// An actor that orders parts from suppliers. Each supplier is an actor with its own run.
 private struct Assembly: DurableActor {
     let log: EffectLog
     struct Queues: Declarations { let orders = Queue<String>() }

@@ -9,7 +9,7 @@ import WorkflowTrials
 /// W13: a process crash during a step is detected, consumes no retry, and cannot repeat forever.
 @Suite("Process crashes during steps")
 struct CrashLoopTests {
-    /// A script with one step, in which the test crashes the node. It records the step's failure.
+    /// Returns a one-step workflow that records the step's failure. Tests crash the node during the step.
     static func deadly(_ policy: RetryPolicy) -> LabActor.Script {
         { workflow, log in
             do {

@@ -84,7 +84,7 @@ private struct Shelf: DurableActor {
     }
 }
 
-/// Holds a database beyond its turn, as user code may.
+/// Retains a database handle after its turn has ended, as user code might.
 private final class Keeper: Sendable {
     private let held = Mutex<Database?>(nil)
     func exchange(_ database: Database) -> Database? {

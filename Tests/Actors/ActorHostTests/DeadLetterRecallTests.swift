@@ -5,7 +5,7 @@ import WorkflowTrials
 
 @Suite("Dead letters of messages that a command processes again")
 struct DeadLetterRecallTests {
-    /// Fails at the step "work" until the test marks it as fixed.
+    /// A workflow whose step "work" fails until the test marks the fault as fixed.
     private static let worker: LabActor.Script = { workflow, log in
         try await workflow.loop("all") { loop in
             let task = try await loop.next("take", from: \.tasks)
@@ -53,7 +53,7 @@ struct DeadLetterRecallTests {
         }
     }
 
-    @Test("A rewind returns a message once although it was taken several times")
+    @Test("A rewind requeues a message only once, even if the run took it several times")
     func aRewindReturnsAMessageOnceAlthoughItWasTakenSeveralTimes() async throws {
         try await inAllModes(expecting: ["waiting", "1", "waiting", "0", "1"]) { workflow, log in
             for name in ["one", "two"] {

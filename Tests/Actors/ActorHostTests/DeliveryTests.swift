@@ -141,7 +141,7 @@ struct DeliveryTests {
         node.host.deliver(far, results.note)
         try await node.until("all are answered") { results.all.count == 3 }
         #expect(results.all == [.unavailable, .unavailable, .unavailable])
-        // After a gap, the receiver reports its current position.
+        // If a batch skips message numbers, the receiver reports its current position.
         var late = try node.batch(to: "e", number: 3)
         late.acknowledged = 0
         node.host.deliver(late, results.note)
@@ -151,7 +151,7 @@ struct DeliveryTests {
     }
 
     @Test(
-        "A full outbox does not fail a run's turns, and the run waits after each", arguments: [false, true])
+        "A full outbox suspends a run after each turn instead of failing it", arguments: [false, true])
     func fullOutboxInTurns(startsWithStep: Bool) async throws {
         let node = try Node(holds: false) { workflow, _ in
             guard workflow.key.parts == ["a"] else { return }

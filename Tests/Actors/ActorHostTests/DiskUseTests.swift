@@ -31,7 +31,7 @@ struct DiskUseTests {
         #expect(throws: WireError.self) { try RetentionItem.decode([2, 0]) }
     }
 
-    @Test("A low disk rejects new data and serves reads and deletes")
+    @Test("A node with low disk space rejects new data but serves reads and deletes")
     func aLowDiskRejectsNewDataAndServesReadsAndDeletes() async throws {
         let node = try HeldHost { workflow, _ in _ = try await workflow.next("wait", from: \.jobs) }
         func perform(

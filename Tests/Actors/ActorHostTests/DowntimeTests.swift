@@ -7,7 +7,7 @@ import WorkflowTrials
 /// Work that became due while the node was down must run in due-time order after the restart.
 @Suite("Downtime")
 struct DowntimeTests {
-    @Test("W42: the earlier sleep wins a race, even if its branch has more to do")
+    @Test("W42: the earlier sleep wins a race, even if its branch has further operations")
     func earlierSleepWins() async throws {
         try await withoutCrashes(expecting: #"["early"]"#) { workflow, _ in
             let winner = try await workflow.race(

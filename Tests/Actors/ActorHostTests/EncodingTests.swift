@@ -102,7 +102,7 @@ struct EncodingTests {
         }
     }
 
-    @Test("Unusual uses of containers give Foundation's bytes")
+    @Test("Unusual uses of containers produce the same bytes as Foundation")
     func unusualUsesOfContainersGiveFoundationsBytes() throws {
         let values = [
             Custom { for number in 1...2 { try $0.encode(number, forKey: .a) } },

@@ -89,7 +89,7 @@ struct EpochEndTests {
         #expect(receivedEvents.all == ["1", "node.moved"])
         await node.until { node.noted("caught") == 1 }
         await node.settle()
-        // The new epoch reuses the log positions. Their commits must not release the old output.
+        // The new epoch reuses log positions. Committing them must not release the old epoch's output.
         node.store.lead(node.partition)
         node.store.resumeCommits()
         await node.until { await node.host.servedPartitions() == [node.partition] }

@@ -30,7 +30,7 @@ private struct GatedRegistry: Registry {
     let doorkeeper = GatedActor()
 }
 
-/// Rings ten seconds after its creation, while its only step keeps running.
+/// An actor that counts a ring ten seconds after its creation, while its only step is still running.
 private struct Bell: DurableActor {
     struct State: DurableState { var rings = 0 }
     struct Actions: Declarations {
@@ -67,7 +67,8 @@ private struct BellRegistry: Registry {
 
     private static let epoch = Epoch(rawValue: 1)
 
-    /// Creates a node whose run has two steps. The first step blocks until `door` is turned on.
+    /// Creates a node whose run has two steps. The first step blocks until the test turns on the `door`
+    /// switch.
     private static func node(_ door: Switch, retry: RetryPolicy = .upTo(2)) throws -> MovingNode {
         try MovingNode { workflow, log in
             try await workflow.step("one", retry: retry, timeout: nil) {

@@ -45,7 +45,8 @@ final class HeldStore: HostStore {
     /// The number of delayed commit notifications.
     var waiting: Int { held.withLock { $0.committed.count } }
 
-    /// Sends the first `count` delayed notifications. With nil, sends all and stops delaying.
+    /// Sends the first `count` delayed commit notifications. If `count` is nil, sends all of them and stops
+    /// delaying.
     func releaseDurable(_ count: Int? = nil) {
         let (marks, notify) = held.withLock { held in
             let marks = Array(held.committed.prefix(count ?? .max))

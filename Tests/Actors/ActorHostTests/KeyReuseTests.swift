@@ -27,7 +27,7 @@ import WorkflowTrials
     ]
 
     @Test(
-        "Every other request is rejected and the retry matches",
+        "A key accepts a retry of its request and rejects every other request",
         arguments: ["awake", "hibernated", "crashed", "destroyed", "recreated"])
     func everyOtherRequestIsRejectedAndTheRetryMatches(condition: String) async throws {
         let way: WorkflowHarness<Lab>.Way = condition == "hibernated" ? .hibernatedAtEveryWait : .live
@@ -91,7 +91,7 @@ import WorkflowTrials
         }
     }
 
-    @Test("A key belongs to its caller")
+    @Test("Idempotency keys are scoped to the caller")
     func aKeyBelongsToItsCaller() async throws {
         try await live(Self.idle) { node in
             func add(as caller: String?) async throws -> Result<ActorReply, ActorError> {
@@ -114,7 +114,7 @@ import WorkflowTrials
         }
     }
 
-    @Test("The key of a running action is bound", arguments: [FormatVersion.v2, .v3])
+    @Test("The key of a running action rejects other requests", arguments: [FormatVersion.v2, .v3])
     func theKeyOfARunningActionIsBound(version: FormatVersion) async throws {
         let (gate, open) = AsyncStream<Void>.makeStream()
         _ = try await WorkflowHarness { Kiosk(log: $0, gate: gate) }.run(.live) { node in
@@ -150,7 +150,7 @@ import WorkflowTrials
         }
     }
 
-    @Test("A key is free after its retention and after invalid input")
+    @Test("A key can be reused after it expires or after its input was rejected")
     func aKeyIsFreeAfterItsRetentionAndAfterInvalidInput() async throws {
         try await live(Self.idle) { node in
             _ = try await node.perform("lab", "a", .action("add", input: Payload("1")), as: .key("k"))

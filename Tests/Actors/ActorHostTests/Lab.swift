@@ -160,8 +160,9 @@ func labHarness(
     WorkflowHarness { Lab($0, options: options, script) }
 }
 
-/// Runs a script live, hibernated and crashed after each record, and requires the expected result each time.
-/// - Returns: the effects of the live run.
+/// Runs a script in three modes: normally, with forced hibernation, and with a crash after each record. Each
+/// mode must produce the expected result.
+/// - Returns: The effects of the normal run.
 @discardableResult
 func inAllModes<Observation: Equatable & Sendable>(
     expecting expected: Observation, options: ActorOptions = ActorOptions(),
@@ -173,7 +174,7 @@ func inAllModes<Observation: Equatable & Sendable>(
     return effects
 }
 
-/// Runs a script live and hibernated, and requires the expected result each time.
+/// Runs a script normally and with forced hibernation. Both modes must produce the expected result.
 func withoutCrashes<Observation: Equatable & Sendable>(
     expecting expected: Observation, options: ActorOptions = ActorOptions(),
     _ script: @escaping LabActor.Script, _ body: @Sendable (HarnessNode<Lab>) async throws -> Observation,

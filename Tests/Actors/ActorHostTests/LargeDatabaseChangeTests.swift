@@ -40,13 +40,15 @@ extension HarnessNode {
         } catch let error as ActorError { return "\(error.group).\(error.code)" }
     }
 
-    /// Restarts with one page in each record, so that a change of nine pages is staged.
+    /// Restarts the node with a limit of one page per record, so that a nine-page change is staged across
+    /// several records.
     fileprivate func deployWithSmallRecords(_ migrations: [SQL] = []) throws {
         configure { $0.stagedPagesPerRecord = 1 }
         try deploy(Archives(migrations))
     }
 
-    /// The sum of the rows, SQLite's integrity check, and the number of stored items that are not pages.
+    /// Returns the sum of the rows, the result of SQLite's integrity check, and the number of stored items
+    /// that are not pages.
     fileprivate func inspect(_ key: String = "a") async throws -> [String] {
         let total = try await call("archive", key, "total")
         let integrity = try await database(.query, #"{"sql":"PRAGMA integrity_check"}"#, key: key)
@@ -109,7 +111,7 @@ struct LargeDatabaseChangeTests {
         #expect(seen == ["3", Self.intact, "0"])
     }
 
-    @Test("Release retries a failed migration, and reports it if it fails again", arguments: [2, 12])
+    @Test("Releasing an actor retries its failed migration and reports any new failure", arguments: [2, 12])
     func release(rows: Int) async throws {
         let seen = try await WorkflowHarness { _ in Archives() }.runWithoutCrashes { node in
             _ = try await node.call("archive", "a", "fill", "\(rows)")

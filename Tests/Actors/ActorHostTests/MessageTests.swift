@@ -310,7 +310,7 @@ struct MessageTests {
         }
     }
 
-    @Test("W60: messages that return together are all kept, even if the code cannot wake their sender")
+    @Test("W60: messages that are returned together are all kept, even if their sender cannot be loaded")
     func unreadableSender() async throws {
         let script: LabActor.Script = { workflow, _ in
             guard workflow.key.parts == ["a"] else { return try await workflow.sleep("nap", for: .days(9)) }

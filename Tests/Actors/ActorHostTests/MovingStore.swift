@@ -5,8 +5,8 @@ import Foundation
 import Synchronization
 import WorkflowTrials
 
-/// A store in which the test controls partition ownership, commits, application and read confirmations. It
-/// applies records to a `MemoryStore`, which verifies their hash chain.
+/// A store in which the test controls partition ownership, read confirmations, and when records are committed
+/// and applied. It applies records to a `MemoryStore`, which verifies their hash chain.
 final class MovingStore: HostStore {
     enum Confirmation { case yes, no, held }
 
@@ -39,7 +39,7 @@ final class MovingStore: HostStore {
 
     let base = MemoryStore()
     private let live = Mutex(Live())
-    /// Serializes the transitions that the test and the shard make, including their events.
+    /// Serializes state changes by the test and the shard, together with the events that each change emits.
     private let order = NSRecursiveLock()
 
     // MARK: Test controls

@@ -52,7 +52,7 @@ struct OneCommitTests {
         node.store.holdDurable()
         try node.submit("asked", .request(queue: "asks", body: Payload(#""x""#), timeoutMillis: nil))
         await node.settle()
-        // Three records wait: the creation, the message and, unless a step comes first, its receipt.
+        // The pending records are the creation, the message and, unless a step comes first, its receipt.
         #expect(node.store.waiting == (beginsWithStep ? 2 : 3))
         #expect(inside.all.isEmpty && node.arrivals.all.isEmpty)
         node.store.releaseDurable()

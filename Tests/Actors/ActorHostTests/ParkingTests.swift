@@ -34,8 +34,8 @@ struct ParkingTests {
         throw ConditionNotMet()
     }
 
-    /// Sends account "a" more deposits than its queue holds and a withdrawal. Then waits for a later deposit
-    /// to reach another account in the same partition.
+    /// Sends account "a" a withdrawal and more deposits than its queue can hold. Then waits for a later
+    /// deposit to reach another account in the same partition.
     private static func pay(_ node: HarnessNode<Banking>, _ neighbour: String) async throws {
         for _ in 0..<5 {
             _ = try await node.call("account", "b", "transfer", #"{"to":"a","amount":10}"#)

@@ -6,7 +6,7 @@ import WorkflowTrials
 
 @Suite("Queue guarantees")
 struct QueueTests {
-    /// Sleeps for a day, and then records every job that it receives.
+    /// A workflow that sleeps for a day, and then records every job that it receives.
     static let later: LabActor.Script = { workflow, _ in
         try await workflow.sleep("until they are there", for: .days(1))
         try await workflow.loop("jobs") { loop in

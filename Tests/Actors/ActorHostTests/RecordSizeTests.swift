@@ -82,7 +82,7 @@ import WorkflowTrials
         }
     }
 
-    /// Takes five messages of 3.5 MB, and waits.
+    /// A workflow that receives five messages of 3.5 MB each, and then waits.
     private static let importer: Depot.Script = { workflow, log in
         try await workflow.step("begin") { log.note("begin") }
         for number in 0..<5 {

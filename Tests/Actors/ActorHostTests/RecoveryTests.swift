@@ -218,7 +218,7 @@ extension HarnessNode {
         return try await steer("lab", "a", .recover)
     }
 
-    /// How many messages wait in all queues.
+    /// Returns the total number of messages in the actor's queues.
     func queued(_ kind: String, _ key: String) async throws -> String {
         guard case .document(let text) = try await perform(kind, key, .describe) else { return "" }
         let queues = text.text.split(separator: #""queues":{"#).last?.split(separator: "}").first ?? ""

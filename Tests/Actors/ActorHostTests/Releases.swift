@@ -48,7 +48,8 @@ enum Later {
         init(_ script: @escaping Order.Script) { order = Order(script: script) }
     }
 
-    /// Not `Defaulted`: the default of the new field comes from the enclosing state's default value.
+    /// This type does not conform to `Defaulted`, so its new field gets its default from the enclosing
+    /// state's default value.
     struct Address: Codable, Sendable {
         var city = "Bern"
         var country = "CH"

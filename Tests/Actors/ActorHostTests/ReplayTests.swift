@@ -118,7 +118,8 @@ struct ReplayTests {
             try await workflow.step("step") { log.note("step") }
             if fails { throw Oops("on purpose") }
         }
-        // Three actions, status, failure, number of later effects, and whether the step is recorded.
+        // Each list has three action results, the status, the failure, the number of later effects, and
+        // whether the step is recorded.
         let completed = ["1", "2", "3", "completed", "", "0", "true"]
         let failed = ["1", "2", "3", "failed", "on purpose", "0", "true"]
         try await inAllModes(expecting: completed + failed, script) { node in
@@ -196,7 +197,7 @@ struct ReplayTests {
                 try await node.send("lab", "a", "jobs", #""x""#)
                 _ = try await node.end()
             }
-            // Each point must have one distinct observation across all executions.
+            // All executions must observe the same values at each point of the workflow.
             let places = Set(node.effects.distinctNames.map { $0.split(separator: " ")[0] })
             return [try await node.end(), "\(places.count == node.effects.distinctNames.count)"]
         }

@@ -27,7 +27,7 @@ private struct Alarms: Registry { let alarm = Alarm() }
 
 @Suite("Schedules and time zones in a host")
 struct ScheduleZoneTests {
-    /// Starts at 08:00 UTC.
+    /// The host's clock, which starts at 08:00 UTC.
     private let clock = ManualClock()
 
     private func start(_ store: any HostStore, idle: Duration = .seconds(1_000_000)) throws -> ActorHost {
@@ -68,7 +68,7 @@ struct ScheduleZoneTests {
             try Data(contentsOf: URL(filePath: "/usr/share/zoneinfo/\(name)")).write(
                 to: directory.appending(path: zone))
         }
-        // The signs in these names are inverted: UTC-8, and later UTC-7.
+        // `Etc/GMT` names have inverted signs: this zone is UTC-8, and its replacement is UTC-7.
         try install("Etc/GMT+8")
         ZoneDatabase.system.prepend(directory: directory.path)
         var store = MemoryStore()

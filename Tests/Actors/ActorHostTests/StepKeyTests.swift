@@ -8,7 +8,8 @@ import WorkflowTrials
 /// Two nodes with the same identity and the same log simulate one node before and after a restore.
 @Suite("Idempotency keys after a restore")
 struct StepKeyTests {
-    /// Takes messages directly, in a nested loop or in a race, and charges afterwards.
+    /// A workflow that receives messages directly, in a nested loop or in a race, and then runs a charge
+    /// step.
     private static let checkout: LabActor.Script = { workflow, log in
         try await workflow.step("open") { log.note("open") }
         try await workflow.loop("orders") { loop in

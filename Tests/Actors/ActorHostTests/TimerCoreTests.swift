@@ -47,7 +47,7 @@ struct TimerCoreTests {
                 default:
                     let now = UInt64.random(in: 0..<100, using: &random)
                     let limit = Int.random(in: 0..<6, using: &random)
-                    // A stable sort keeps the order of scheduling among equals.
+                    // The sort is stable, so timers with equal deadlines stay in scheduling order.
                     let due = Array(
                         model.filter { $0.due <= now }.sorted { $0.due < $1.due }.prefix(limit).map(\.key))
                     #expect(timers.popAll(now, limit: limit) == due)

@@ -65,7 +65,7 @@ private struct FaultInjectingRegistry: Registry {
     let troubled = FaultInjectingActor()
 }
 
-/// Interleavings in which user code traps or blocks while other work is queued behind it.
+/// Tests cases in which user code traps or blocks while other work is queued behind it.
 @Suite("Traps and blocking during lifecycle transitions", .serialized, .timeLimit(.minutes(1)))
 struct TrapTimingTests {
     private func node() throws -> MovingNode { try MovingNode { _ in FaultInjectingRegistry() } }

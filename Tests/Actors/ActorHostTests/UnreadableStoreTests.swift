@@ -13,7 +13,7 @@ import WorkflowTrials
 struct UnreadableStoreTests {
     private static let create = ActorRequest.Operation.getOrCreate(input: nil)
 
-    /// Actor "a" calls "e" and returns after the response.
+    /// Returns a workflow in which actor "a" calls actor "e" and ends after the response.
     private static func caller(isAsync: Bool) -> LabActor.Script {
         { workflow, _ in
             guard workflow.key.parts == ["a"] else { return }

@@ -5,7 +5,7 @@ import Foundation
 import Testing
 import WorkflowTrials
 
-/// Values that cannot be encoded as JSON, or that are nested too deeply to decode.
+/// Tests values that cannot be encoded as JSON, or that are nested too deeply to decode.
 @Suite("Values that cannot be stored")
 struct ValueTests {
     struct Program: Registry { let till = Till() }

@@ -6,7 +6,7 @@ import Testing
 struct ConnectionFormatTests {
     private let id = ConnectionID(rawValue: 0x0102)
 
-    @Test("A connection has its golden bytes")
+    @Test("The encoding of a connection matches the golden bytes")
     func aConnectionHasItsGoldenBytes() throws {
         var record = ConnectionRecord(
             ConnectionKey(id: id, number: 3, subject: "s"), user: "u", since: Timestamp(rawValue: 6))
@@ -26,7 +26,7 @@ struct ConnectionFormatTests {
         }
     }
 
-    @Test("Events have their golden bytes")
+    @Test("The encoding of events matches the golden bytes")
     func eventsHaveTheirGoldenBytes() throws {
         let cases: [(ConnectionEvent.Content, [UInt8])] = [
             (.value(Payload("1"), to: .all(except: 4)), [1, 9, 1, 1, 4, 1, 0x31]),

@@ -11,7 +11,7 @@ struct DeliveryTests {
     func everyClientGetsItsEventsOnceAndTheFinalPresence(seed: UInt64) throws {
         var (random, room) = (SplitMix64(seed: seed), Room())
         func pick(_ count: Int) -> Int { Int(random.next() % UInt64(count)) }
-        // The model: for each client its tag, its presence, when that was set, and its events.
+        // The reference model stores each client's tag, presence, presence update time and expected events.
         var guests: [(client: RoomClient, tag: String, mood: String, setAt: Int, expected: [String])] = []
         for step in 1...150 {
             let (index, name) = (pick(max(1, guests.count)), "n\(pick(3))")

@@ -341,7 +341,7 @@ private struct Model {
                 limit.queue.start(Harness.id(model.holders[index].number), at: limit.now)
             default: limit.now += pick(1, 3, 9) * 1_000_000
             }
-            // An audit repeats the grants of holders.
+            // Ignore grants to current slot holders, because an audit sends those grants again.
             grants = (grants + limit.advance()).filter { !model.holders.map(\.number).contains($0) }
             try #require(grants == model.advance(at: limit.now), "operation \(number)")
         }

@@ -137,7 +137,7 @@ struct MailboxCoreTests {
             #expect(events.last("e", count: 1).map(\.payload) == [[5]])
             #expect(events.last("nothing", count: 3).isEmpty)
         }
-        // The declared retention count has been reduced.
+        // Simulate new code that declares a lower retention count.
         #expect(restored.add("e", [6], count: 2).deleted == [id(3), id(4)])
         #expect(throws: WireError.self) { try restored.restore(id: id(7), value: [2, 1, 7]) }
         #expect(throws: WireError.self) { try restored.restore(id: [1, 0x65, 7], value: [1, 1, 7]) }

@@ -22,7 +22,7 @@ struct MessageStreamTests {
     @Test(
         "W60, I13: the inbox drops duplicates and rejects gaps",
         arguments: [
-            // The last applied number, the batch, the acknowledged number, and the expected start index.
+            // Columns: last applied number, batch, acknowledged number, expected start index.
             (0, 1...3, 0, 0), (0, 2...3, 0, nil), (3, 1...3, 0, nil), (3, 1...5, 0, 3), (3, 4...5, 3, 0),
             (3, 5...6, 0, nil), (3, 5...6, 3, nil), (9, 4...5, 3, nil),
             // The receiver has lost messages that it had acknowledged.

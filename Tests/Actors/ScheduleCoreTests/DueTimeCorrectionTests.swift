@@ -21,7 +21,7 @@ struct DueTimeCorrectionTests {
     @Test(
         "The due time moves to the same local time under the current rules",
         arguments: [
-            // The expression, the stored time, the current time, and the corrected time.
+            // Columns: expression, stored time, current time, corrected time.
             ["0 9 * * *", "15T08:00", "14T12:00", "15T08:00"],
             ["0 9 * * *", "15T09:00", "14T12:00", "15T08:00"],
             ["0 9 * * *", "15T07:00", "14T07:30", "15T08:00"],
@@ -31,7 +31,7 @@ struct DueTimeCorrectionTests {
             // The stored time is also an occurrence under the new rules, but not the first.
             ["*/15 9-17 * * *", "15T09:00", "14T20:00", "15T08:00"],
             ["*/15 9-17 * * *", "15T09:00", "15T08:45", "15T09:00"],
-            // An overdue time stays, so that missed times are still counted from it.
+            // An overdue time is not corrected, so that missed firings are still counted from it.
             ["0 * * * *", "10T09:00", "15T08:30", "10T09:00"],
             ["0 9 * * FRI", "16T08:00", "12T00:00", "15T08:00"],
         ])

@@ -54,7 +54,7 @@ struct StoredStreams {
         apply()
     }
 
-    /// Loses memory and all uncommitted records, and loads the streams again.
+    /// Simulates a crash: discards the in-memory state and all uncommitted records, and reloads the streams.
     mutating func crash() throws {
         apply()
         (uncommitted, registry) = ([], StreamRegistry())
@@ -65,7 +65,7 @@ struct StoredStreams {
         try registry.apply(changes, at: now)
     }
 
-    /// Returns the committed events from a position on; nil if the reader already has the final event.
+    /// Returns the committed events starting at `position`, or nil if the reader already has the final event.
     func read(_ name: String = "a", from position: StreamPosition = .beginning) throws -> [StreamEntry]? {
         guard let log = registry.streams[name] else { throw ActorError.streamNotFound(name) }
         guard var cursor = try StreamCursor(at: position, in: log, fetch) else { return nil }

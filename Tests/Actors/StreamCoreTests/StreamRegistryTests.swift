@@ -251,7 +251,7 @@ import Testing
         #expect(streams.items.count == 2 * StreamRegistry.streamsMax + 1)
     }
 
-    @Test("A late answer writes no more than an early one")
+    @Test("The bytes written per attempt do not grow with the age of the stream")
     mutating func aLateAnswerWritesNoMoreThanAnEarlyOne() throws {
         var costs: [Int] = []
         for answer in 0..<200 {

@@ -85,7 +85,7 @@ struct RunCommandTests {
         #expect(left.isEmpty)
     }
 
-    @Test("Children from before format version 3 stay apart from those with a link")
+    @Test("Children from before format version 3 are tracked separately from linked children")
     func linkedChildren() {
         var run = RunCoreTests.run()
         for child in ["a", "b", "starting"] { run.expect(child: child) }

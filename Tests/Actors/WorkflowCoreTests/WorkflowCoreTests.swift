@@ -144,7 +144,7 @@ struct WorkflowCoreTests {
         #expect(next.prune(place.node, before: 8) == [])
     }
 
-    @Test("W7: a loop in its first iteration has no record of its own, but is a loop")
+    @Test("W7: a loop in its first iteration is recognized although it has no record of its own")
     func firstIteration() throws {
         func restored() -> WorkflowCore {
             var core = WorkflowCore(startedAt: 0)

@@ -5,7 +5,8 @@ import NIOPosix
 import Testing
 
 @Suite("Idle connections") struct IdleConnectionTests {
-    /// Each connection uses two file descriptors in this process. This count fits a limit of 20,000.
+    /// The number of idle connections. Each uses two file descriptors in this process, so the total stays
+    /// below a limit of 20,000.
     static let count = 9_000
 
     @Test("With thousands of idle connections, new and existing clients are served")

@@ -43,7 +43,8 @@ private final class StaticCluster: ClusterAdministration {
         #expect(
             cluster.recordedOperations.withLock { $0 } == [.map(after: 7, waitMillis: 0)]
                 + Array(repeating: waiting, count: cluster.recordedOperations.withLock { $0.count } - 1))
-        // The timeout exceeds the test's time limit, so the stop must end the long polls to pass.
+        // The stop timeout exceeds the test's time limit, so the test passes only if stopping ends the long
+        // polls.
         await gateway.stop(within: .seconds(3000))
         while cluster.ended.withLock({ $0 }) < 4 { await Task.yield() }
     }

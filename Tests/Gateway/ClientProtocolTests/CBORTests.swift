@@ -73,7 +73,7 @@ import Testing
         ([0x7F, 0x41, 0x00, 0xFF], .unsupported("string chunk of the wrong type")),
     ]
 
-    @Test("Values without JSON are rejected")
+    @Test("Values without a JSON equivalent are rejected")
     func valuesWithoutJSONAreRejected() {
         for (cbor, reason) in Self.refused {
             let found = #expect(throws: CBORError.self) { try Self.json(cbor) }

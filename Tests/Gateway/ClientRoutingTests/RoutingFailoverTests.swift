@@ -5,7 +5,7 @@ import Testing
 @testable import ApusTransport
 
 @Suite("A client during a failover") struct RoutingFailoverTests {
-    @Test("A slow request makes the client watch other nodes, and moves when the map shows its node as down")
+    @Test("A slow request makes the client poll other nodes, and is rerouted when its node is marked down")
     func silentNode() throws {
         var (harness, silent) = try RoutingHarness.started()
         let actor = try RoutingHarness.actor(in: 0)

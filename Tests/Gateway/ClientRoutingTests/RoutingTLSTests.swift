@@ -56,7 +56,7 @@ import Testing
         #expect(harness.answers.count == 1)
     }
 
-    @Test("After a successful connection, a bad certificate is an outage that requests wait out")
+    @Test("After a successful connection, a bad certificate is treated as a temporary outage")
     func outage() throws {
         var harness = RoutingHarness(["https://n1:1"])
         harness.connect()

@@ -36,7 +36,7 @@ struct CommandHelp: Decodable {
         }
     }
 
-    /// The discussion in Markdown. Indented lines become code blocks.
+    /// The command's detailed help text as lines of Markdown. Indented lines become code blocks.
     var discussionLines: [String] {
         var (lines, isCode) = ([String](), false)
         for line in (discussion ?? "").split(separator: "\n") {

@@ -9,7 +9,7 @@ extension StyleRules {
         }
     }
 
-    /// First and last line of each function, initializer and subscript with a body.
+    /// Returns the first and last line of each function, initializer and subscript that has a body.
     static func functions(of source: SourceText) -> [(first: Int, last: Int)] {
         var starts: Set<Int> = []
         for keyword in ["func", "init", "deinit", "subscript"] {
@@ -45,7 +45,8 @@ extension StyleRules {
         "convenience", "prefix", "postfix", "infix", "dynamic", "indirect", "optional",
     ]
 
-    /// The line of the brace that closes the body of the declaration; nil if it has none, as in a protocol.
+    /// Returns the line of the declaration's closing brace, or nil if the declaration has no body, as in a
+    /// protocol.
     private static func bodyEnd(_ code: [[UInt8]], from first: Int) -> Int? {
         var round = 0
         var curly = 0

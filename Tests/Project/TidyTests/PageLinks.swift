@@ -56,7 +56,7 @@ struct PageLinks {
         return path.joined(separator: "/")
     }
 
-    /// The targets of `[text](target)`.
+    /// Returns the target of each Markdown link in `text`.
     static func links(in text: String) -> [String] {
         text.components(separatedBy: "](").dropFirst().compactMap { rest in
             rest.firstIndex(of: ")").map { String(rest[..<$0]) }

@@ -30,7 +30,7 @@ struct RuleTable {
         }
     }
 
-    /// The codes that a file cites and the page does not explain.
+    /// Returns a violation for each invariant code that `source` cites but the page does not define.
     func unexplained(in source: SourceText) -> [RuleViolation] {
         source.lines.enumerated().flatMap { line, text in
             Self.codes(in: text).filter { entries[$0] == nil }
@@ -38,7 +38,7 @@ struct RuleTable {
         }
     }
 
-    /// The tests that the page names and that do not exist.
+    /// Returns a violation for each test that the page lists but that does not exist.
     func unknownTests(among tests: TestNames) -> [RuleViolation] {
         entries.sorted { $0.value.line < $1.value.line }.flatMap { code, entry in
             entry.tests.filter { !tests.contains($0) }

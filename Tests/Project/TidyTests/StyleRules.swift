@@ -128,7 +128,8 @@ enum StyleRules {
         let code = source.code[line]
         for place in text.indices.dropLast() where text[place] == UInt8(ascii: "/") {
             guard text[place + 1] == UInt8(ascii: "/"), code[place] == UInt8(ascii: " ") else { continue }
-            // Blanked slashes are in a comment or a literal. Before a comment, all quotes are balanced.
+            // The slashes start a comment, rather than being in a string literal, if the quotes before them
+            // are balanced.
             let quotes = text[..<place].reduce(0) { $0 + ($1 == UInt8(ascii: "\"") ? 1 : 0) }
             if quotes % 2 == 0 { return true }
         }

@@ -1,8 +1,8 @@
 import Foundation
 import Testing
 
-/// Tests can disable rules R1 to R20 and the Raft rules, to show that each is needed. Production code must
-/// not be able to.
+/// Tests can disable rules R1 to R20 and the Raft rules, to show that each rule is needed. This suite checks
+/// that production code cannot disable them.
 @Suite("Rules are switched off in tests only")
 struct SwitchTests {
     private static let switches = [

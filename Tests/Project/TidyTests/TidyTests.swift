@@ -4,7 +4,7 @@ import Testing
 /// Enforces the rules of CONTRIBUTING.md.
 @Suite("The repository follows its code rules")
 struct TidyTests {
-    @Test("Every file keeps the style rules")
+    @Test("Every file follows the style rules")
     func everyFileKeepsTheStyleRules() throws {
         let sources = try Repository.sources()
         #expect(sources.contains { $0.path == "Package.swift" })
@@ -37,7 +37,7 @@ enum Repository {
         "swift", "c", "h", "md", "sh", "yml", "yaml", "json", "modulemap", "css", "js", "ts",
     ]
 
-    /// Third-party, generated and frozen folders.
+    /// The folders that are not checked, because they contain third-party, generated or frozen code.
     private static let excludedFolders: Set = ["node_modules", "results", "Released"]
 
     static func sources() throws -> [SourceText] {

@@ -103,7 +103,8 @@ import WorkflowTrials
         }
     }
 
-    /// With `.limit`, the record of the slot's release is lost. With `.steps`, the run that holds it is lost.
+    /// With `.limit`, the record that releases the slot is lost. With `.steps`, the run that holds the slot
+    /// is lost.
     @Test("A slot without a step is released", arguments: Side.allCases)
     func aSlotWithoutAStepIsReleased(side: Side) async throws {
         try await live(oneCall) { node in

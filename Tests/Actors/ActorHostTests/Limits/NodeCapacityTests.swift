@@ -65,7 +65,8 @@ import WorkflowTrials
         }
     }
 
-    /// The actor `parent` starts `child` when it receives a job. All other actors call the service.
+    /// A workflow in which the actor `parent` starts `child` when it receives a job. All other actors call
+    /// the service.
     private var family: LabActor.Script {
         { [service] workflow, _ in
             guard workflow.key.parts == ["parent"] else {
@@ -176,7 +177,7 @@ import WorkflowTrials
         }
     }
 
-    @Test("No crash strands a queued run")
+    @Test("A queued run continues after a crash at any record")
     func noCrashStrandsAQueuedRun() async throws {
         try await inAllModes(expecting: "completed") { workflow, log in
             _ = try await workflow.forEach("all", over: [1, 2, 3]) { branch, _ in

@@ -155,7 +155,7 @@ import WorkflowTrials
         }
     }
 
-    @Test("No crash leaks a slot or strands a run")
+    @Test("A crash never leaks a slot or leaves a run waiting forever")
     func noCrashLeaksASlotOrStrandsARun() async throws {
         try await inAllModes(expecting: "completed completed |") { workflow, log in
             try await workflow.step("call", limit: .concurrency("api", 1)) { log.note("called") }

@@ -49,7 +49,7 @@ struct ActionPartTests {
         #expect(next.result(of: "count") == "0")
     }
 
-    @Test("A repetition joins the running action")
+    @Test("A retry joins the running action")
     func aRepetitionJoinsTheRunningAction() throws {
         let calls = [host.call("slow", "1", key: "k"), host.call("slow", "1", key: "k")]
         #expect(host.tasks.isEmpty, "the code starts after the commit")

@@ -33,7 +33,7 @@ struct DatabasePartTests {
         #expect(query(#"{"sql":"SELECT * FROM tools"}"#, host)?.hasPrefix("database.") == true)
     }
 
-    @Test("An operator writes only on request and only once")
+    @Test("An operator's SQL writes only if writing is requested, and only once")
     func anOperatorWritesOnlyOnRequestAndOnlyOnce() throws {
         let (host, failure) = try migrated(Workshop().migrations)
         #expect(failure == nil)

@@ -14,7 +14,7 @@ struct DeduplicationPartTests {
 
     init() throws { host = try FakeHost(Workshops()) }
 
-    @Test("A repetition gets the stored response only after the commit")
+    @Test("A retry gets the stored response only after the commit")
     func aRepetitionGetsTheStoredResponseOnlyAfterTheCommit() {
         host.call("add", "1", key: "k")
         let repetition = host.call("add", "1", key: "k")

@@ -82,7 +82,8 @@ final class FakeHost: TurnHost {
         FakeRequest(ActorRequest(target: address, operation: operation, identity: key.map { .key($0) }))
     }
 
-    /// Performs an action, unless the request is a duplicate. The response arrives with `commit`.
+    /// Performs an action, unless the request is a duplicate. The response arrives when the test calls
+    /// `commit()`.
     @discardableResult
     func call(_ action: String, _ input: String = "null", key: String? = nil) -> FakeRequest {
         let call = request(.action(action, input: Payload(input)), key: key)

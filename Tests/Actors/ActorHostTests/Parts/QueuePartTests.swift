@@ -72,14 +72,14 @@ struct QueuePartTests {
         #expect(take(from: host).map { Payload($0.body).text } == ["1"])
     }
 
-    @Test("A full queue holds other actors back unless the actor is parked")
+    @Test("A full queue applies backpressure to other actors unless its actor is parked")
     func aFullQueueHoldsOtherActorsBackUnlessTheActorIsParked() throws {
         #expect(try [receive(), receive(), receive()] == [true, true, false])
         host.isParked = true
         #expect(try receive())
     }
 
-    @Test("An expired message fails its sender and its repetitions")
+    @Test("The sender of an expired message receives an error, also on retry")
     func anExpiredMessageFailsItsSenderAndItsRepetitions() {
         let request = send("1", to: "quotes", waits: true, key: "k")
         host.now = host.now + .seconds(61)

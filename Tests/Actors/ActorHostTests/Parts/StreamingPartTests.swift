@@ -76,7 +76,7 @@ struct StreamingPartTests {
         #expect(host.tasks.isEmpty)
     }
 
-    @Test("A repetition replaces the running attempt")
+    @Test("A retry replaces the running attempt")
     func aRepetitionReplacesTheRunningAttempt() {
         let (first, _) = start(key: "k")
         let (second, _) = start(key: "k")

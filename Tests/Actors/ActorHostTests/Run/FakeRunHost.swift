@@ -14,7 +14,7 @@ import WorkflowTrials
 ///
 /// `@unchecked Sendable`: its executor has no thread, so everything happens on the test's thread.
 final class FakeRunHost: RunHost, @unchecked Sendable {
-    /// The actor's parts, its clock and its storage.
+    /// The underlying host, which provides the actor's parts, clock and storage.
     let base: FakeHost
     let effects: EffectLog
     let executor = ShardExecutor()
@@ -60,7 +60,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
         return next
     }
 
-    /// Runs the code until it needs a commit or a timer.
+    /// Runs the workflow's tasks until all of them wait, for example for a commit or a timer.
     func runTasks() { while executor.step() {} }
 
     func commitOnce() {

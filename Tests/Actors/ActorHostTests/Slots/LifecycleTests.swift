@@ -69,7 +69,7 @@ struct LifecycleTests {
         #expect(lifecycle == .lost(.blocked(.moved)))
     }
 
-    @Test("An actor that was loaded for one command remains so until it outlasts the command")
+    @Test("An actor that was loaded for one command stays command-only until it is explicitly kept")
     func commandOnly() {
         var lifecycle = Lifecycle.active(.commandOnly(.moved))
         lifecycle.unblockCode()

@@ -65,7 +65,7 @@ final class WaitQueueTests: @unchecked Sendable {
         #expect(drain(queue) == [1, 3])
     }
 
-    @Test("Cancelling leaves a running request alone")
+    @Test("Cancellation does not affect a running request")
     func cancelRunning() throws {
         let running = try request(1)
         queue.cancel(running)
