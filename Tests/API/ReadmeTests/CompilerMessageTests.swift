@@ -35,9 +35,11 @@ struct CompilerMessageTests {
 
     private static let declarations: [Mistake] = [
         Mistake(
-            members: "struct State: DurableState { var plain = Plain() }", message: "to protocol 'Decodable'"),
+            members: "struct State: DurableState { var plain = Plain() }",
+            message: "to protocol 'Decodable'"),
         Mistake(
-            members: "struct State: DurableState { var text: String }", message: "to protocol 'DurableState'"),
+            members: "struct State: DurableState { var text: String }",
+            message: "to protocol 'DurableState'"),
         Mistake(members: "struct State: Codable {}", message: "to protocol 'DurableActor'"),
         Mistake(members: "struct Queues {}", message: "to protocol 'DurableActor'"),
         Mistake(members: "struct Needy: Registry { let good: Good }", message: "to protocol 'Registry'"),
@@ -93,7 +95,8 @@ struct CompilerMessageTests {
             #"async let one = workflow.step("a") { 1 }; print(try await one)"#,
             "noncopyable type that compiler can't verify"),
         .inRun(
-            #"try await workflow.loop("a") { _ in try await workflow.step("b") {} }"#, "overlapping accesses"),
+            #"try await workflow.loop("a") { _ in try await workflow.step("b") {} }"#,
+            "overlapping accesses"),
         .inRun(
             #"try await workflow.loop("a") { loop in if loop.state.count > 0 { return .done } }"#,
             "missing return in closure"),

@@ -96,8 +96,8 @@ package struct Schedule: Hashable, Sendable {
 
 /// One execution of a schedule.
 package struct Firing: Hashable, Sendable {
-    /// The newest format version. Version 2 adds no fields, and indicates that `keyIncludesWorkID` is set on a
-    /// running firing.
+    /// The newest format version. Version 2 adds no fields, and indicates that `keyIncludesWorkID` is set on
+    /// a running firing.
     package static let version: UInt8 = 2
     /// The maximum size of a stored output. Larger outputs are dropped.
     package static let outputBytesMax = 1 << 10

@@ -14,8 +14,9 @@
 ///    thread crashes the process: it is in the runtime itself, or in user code that has left these executors,
 ///    such as a detached task.
 /// 3. The watchdog transfers ownership of the executor to a spare thread, so the shard's other actors
-///    continue. It does the same for code that merely blocks, and abandons that code after `blockingTimeLimit`.
-/// 4. After `Trap` has symbolized the stack, the shard calls `lost`. A step attempt or an asynchronous action
+///    continue. It does the same for code that merely blocks, and abandons that code after
+/// `blockingTimeLimit`. 4. After `Trap` has symbolized the stack, the shard calls `lost`. A step attempt or
+/// an asynchronous action
 ///    fails. For a turn or the run's code, `CodeFaults` fails the turn's caller and reloads the actor from
 ///    its last record, which discards the partial changes in memory.
 /// 5. The trap is stored as a strike in the run record, so it survives restarts and failovers. Three strikes

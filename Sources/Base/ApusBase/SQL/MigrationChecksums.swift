@@ -24,7 +24,7 @@ package struct MigrationChecksums: Sendable {
             !migrations[index].text.contains("formerly \(checksum)")
         else { return nil }
         return """
-            database migration \(index + 1) was edited, but existing actors do not apply it again; restore it \
+            database migration \(index + 1) was edited, but existing actors do not repeat it; restore it \
             and append a new migration, or accept the edit with the SQL comment `/* formerly \(checksum) */`
             """
     }

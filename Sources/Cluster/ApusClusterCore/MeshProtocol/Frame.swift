@@ -1,7 +1,7 @@
 import ApusBase
 
-/// The type tag of a frame. Values below `firstUnreserved` are reserved for the mesh. The others are registered
-/// in a `FrameCatalog`, and their payloads are opaque to the mesh.
+/// The type tag of a frame. Values below `firstUnreserved` are reserved for the mesh. The others are
+/// registered in a `FrameCatalog`, and their payloads are opaque to the mesh.
 package struct FrameKind: RawRepresentable, Hashable, Comparable, Sendable {
     package var rawValue: UInt8
     package init(rawValue: UInt8) { self.rawValue = rawValue }

@@ -35,8 +35,8 @@ package struct PeerDirectory: Sendable {
     }
 
     /// Returns whether the node was removed from the cluster. Its certificate remains valid, so only this
-    /// check excludes it. IDs are assigned in ascending order, so an ID above `highestIssuedID` is a new node that
-    /// the local map does not show yet.
+    /// check excludes it. IDs are assigned in ascending order, so an ID above `highestIssuedID` is a new node
+    /// that the local map does not show yet.
     func hasLeft(_ node: NodeID) -> Bool { node <= highestIssuedID && !members.contains(node) }
 
     /// Records the peer of a completed handshake, which has already been checked against this directory.

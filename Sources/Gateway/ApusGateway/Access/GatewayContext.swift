@@ -75,12 +75,7 @@ final class GatewayContext: Sendable {
             throw error
         }
         let asked = entry
-        let progressMember: String? =
-            switch request.operation {
-            case .database(let use) where use.command == .replace: "remaining"
-            case .blob(.write): "offset"
-            default: nil
-            }
+        let progressMember: String? = Self.progressMember(of: request.operation)
         return requests.submit(request) { result in
             // Only the last chunk of an import changes anything. The others would flood the audit log.
             if let progressMember, case .success(.output(let progress)) = result,
@@ -97,6 +92,15 @@ final class GatewayContext: Sendable {
             }
             trail.add(entry)
             reply(result)
+        }
+    }
+
+    /// Returns the member of a response which shows that a chunked operation is not complete yet.
+    private static func progressMember(of operation: ActorRequest.Operation) -> String? {
+        switch operation {
+        case .database(let use) where use.command == .replace: "remaining"
+        case .blob(.write): "offset"
+        default: nil
         }
     }
 

@@ -59,7 +59,8 @@ struct ActorSelection: ParsableArguments {
         return targets
     }
 
-    /// Calls `body` for each matching actor. `defaultStatuses` lists the statuses to select if the filter has none.
+    /// Calls `body` for each matching actor. `defaultStatuses` lists the statuses to select if the filter has
+    /// none.
     func forEach(
         at node: NodeConnection, defaultStatuses: [String],
         _ body: (ActorAddress, RunDocument?) async throws -> Void

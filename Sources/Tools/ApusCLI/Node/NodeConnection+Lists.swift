@@ -26,8 +26,8 @@ extension NodeConnection {
         }
     }
 
-    /// Calls `body` for each matching actor in turn, and skips actors that were deleted meanwhile. `defaultStatuses`
-    /// lists the statuses to select if the filter has none.
+    /// Calls `body` for each matching actor in turn, and skips actors that were deleted meanwhile.
+    /// `defaultStatuses` lists the statuses to select if the filter has none.
     func forEachActor(
         _ filter: ActorFilter, defaultStatuses: [String],
         _ body: (ActorAddress, RunDocument?) async throws -> Void
