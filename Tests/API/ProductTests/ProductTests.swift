@@ -9,7 +9,9 @@ struct ProductTests {
     }
 
     /// The seeds of `make test`. They avoid the largest values, which take minutes in a debug build.
-    private static func fixedSeeds(nodes: Int) -> [UInt64] { nodes == 1 ? [1, 2, 3, 7, 9, 13, 16] : [1, 2] }
+    private static func fixedSeeds(nodes: Int) -> [UInt64] {
+        nodes == 1 ? [1, 2, 3, 9, 13, 16, 28] : [8, 14]
+    }
 
     /// Returns the fixed seeds by default. `APUS_PRODUCT_MINUTES` selects consecutive seeds for that time,
     /// from `APUS_PRODUCT_SEED` or a random seed. `APUS_PRODUCT_SEED` alone selects one seed.
