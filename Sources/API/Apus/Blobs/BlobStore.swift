@@ -43,7 +43,7 @@ public struct BlobStore: Sendable {
             try await body(&writer)
             return try await writer.finish()
         } catch {
-            // A separate task also works after a cancellation. If it fails, the upload expires.
+            // A new task can abort even if this task is cancelled. If aborting fails, the upload expires.
             if writer.part.end > 0 { Task { [send] in _ = try? await send(.abort(id: id), nil) } }
             throw error
         }
@@ -60,7 +60,7 @@ public struct BlobStore: Sendable {
     /// Reads a blob in chunks, without waking its actor.
     /// - Parameters:
     ///   - blob: A blob of any actor.
-    ///   - range: The byte offsets to read, which may extend beyond the blob. The default is all.
+    ///   - range: The byte offsets to read, which may extend beyond the blob. Defaults to the whole blob.
     public func read(_ blob: Blob, range: Range<Int>? = nil) -> BlobChunks {
         BlobChunks(store: self, blob: blob, range: range ?? 0..<Int.max)
     }
@@ -96,7 +96,7 @@ public struct BlobWriter: ~Copyable, Sendable {
     /// The part that was sent last.
     fileprivate var part: BlobWrite
     private var buffer: [UInt8] = []
-    /// The first error. Later calls repeat it, because the content has a gap.
+    /// The first write error. Later calls rethrow it, because the failed write left a gap in the content.
     private var failure: (any Error)?
 
     fileprivate init(_ store: BlobStore, _ part: BlobWrite) {
@@ -159,7 +159,7 @@ public struct BlobChunks: AsyncSequence, Sendable {
             return bytes
         }
 
-        /// Uses the stored size, because a client may have altered the size in the reference.
+        /// Returns the unread range. It uses the stored size, because a client can alter the reference.
         fileprivate mutating func remaining() async throws -> Range<Int> {
             if let unread { return unread }
             guard let stored = Blob(try await send(.get(id: source.blob.id))) else {

@@ -41,7 +41,7 @@ struct ElementMatching {
         }
     }
 
-    /// Pairs the elements that share the most members which no other element has, such as a name.
+    /// Pairs the elements that have the most distinctive members in common, such as a unique name.
     private mutating func pairBySimilarity(_ before: [JSONContainer?], _ after: [JSONContainer?]) {
         func owners(_ elements: [JSONContainer?]) -> [[UInt8]: [Int]] {
             var owners: [[UInt8]: [Int]] = [:]

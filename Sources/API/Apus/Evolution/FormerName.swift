@@ -13,12 +13,12 @@ public struct FormerName: Sendable {
     let current: String
     let former: String
 
-    /// Declares that the registry property `name` had another name.
+    /// Declares that the registry property `name` was renamed from `formerly`.
     public static func kind(_ name: String, formerly: String) -> FormerName {
         FormerName(isKind: true, current: name, former: formerly)
     }
 
-    /// Declares that the schedule `name` had another name.
+    /// Declares that the schedule `name` was renamed from `formerly`.
     public static func schedule(_ name: String, formerly: String) -> FormerName {
         FormerName(isKind: false, current: name, former: formerly)
     }

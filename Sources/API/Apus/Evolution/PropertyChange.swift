@@ -18,7 +18,7 @@ public struct PropertyChange: Sendable {
     /// The stored name; nil for a removal.
     package let formerName: String?
 
-    /// Declares that the property at `path` had another name.
+    /// Declares that the property at `path` was renamed from `formerly`.
     ///
     /// The value stays stored under the former name, so that the previous release can still use it.
     public static func renamed(_ path: String, formerly: String) -> PropertyChange {

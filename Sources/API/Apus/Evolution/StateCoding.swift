@@ -13,14 +13,14 @@ package final class StateCoding: Sendable {
         var unread: UnreadValues?
     }
 
-    /// The start of a state that has applied migrations. Their number follows.
+    /// The JSON prefix of a migrated state. The number of applied migrations follows the prefix.
     private static let versionPrefix: [UInt8] = Array("{\"\(versionName)\":".utf8)
     private static let versionName: String = "$apusVersion"
     private static let reportedPathsMax: Int = 100
 
     package let type: any DurableState.Type
     package let migrations: [StateMigration]
-    /// Ordered so that an object is renamed before its members.
+    /// The property renames, ordered so that an object is renamed before its members.
     package let renames: [PropertyChange]
     package let removals: [PropertyChange]
     private let reportedPaths: Mutex<Set<String>> = Mutex([])

@@ -2,7 +2,7 @@ import ApusProtocol
 
 /// The members and elements that a type has requested from its decoder.
 final class DecodingTrace {
-    /// Keyed by member name or element index.
+    /// The traces of the nested values, keyed by member name or element index.
     private(set) var children: [String: DecodingTrace] = [:]
     var isDictionary: Bool = false
     /// Whether a set has merged elements that were distinct in storage.
@@ -24,7 +24,7 @@ struct UnreadValues: Sendable {
     /// The value without its unread members.
     private var json: [UInt8]
     private var members: [String: (path: [String], json: [UInt8])] = [:]
-    /// Keyed by the position in `json`.
+    /// The unread members of each nested value, keyed by that value's position in `json`.
     private var children: [Int: UnreadValues] = [:]
 
     var isEmpty: Bool { members.isEmpty && children.isEmpty }
@@ -75,7 +75,7 @@ struct UnreadValues: Sendable {
     /// The objects that may have moved to another collection or property, by content and by identifier.
     private struct Moves {
         var objects: [[UInt8]: UnreadValues] = [:]
-        /// False in the first pass, which only collects the objects.
+        /// Whether this pass places the moved objects. The first pass only collects them.
         var isPlacing: Bool = false
 
         mutating func add(_ value: UnreadValues) {
@@ -86,7 +86,7 @@ struct UnreadValues: Sendable {
         }
     }
 
-    /// Includes the member names, because objects of different types can have the same identifier.
+    /// Returns an object's identity, including its member names, because types can share an identifier.
     private static func identity(of object: JSONContainer?) -> [UInt8]? {
         object?["id"].map { $0 + [0] + (object?.names ?? []).joined(separator: ",").utf8 }
     }
@@ -118,7 +118,7 @@ struct UnreadValues: Sendable {
             }
             if old?.json != value, moves.isPlacing || old?.isEmpty == false {
                 let object = JSONContainer(value)
-                // Another identifier means that the object was replaced.
+                // A different identifier means that the object was replaced.
                 if let replaced = old, let id = JSONContainer(replaced.json)?["id"], id != object?["id"] {
                     moves.add(replaced)
                     old = nil
