@@ -58,7 +58,7 @@ final class ContentDecoder {
         return nil
     }
 
-    /// Selects the format by the first two bytes. Returns `false` if no member starts yet.
+    /// Selects the format by the first two bytes. Returns `false` if no compressed member has started.
     private func startMember() -> Bool {
         guard input.count >= 2 else { return false }
         let header = input.prefix(2).reduce(0) { $0 << 8 | Int($1) }

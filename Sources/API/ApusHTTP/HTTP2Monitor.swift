@@ -13,7 +13,7 @@ final class HTTP2Monitor: ChannelDuplexHandler {
     typealias OutboundIn = HTTP2Frame
 
     private var lastProcessed: HTTP2StreamID = .maxID
-    /// The time until which the last received frame shows that the connection works.
+    /// The time until which the connection is presumed healthy, based on the last received frame.
     private var aliveUntil: NIODeadline = .distantPast
 
     static func install(on channel: any Channel) -> EventLoopFuture<Void> {

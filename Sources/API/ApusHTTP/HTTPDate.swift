@@ -6,7 +6,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// The dates that services send in headers.
+/// Parses dates in HTTP headers.
 enum HTTPDate {
     /// Parses the three header formats of RFC 9110, section 5.6.7.
     static func parse(header: String) -> Date? {

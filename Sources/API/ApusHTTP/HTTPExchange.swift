@@ -11,7 +11,7 @@ import Synchronization
 final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
     typealias Response = Void
 
-    /// Reading from the connection pauses while this much is buffered.
+    /// Reading from the connection pauses while this many bytes are buffered.
     private static let bufferBytesMax = 256 << 10
 
     private struct State {
@@ -19,7 +19,7 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
         var isSent = false
         var head: HTTPResponseHead?
         var buffer: [UInt8] = []
-        /// Set once, by the end of the response, a failure, a timeout or cancellation.
+        /// The result. It is set once, by the end of the response, a failure, a timeout or cancellation.
         var outcome: Result<Void, any Error>?
         var failure: HTTPClientFailure?
         var readers: [CheckedContinuation<Void, Never>] = []

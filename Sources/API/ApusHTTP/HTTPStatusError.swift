@@ -36,7 +36,7 @@ extension HTTPStatusError: RetryAdvising {
     public var retryAdvice: RetryAdvice {
         switch status {
         case 408, 425, 429, 500...: return answer.retryAfter.map { .after($0) } ?? .byPolicy
-        // An earlier attempt with the same key may still be running. The bound ends a permanent conflict.
+        // An earlier attempt with the same key may still be running. Limit retries in case the 409 persists.
         case 409: return 2...Self.conflictsMax ~= attempt ? .byPolicy : .never
         default: return .never
         }

@@ -44,7 +44,7 @@ package final class MemberNode: Sendable {
 
     /// The port that clients connect to.
     package var port: Int { gateway.port }
-    /// The port with TLS, if there is one.
+    /// The TLS client port, or nil if TLS is not configured.
     package var securePort: Int? { gateway.securePort }
 
     /// Accepts requests for any actor in the cluster, like the client port.
@@ -78,8 +78,9 @@ package final class MemberNode: Sendable {
     /// to a cluster.
     ///
     /// `announce` receives progress messages. `onFailure` is called once, on any thread, after a fatal error.
-    /// The node then acknowledges nothing, and the process must exit. - Throws: `MembershipError` for the
-    /// data directory, `AddressError` for an invalid kind name, or a   system error for the port.
+    /// The node then acknowledges nothing, and the process must exit.
+    /// - Throws: `MembershipError` for the data directory, `AddressError` for an invalid kind name, or a
+    ///   system error for the port.
     package static func start(
         _ registry: some Registry, configuration: NodeConfiguration, cluster: ClusterConfiguration,
         logger: Logger, announce: @escaping @Sendable (String) -> Void,

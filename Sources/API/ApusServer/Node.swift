@@ -56,7 +56,7 @@ extension NodeConfiguration {
         return configuration
     }
 
-    /// Gives the gateway and the actors one audit log.
+    /// Returns a copy in which the gateway and the actors share one audit log.
     func auditing(_ logger: Logger) -> Self {
         var configuration = self
         let trail = AuditTrail(path: dataDirectory + "/audit.jsonl", logger: logger)
@@ -110,7 +110,7 @@ package final class Node: Sendable {
 
     /// The port that clients connect to.
     package var port: Int { gateway.port }
-    /// The port with TLS, if there is one.
+    /// The TLS client port, or nil if TLS is not configured.
     package var securePort: Int? { gateway.securePort }
 
     private init(

@@ -47,7 +47,7 @@ package struct TypeMember: Sendable {
         }
     }
 
-    /// Returns the members of a type that have symbols. Private types have no name to look for.
+    /// Returns the members of a type that have symbols. Private types cannot be looked up by name.
     static func declared(in type: String) -> [TypeMember] {
         let owner = withoutGenericArguments(type) + "."
         let extended = "(extension in \(owner.prefix { $0 != "." })):" + owner

@@ -133,7 +133,7 @@ extension Turn where Definition: ChatAgent {
             if let known = stored.relayed.first(where: { $0.call.link == link && $0.call.use.id == use.id })?
                 .row
             {
-                // Statuses can arrive out of order, so a call only moves forward.
+                // Statuses can arrive out of order, so a call never returns to an earlier state.
                 guard !known.state.isFinished, use.state != .awaitingApproval else { continue }
                 try details.store(for: known.key, in: db)
                 try db.execute(

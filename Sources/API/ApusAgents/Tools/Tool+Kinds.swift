@@ -14,8 +14,7 @@ extension Tool {
     ///   - description: Tells the model when to use the tool.
     ///   - needsApproval: Which calls wait for approval.
     ///   - retry: Applies to errors that advise a retry, such as HTTP status 503. Other errors reach the
-    ///     model
-    ///     immediately. With `.never`, a call that a crash interrupted is not repeated.
+    ///     model immediately. With `.never`, a call that a crash interrupted is not repeated.
     ///   - timeout: The time limit of one attempt.
     ///   - effect: The side effect.
     public static func step<Input: Codable & Sendable, Output: Encodable & SendableMetatype>(

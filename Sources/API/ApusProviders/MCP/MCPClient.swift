@@ -11,10 +11,10 @@ import Synchronization
 /// let tools = try await docs.listTools()
 /// ```
 ///
-/// The client speaks revision 2026-07-28, and falls back to the sessions of revisions 2024-11-05 to
+/// The client uses revision 2026-07-28, and falls back to the sessions of revisions 2024-11-05 to
 /// 2025-11-25. It connects at its first request, so you can create it when the node starts.
 public final class MCPClient: Sendable {
-    /// The occasion on which a client needs credentials.
+    /// The context that the client passes to its `credentials` closure.
     public struct CredentialRequest: Sendable {
         /// The actor whose step makes the request, or `nil` outside a step.
         public let actor: ActorAddress?

@@ -82,7 +82,7 @@ struct ClaimRules {
         return (Timestamp(rawValue: UInt64(issued * 1e6)), Timestamp(rawValue: UInt64(expiry * 1e6)))
     }
 
-    /// Reads the `apus` claim. A misspelt member is an error, because ignoring it would widen the token.
+    /// Reads the `apus` claim. A misspelt member is an error, because ignoring it could grant more access.
     private static func permissions(in claims: JSONObject) throws(ActorError) -> [String: [String]] {
         guard claims.contains("apus") else { return [:] }
         guard let claim = claims.object("apus") else {

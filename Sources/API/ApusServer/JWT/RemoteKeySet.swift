@@ -136,7 +136,7 @@ final class RemoteKeySet: Sendable {
         return try await download(location)
     }
 
-    /// Rejects a URL whose response could be changed on the network.
+    /// Rejects a URL whose response could be tampered with in transit.
     static func check(url: String, allowsLoopback: Bool = true) throws(InvalidJWTIssuer) {
         let text = url.lowercased()
         let isLoopback = ["http://127.0.0.1", "http://localhost", "http://[::1]"].contains { prefix in

@@ -12,7 +12,7 @@ package struct TrustedIssuers: JWTVerifier {
         package var retry = Duration.seconds(10)
         /// The shortest time between two downloads.
         package var spacing = Duration.seconds(3)
-        /// The shortest time between two downloads that wrong signatures cause.
+        /// The shortest time between two downloads that are triggered by invalid signatures.
         package var recheck: Duration = .seconds(10)
 
         package init() {}
@@ -64,7 +64,7 @@ package struct TrustedIssuers: JWTVerifier {
         for issuer in try candidates(for: token) {
             let keys = issuer.keys(for: token)
             if let key = keys.first(where: { $0.hasSigned(token) }) {
-                // Another entry can have the same key and another audience.
+                // A different issuer entry can have the same key but a different audience.
                 do throws(ActorError) {
                     return try issuer.rules.accept(token.claims, signedBy: key.fingerprint, now: now)
                 } catch { rejection = rejection ?? error }
@@ -124,7 +124,7 @@ package struct TrustedIssuers: JWTVerifier {
 
     // MARK: Settings
 
-    /// The configured algorithms that fit the type of the issuer's keys.
+    /// Returns the configured algorithms that are compatible with the issuer's key type.
     private static func algorithms(of issuer: JWTIssuer) throws(InvalidJWTIssuer) -> [String] {
         let isSecret = if case .secret = issuer.keys { true } else { false }
         guard !issuer.algorithms.isEmpty else { return isSecret ? ["HS256"] : ["RS256", "ES256", "EdDSA"] }
