@@ -19,7 +19,7 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
 
     init(_ record: ConnectionRecord) { stored = record }
 
-    /// The client's session, which is also ``RequestContext/connection`` in its requests.
+    /// The client's session, which is also `RequestContext.connection` in its requests.
     public var id: ConnectionID { stored.id }
 
     /// The time at which the actor accepted the connection.

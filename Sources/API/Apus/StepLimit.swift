@@ -27,7 +27,8 @@ public struct StepLimit: Hashable, Sendable {
     }
 
     /// Allows attempts with a total cost of at most `count` to start within any period.
-    /// - Parameter cost: The share of the rate that each attempt of this step uses, such as a token count.
+    ///
+    /// `cost` is the share of the rate that each attempt of this step uses, such as a token count.
     public static func rate(_ key: String, _ count: Int, per period: Duration, cost: Int = 1) -> StepLimit {
         StepLimit(key: key).rate(count, per: period, cost: cost)
     }
