@@ -19,7 +19,7 @@ final class OwnerClient {
             let socket = try BlockingSocket(port: port)
             let body = try Self.exchange(Self.encode("GET", "/cluster/map", ""), on: socket)
             let map = try RoutingMap.decode(Payload(body))
-            (sockets[map.teller], ring) = (socket, map.ring)
+            (sockets[map.sourceNode], ring) = (socket, map.ring)
             for entry in map.entries { owners[entry.partition] = entry.owner }
         }
     }

@@ -150,7 +150,7 @@ extension Shard {
             if let actor = owned.actors[address] {
                 let isGone = actor.run.record.status == .destroyed
                 text =
-                    isGone ? nil : ActorFilter.cut(Payload(encoding: ActorDocument(actor)), to: fields)
+                    isGone ? nil : ActorFilter.project(Payload(encoding: ActorDocument(actor)), to: fields)
             } else if !owned.actors.unreadable.isEmpty || !owned.actors.undeliverable.isEmpty {
                 // Only the shard knows which hibernated actors this program cannot read.
                 text = try? store.listing(of: address, in: owned.id, fields: fields, owned.actors.problem)
@@ -173,6 +173,6 @@ extension HostStore {
         guard let actor = try actor(at: address, in: partition), !actor.isTombstone else { return nil }
         // An undecodable actor is omitted instead of failing the whole list.
         let description = try? ActorDocument(actor, in: partition, self, parking: problem(actor.id))
-        return description.map { ActorFilter.cut(Payload(encoding: $0), to: fields) }
+        return description.map { ActorFilter.project(Payload(encoding: $0), to: fields) }
     }
 }

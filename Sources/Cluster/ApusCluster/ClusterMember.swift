@@ -266,7 +266,7 @@ package final class ClusterMember: Sendable {
     /// Returns the routing changes after `version`, waiting up to `limit` for a change. Returns the full
     /// routing map if `version` is nil, and nil if this node has no map yet.
     package func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? {
-        await control.maps.routes(after: version, within: limit, teller: service.me)
+        await control.maps.routes(after: version, within: limit, sourceNode: service.me)
     }
 
     /// Renews the certificates in `directory` when they are due, until the member stops.

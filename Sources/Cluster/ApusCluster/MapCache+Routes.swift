@@ -11,7 +11,7 @@ extension MapCache {
 
     /// Returns the routing changes after `version`, waiting up to `limit` for a change. Returns the full
     /// routing map if `version` is nil, and nil if there is no map yet.
-    func routes(after version: UInt64?, within limit: Duration, teller: NodeID) async -> RoutingMap? {
+    func routes(after version: UInt64?, within limit: Duration, sourceNode: NodeID) async -> RoutingMap? {
         if limit > .zero {
             let id = registerRouteWaiter()
             let timer = Task { [self] in
@@ -26,7 +26,7 @@ extension MapCache {
             }
             timer.cancel()
         }
-        return routeIndex.withLock { $0.index.routes(after: version, teller: teller) }
+        return routeIndex.withLock { $0.index.routes(after: version, sourceNode: sourceNode) }
     }
 
     private func registerRouteWaiter() -> UInt64 {

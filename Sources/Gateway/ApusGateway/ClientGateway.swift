@@ -221,7 +221,7 @@ package final class ClientGateway: Sendable {
 final class ConnectionRegistry: Sendable {
     private struct State {
         var channels: [ObjectIdentifier: any Channel] = [:]
-        var emptied: EventLoopPromise<Void>?
+        var emptyPromise: EventLoopPromise<Void>?
     }
 
     private let limit: Int
@@ -247,8 +247,8 @@ final class ConnectionRegistry: Sendable {
         let promise = state.withLock { state -> EventLoopPromise<Void>? in
             state.channels[id] = nil
             guard state.channels.isEmpty else { return nil }
-            defer { state.emptied = nil }
-            return state.emptied
+            defer { state.emptyPromise = nil }
+            return state.emptyPromise
         }
         promise?.succeed()
     }
@@ -259,7 +259,7 @@ final class ConnectionRegistry: Sendable {
     func whenEmpty(on loop: any EventLoop) -> EventLoopFuture<Void> {
         let promise = loop.makePromise(of: Void.self)
         let isEmpty = state.withLock { state in
-            if !state.channels.isEmpty { state.emptied = promise }
+            if !state.channels.isEmpty { state.emptyPromise = promise }
             return state.channels.isEmpty
         }
         if isEmpty { promise.succeed() }

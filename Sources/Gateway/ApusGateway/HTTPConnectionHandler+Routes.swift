@@ -49,10 +49,10 @@ extension HTTPConnectionHandler {
             answer(HTTPAnswer(error))
         case .success(.page(let path)):
             let page = gateway.configuration.servesInspector ? InspectorPage.all[path] : nil
-            answer(page.map(HTTPAnswer.init) ?? HTTPAnswer(HTTPRoute.nothing))
+            answer(page.map(HTTPAnswer.init) ?? HTTPAnswer(HTTPRoute.notFoundRefusal))
         case .success(.document(let path)):
             guard let document = gateway.configuration.documents[path] else {
-                return answer(HTTPAnswer(HTTPRoute.nothing))
+                return answer(HTTPAnswer(HTTPRoute.notFoundRefusal))
             }
             fetch { _ in Payload(await document.make()) }
         case .success(.actor(let address, let definition, let values)):
@@ -249,7 +249,7 @@ extension HTTPConnectionHandler {
             administer(exchange, "audit", isChange: false, needs: .operate) { _ in
                 trail?.last(limit) ?? Payload("{\"entries\":[]}")
             }
-        default: answer(HTTPAnswer(HTTPRoute.nothing))
+        default: answer(HTTPAnswer(HTTPRoute.notFoundRefusal))
         }
     }
 

@@ -73,7 +73,7 @@ final class HTTPExchange {
         lastEventID = head.headers.first(name: "last-event-id")
         trace = Self.trace(head.headers)
         var credentials = peer
-        credentials.show(Self.accessToken(head))
+        credentials.setToken(Self.accessToken(head))
         self.credentials = credentials
         expectsContinue = head.headers.first(name: "expect")?.lowercased() == "100-continue"
         isEventSource = head.method == .GET && head.headers.first(name: "accept") == "text/event-stream"

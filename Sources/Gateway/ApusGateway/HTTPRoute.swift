@@ -65,7 +65,7 @@ package enum HTTPRoute: Hashable, Sendable {
         switch (String(segments[0]), segments.count) {
         case ("webhooks", 3):
             guard let kind = segments[1].percentDecoded, let name = segments[2].percentDecoded else {
-                throw Self.nothing
+                throw Self.notFoundRefusal
             }
             self = .webhook(kind: kind, name: name)
         case ("api", 2): self = try Self.readOnly(.document("/" + segments.joined(separator: "/")), method)
@@ -82,7 +82,7 @@ package enum HTTPRoute: Hashable, Sendable {
             let target = ActorRouteParser(method: method, query: query)
             self = try target.parseV2Path(kind: segments[2], key: segments[3], segments[4...])
         case ("access", 2):
-            guard let name = segments[1].percentDecoded?.nonEmpty else { throw Self.nothing }
+            guard let name = segments[1].percentDecoded?.nonEmpty else { throw Self.notFoundRefusal }
             self = try Self.choose(["DELETE": .access(.revoke(name))], method)
         case ("limits", _):
             self = .limits(try LimitRoute(method: method, path: path, query: query))
@@ -96,12 +96,12 @@ package enum HTTPRoute: Hashable, Sendable {
             self = try Self.choose(["DELETE": .cluster(.revokeToken(String(segments[2])))], method)
         case _ where InspectorPage.all[String(path)] != nil:
             self = try Self.readOnly(.page(String(path)), method)
-        default: self = try Self.choose(Self.fixed[segments.joined(separator: "/")] ?? [:], method)
+        default: self = try Self.choose(Self.staticRoutes[segments.joined(separator: "/")] ?? [:], method)
         }
     }
 
     /// The routes without parameters, by path and method.
-    private static let fixed: [String: [String: HTTPRoute]] = [
+    private static let staticRoutes: [String: [String: HTTPRoute]] = [
         "healthz": ["GET": .health], "readyz": ["GET": .readiness], "status": ["GET": .status],
         "metrics": ["GET": .metrics], "connect": ["GET": .connect], "whoami": ["GET": .whoami],
         "mcp": ["POST": .mcp], "actors/attributes": ["GET": .attributes],
@@ -121,7 +121,7 @@ package enum HTTPRoute: Hashable, Sendable {
         let allow = ["GET", "HEAD", "POST", "PUT", "DELETE"].filter {
             routes[$0 == "HEAD" ? "GET" : $0] != nil
         }
-        throw allow.isEmpty ? nothing : notAllowed(method, allow)
+        throw allow.isEmpty ? notFoundRefusal : notAllowed(method, allow)
     }
 
     /// Whether the route needs no token and accepts any host, because it reveals nothing or authenticates
@@ -169,7 +169,7 @@ package enum HTTPRoute: Hashable, Sendable {
         return segments
     }
 
-    static let nothing = Refusal(
+    static let notFoundRefusal = Refusal(
         error: ActorError(.routeNotFound, "no route matches this path"))
 
     /// Parses the path after `/backup`.
@@ -182,7 +182,7 @@ package enum HTTPRoute: Hashable, Sendable {
         }
         guard segments.count == 2, let partition = segments.first.flatMap({ UInt32($0) }),
             let piece = segments.last.flatMap({ UInt32($0) })
-        else { throw nothing }
+        else { throw notFoundRefusal }
         guard method == "GET" else { throw notAllowed(method, ["GET"]) }
         return .read(PartitionID(rawValue: partition), piece: Int(piece))
     }

@@ -103,7 +103,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         let remains = session.end()
         for token in remains.requests { gateway.service.abandon(token) }
         for subscription in remains.subscriptions { gateway.service.unsubscribe(subscription) }
-        for question in mapRequests.values { question.cancel() }
+        for mapRequest in mapRequests.values { mapRequest.cancel() }
         mapRequests = [:]
         for channel in channels.values { channel.close() }
         channels = [:]
@@ -176,7 +176,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     private func perform(_ frame: ClientFrame, bytes: Int) {
         if case .hello(_, _, let token) = frame, !session.hasReceivedHello {
-            credentials.show(token)
+            credentials.setToken(token)
             // Mark the token as accepted now, so that its expiry also closes an idle connection.
             let then = { [self] (_: KindDecision) in credentials.noteAccepted(ifValidAt: gateway.access) }
             awaitsAuth = gateway.access.awaitKey(for: credentials, reply: inbox.authCallback(for: self, then))
@@ -211,7 +211,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     private func renew(_ token: String, id: UInt64) {
         var renewed = credentials
-        renewed.show(token)
+        renewed.setToken(token)
         let then = { [self] (_: KindDecision) in
             append(gateway.access.renew(&credentials, as: renewed, id: id))
         }
@@ -278,14 +278,14 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         if outputFrames > 0 { flush() }
     }
 
-    private func requestMap(_ id: UInt64, _ question: ClusterOperation) {
+    private func requestMap(_ id: UInt64, _ mapRequest: ClusterOperation) {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         if !gateway.access.rejects(credentials) { credentials.noteAccepted() }
         mapRequests[id] = Task { [inbox, credentials, access = gateway.access, cluster = gateway.cluster] in
             let result: Result<Payload, ActorError>
             do throws(ActorError) {
                 _ = try access.caller(credentials)
-                result = .success(try await cluster.perform(question, .null))
+                result = .success(try await cluster.perform(mapRequest, .null))
             } catch { result = .failure(error) }
             inbox.post(.map(id: id, result), to: receiver)
         }

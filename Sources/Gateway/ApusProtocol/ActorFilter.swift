@@ -137,7 +137,7 @@ public struct ActorFilter: Hashable, Sendable {
     }
 
     /// Reduces a description to the address and `fields`. An empty set keeps all fields.
-    package static func cut(_ description: Payload, to fields: Set<String>) -> Payload {
+    package static func project(_ description: Payload, to fields: Set<String>) -> Payload {
         fields.isEmpty
             ? description
             : .object(description.members(["kind", "key"] + fieldNames.filter(fields.contains)))
@@ -145,7 +145,9 @@ public struct ActorFilter: Hashable, Sendable {
 
     /// Returns up to `limit` matching actors of a page, with the cursor for the next page. `now` is in
     /// microseconds since 1970.
-    package func pick(from document: Payload, limit: Int, now: UInt64) throws(ActorError) -> ActorPage {
+    package func selectMatches(
+        from document: Payload, limit: Int, now: UInt64
+    ) throws(ActorError) -> ActorPage {
         // Formatted times have a fixed width, so they sort chronologically.
         let latest = olderSeconds.flatMap { $0 > 0 ? $0 : nil }.map {
             (now - min(now / 1_000_000, $0) * 1_000_000).instant.text ?? ""
@@ -155,7 +157,7 @@ public struct ActorFilter: Hashable, Sendable {
         while found.actors.count < limit, let (address, description) = rest.popFirst() {
             found.next = SearchPosition(address: address)
             guard !leavesOut || matches(description["run"], latest: latest) else { continue }
-            found.actors.append((address, Self.cut(description, to: fields)))
+            found.actors.append((address, Self.project(description, to: fields)))
         }
         (found.hasMore, found.olderSeconds) = (page.hasMore || !rest.isEmpty, olderSeconds)
         if !found.hasMore { found.next = nil }

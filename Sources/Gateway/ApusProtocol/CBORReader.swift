@@ -76,9 +76,9 @@ package struct CBORReader {
         let head = try byte()
         let argument = try argument(head & 0x1F)
         switch head >> 5 {
-        case 0: JSONWriter.append(integer: try definite(argument), to: &json)
+        case 0: JSONWriter.append(integer: try requireDefinite(argument), to: &json)
         case 1:
-            let rest = try definite(argument)
+            let rest = try requireDefinite(argument)
             guard rest < .max else { throw error(.unsupported("number below -2^64")) }
             json.append(UInt8(ascii: "-"))
             JSONWriter.append(integer: rest + 1, to: &json)
@@ -89,18 +89,18 @@ package struct CBORReader {
         case 6:
             // Tags can be nested, so they count toward the depth limit.
             guard depth < JSONScanner.depthMax else { throw error(.tooDeep) }
-            _ = try definite(argument)
+            _ = try requireDefinite(argument)
             try value(depth: depth + 1)
-        default: try simple(head & 0x1F, argument)
+        default: try appendSimpleValue(head & 0x1F, argument)
         }
     }
 
-    private func definite(_ argument: UInt64?) throws(CBORError) -> UInt64 {
+    private func requireDefinite(_ argument: UInt64?) throws(CBORError) -> UInt64 {
         guard let argument else { throw error(.unsupported("with an invalid length")) }
         return argument
     }
 
-    private mutating func simple(_ information: UInt8, _ argument: UInt64?) throws(CBORError) {
+    private mutating func appendSimpleValue(_ information: UInt8, _ argument: UInt64?) throws(CBORError) {
         switch (information, argument) {
         case (20, _): JSONWriter.append(raw: "false", to: &json)
         case (21, _): JSONWriter.append(raw: "true", to: &json)
@@ -125,7 +125,7 @@ package struct CBORReader {
         while !isAtBreak {
             let head = try byte()
             guard head >> 5 == major else { throw error(.unsupported("string chunk of the wrong type")) }
-            joined += try take(try definite(try self.argument(head & 0x1F)))
+            joined += try take(try requireDefinite(try self.argument(head & 0x1F)))
         }
         index += 1
         return joined

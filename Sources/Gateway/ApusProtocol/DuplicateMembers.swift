@@ -23,7 +23,7 @@ package enum DuplicateMembers {
             case UInt8(ascii: "{"): starts.append(names.count)
             case UInt8(ascii: "}"):
                 let start = starts.popLast() ?? 0
-                if let name = repeated(among: names[start...], in: json) {
+                if let name = firstDuplicate(among: names[start...], in: json) {
                     return JSONError(reason: .duplicateMember, offset: name.lowerBound)
                 }
                 names.removeLast(names.count - start)
@@ -34,7 +34,7 @@ package enum DuplicateMembers {
         return nil
     }
 
-    private static func repeated(
+    private static func firstDuplicate(
         among names: ArraySlice<Range<Int>>, in json: borrowing Span<UInt8>
     ) -> Range<Int>? {
         guard names.count > 1 else { return nil }

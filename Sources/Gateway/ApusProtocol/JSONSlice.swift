@@ -136,20 +136,20 @@ package struct JSONSlice: Hashable, Sendable {
     private static func escapedScalar(
         _ index: inout Int, _ end: Int, _ bytes: borrowing Span<UInt8>
     ) -> Unicode.Scalar? {
-        let first = fourDigits(at: index, bytes)
+        let first = hexCodeUnit(at: index, bytes)
         index += 4
         guard 0xD800...0xDBFF ~= first else { return Unicode.Scalar(first) }
         guard index + 6 <= end, bytes[index] == UInt8(ascii: "\\"), bytes[index + 1] == UInt8(ascii: "u")
         else {
             return nil
         }
-        let second = fourDigits(at: index + 2, bytes)
+        let second = hexCodeUnit(at: index + 2, bytes)
         guard 0xDC00...0xDFFF ~= second else { return nil }
         index += 6
         return Unicode.Scalar(0x10000 + (first - 0xD800) << 10 + (second - 0xDC00))
     }
 
-    private static func fourDigits(at index: Int, _ bytes: borrowing Span<UInt8>) -> UInt32 {
+    private static func hexCodeUnit(at index: Int, _ bytes: borrowing Span<UInt8>) -> UInt32 {
         (index..<(index + 4)).reduce(0) { $0 << 4 | (JSONScanner.hexValue(bytes[$1]) ?? 0) }
     }
 }

@@ -43,7 +43,7 @@ package struct RoutingMap: Hashable, Sendable {
 
     package var cluster: ClusterID
     /// The node that sent this map.
-    package var teller: NodeID
+    package var sourceNode: NodeID
     /// The version of the partition map that this map reflects.
     package var version: UInt64
     package var ring: HashRing
@@ -51,10 +51,11 @@ package struct RoutingMap: Hashable, Sendable {
     package var entries: [Entry]
 
     package init(
-        cluster: ClusterID, teller: NodeID, version: UInt64, ring: HashRing, nodes: [Node], entries: [Entry]
+        cluster: ClusterID, sourceNode: NodeID, version: UInt64, ring: HashRing, nodes: [Node],
+        entries: [Entry]
     ) {
         self.cluster = cluster
-        self.teller = teller
+        self.sourceNode = sourceNode
         self.version = version
         self.ring = ring
         self.nodes = nodes
@@ -73,7 +74,7 @@ extension RoutingMap {
             [UInt64($0.partition.rawValue), $0.epoch.rawValue, $0.revision, $0.owner?.rawValue ?? 0]
         }
         return .object([
-            "cluster": cluster.description, "node": teller.rawValue, "version": version,
+            "cluster": cluster.description, "node": sourceNode.rawValue, "version": version,
             "partitions": ring.partitionCount, "seed": seed, "nodes": addresses, "entries": rows,
         ])
     }
@@ -96,7 +97,7 @@ extension RoutingMap {
         let seed = try member("seed") { $0.strings.flatMap(words) }
         let count = Int(try member("partitions", \.integer))
         guard let ring = HashRing(partitionCount: count, seed: seed) else { throw .field("seed") }
-        let (teller, version) = try (member("node", nodeID), member("version", \.integer))
+        let (sourceNode, version) = try (member("node", nodeID), member("version", \.integer))
         let nodes: [Node] = try rows("nodes", limit: nodesMax) { row in
             guard row.count == 2, let address = row[1].string, address.utf8.count <= addressBytesMax else {
                 return nil
@@ -111,7 +112,8 @@ extension RoutingMap {
                 revision: numbers[2], owner: nodeID(row[3]))
         }
         return RoutingMap(
-            cluster: cluster, teller: teller, version: version, ring: ring, nodes: nodes, entries: entries)
+            cluster: cluster, sourceNode: sourceNode, version: version, ring: ring, nodes: nodes,
+            entries: entries)
     }
 
     private static func nodeID(_ json: Payload) -> NodeID? {

@@ -48,7 +48,7 @@ struct ChatRecoveryTests {
     @Test(
         "A rejected prompt, tool result or answer is omitted, and the rest is kept",
         arguments: ["BAD", "tool", "answer"])
-    func rejection(prompt: String) async throws {
+    func rejectedContentIsOmitted(prompt: String) async throws {
         let model = ScriptedModel { request in
             if "\(request.messages)".contains("BAD") {
                 throw ModelError(.invalidRequest, "filtered", status: 400)

@@ -23,7 +23,7 @@ struct ChatTests {
     }
 
     @Test("A prompt while busy is queued, and the model does not see it early")
-    func queue() async throws {
+    func promptIsQueuedWhileBusy() async throws {
         let model = echo()
         let node = try await busyNode(model)
         for id in ["2", "3", "4"] { _ = try await node.chat.prompt(Prompt("p\(id)", id: id)) }
@@ -91,7 +91,7 @@ struct ChatTests {
     }
 
     @Test("Retries are finite, each attempt is counted, and the chat stays usable")
-    func retries() async throws {
+    func retriesAreFiniteAndCounted() async throws {
         let model = echo()
         model.fail(with: ModelError(.interrupted, "cut"), afterWords: 1, times: 4)
         let node = try await TestNode(model: model)

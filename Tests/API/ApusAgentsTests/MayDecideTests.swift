@@ -62,7 +62,7 @@ struct MayDecideTests {
     }
 
     @Test("Throwing and asynchronous forms are called, and a wrong signature denies every caller")
-    func forms() async throws {
+    func allMayDecideFormsApply() async throws {
         #expect(try await outcome(Open.self) == "approved")
         #expect(try await outcome(Delegating.self) == "approved")
         #expect(try await outcome(Inherited.self) == "forbidden")

@@ -71,7 +71,7 @@ struct ModelCallTests {
     }
 
     @Test("A tool that needs approval is rejected, because no user could approve it")
-    func approval() async throws {
+    func generateRejectsApprovalTools() async throws {
         let (output, usage, _) = try await run("approval", ScriptedModel())
         #expect(output.contains("only `chat` supports"))
         #expect(usage.attempts == 0)

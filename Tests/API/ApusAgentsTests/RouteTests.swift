@@ -26,7 +26,7 @@ struct RouteTests {
     }
 
     @Test("A user can type past an approval, and then edit, regenerate and delete that message")
-    func editing() async throws {
+    func userEditsMessagePastApproval() async throws {
         let model = ScriptedModel {
             $0.messages.last == .user("Go") ? .call("refund", ["value": 100]) : .text("Fine.")
         }
@@ -49,7 +49,7 @@ struct RouteTests {
     }
 
     @Test("A reload resumes from the start of the answer, and a stop ends every reader")
-    func resume() async throws {
+    func reloadResumesAnswer() async throws {
         let model = ScriptedModel(.text("one two three"))
         model.fail(with: ModelError(.interrupted, "cut"), afterWords: 1)
         model.stall(afterWords: 2)
@@ -77,7 +77,7 @@ struct RouteTests {
     }
 
     @Test("A failed answer ends with an error, and the response has the protocol's header")
-    func failure() async throws {
+    func failedAnswerEndsWithError() async throws {
         let node = try await TestNode(model: ScriptedModel())
         let response = try await HTTP.send(ChatPage(node).call("POST", "", ChatPage.submission("m", "Go")))
         #expect(response.header("x-vercel-ai-ui-message-stream") == "v1")
@@ -99,7 +99,7 @@ struct RouteTests {
     }
 
     @Test("Unsupported requests are rejected with their cause")
-    func rejections() async throws {
+    func unsupportedRequestsNameCause() async throws {
         let node = try await TestNode(model: ScriptedModel())
         let page = ChatPage(node)
         let file: RawJSON = ["id": "m", "role": "user", "parts": [["type": "file"]]]

@@ -7,7 +7,7 @@ import Testing
 @Suite("Tools", .timeLimit(.minutes(2)))
 struct ToolTests {
     @Test("Each kind of failure becomes an error result, and leaves no effect")
-    func failures() async throws {
+    func toolFailuresBecomeErrorResults() async throws {
         var calls =
             ScriptedModel.Reply.call("weather", ["city": "Atlantis"]) + .call("weather", ["town": "Rome"])
         calls = calls + .call("note", ["value": "bad"]) + .call("refund", ["value": 13]) + .call("fly")
@@ -26,7 +26,7 @@ struct ToolTests {
     }
 
     @Test("Calls run in parallel, and their results keep the order of the calls")
-    func parallel() async throws {
+    func parallelResultsKeepOrder() async throws {
         let (arrivals, arrive) = AsyncStream<Void>.makeStream()
         let model = ScriptedModel(.call("meet", ["value": 1]) + .call("meet", ["value": 2]), .text("Met."))
         let node = try await TestNode(model: model) {
@@ -42,7 +42,7 @@ struct ToolTests {
     }
 
     @Test("A turn tool's SQL reaches the next system prompt")
-    func context() async throws {
+    func toolSQLReachesSystemPrompt() async throws {
         let model = ScriptedModel(.call("note", ["value": "likes tea"]), .text("Noted."))
         try await TestNode(model: model).ask("Go")
         #expect(model.requests.map(\.system) == ["Help.", "Help.\n\nlikes tea"])
@@ -62,7 +62,7 @@ struct ToolTests {
     }
 
     @Test("Each call waits for its own decision, across hibernation")
-    func approvals() async throws {
+    func eachCallAwaitsItsDecision() async throws {
         let calls = ScriptedModel.Reply.call("refund", ["value": 100]) + .call("refund", ["value": 200])
         let (model, effects) = (ScriptedModel(calls, .text("Done.")), Effects())
         let node = try await TestNode(model: model) { $0.effects = effects }
@@ -102,7 +102,7 @@ struct ToolTests {
     }
 
     @Test("Tool calls at the same position in a run share an idempotency key only if they are identical")
-    func keys() async throws {
+    func onlyIdenticalCallsShareKeys() async throws {
         let effects = Effects()
         for cents in [1, 2, 1] {
             let refund = ScriptedModel.Reply.call("refund", ["value": RawJSON(integerLiteral: cents)])

@@ -70,7 +70,7 @@ func withClient(
     }
 
     @Test("A14: a user error arrives intact and does not affect the next request")
-    func errors() async throws {
+    func userErrorArrivesIntact() async throws {
         try await withClient { (_, client) async throws in
             let expected = ActorError("out_of_paint", "no \"paint\" left", metadata: ["colour": "blue"])
             await #expect(throws: ClientError.actor(expected)) { try await client.call(counter("a"), "fail") }
@@ -135,7 +135,7 @@ func withClient(
     }
 
     @Test("Each pipelined call executes once and receives one reply")
-    func pipelining() async throws {
+    func pipelinedCallsExecuteOnce() async throws {
         try await withClient { (service, client) async throws in
             let outputs = await withCheckedContinuation { continuation in
                 let all = Outputs()
@@ -238,7 +238,7 @@ func withClient(
     @Test(
         "A63: after a node restart, pending requests are resent and subscriptions are renewed"
     )
-    func restart() async throws {
+    func requestsAreResentAfterRestart() async throws {
         let service = FakeActorService()
         let first = try await startGateway(service)
         let client = client(port: first.port)

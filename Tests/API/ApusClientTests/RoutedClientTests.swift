@@ -19,7 +19,7 @@ private final class TestMap: Sendable {
     /// Publishes a map in which `owner` owns every actor.
     func publish(owner: UInt64, epoch: UInt64, ports: [Int]) {
         let map = RoutingMap(
-            cluster: ClusterID(high: 1, low: 1), teller: NodeID(rawValue: 1), version: epoch,
+            cluster: ClusterID(high: 1, low: 1), sourceNode: NodeID(rawValue: 1), version: epoch,
             ring: HashRing(partitionCount: 1, seed: (1, 2))!,
             nodes: ports.enumerated().map { index, port in
                 RoutingMap.Node(node: NodeID(rawValue: UInt64(index) + 1), address: "127.0.0.1:\(port)")
@@ -61,7 +61,7 @@ private struct TestMember: ClusterAdministration {
         guard case .map(let after, let waitMillis) = operation,
             var map = await map.next(after: after, waits: waitMillis > 0)
         else { throw .notMember }
-        map.teller = NodeID(rawValue: node)
+        map.sourceNode = NodeID(rawValue: node)
         return map.encoded()
     }
 }
@@ -128,7 +128,7 @@ private struct TestMember: ClusterAdministration {
     }
 
     @Test("A client with several seed nodes uses the one that is available")
-    func seeds() async throws {
+    func availableSeedNodeIsUsed() async throws {
         let service = FakeActorService()
         let gone = try await startGateway(service)
         await gone.stop(within: .zero)

@@ -47,7 +47,7 @@ struct AdmissionTests {
     }
 
     @Test("Past the limit, requests fail unsent instead of being sent too late")
-    func overload() {
+    func excessRequestsFailUnsent() {
         let outcome = simulate(arrivalsPerTick: 10, serviceTicks: 50, limitMax: 256)
         #expect(outcome.rejected > 2_000)
         #expect(outcome.waits.count == 12 * 256)
@@ -55,7 +55,7 @@ struct AdmissionTests {
     }
 
     @Test("A cancelled request gives up its place")
-    func cancellation() {
+    func cancelledRequestFreesItsPlace() {
         var admission = Admission(limitMax: 1)
         let first = (1...3).flatMap { admission.arrive($0, timeout: .seconds(30)) }
         admission.cancel(2)

@@ -16,7 +16,7 @@ struct CallTests {
     }
 
     @Test("W11: a step's POST and PATCH carry its idempotency key, which a header replaces")
-    func keys() async throws {
+    func writesCarryIdempotencyKey() async throws {
         try await withWorld { world, url in
             let attempt = StepAttempt(run: [1], path: HistoryPath([.name("charge")]), number: 1)
             let task = StepAttempt.run(attempt) {

@@ -53,7 +53,7 @@ private struct Callers: Registry {
 struct CancellationTests {
     /// Each step times out at about the time of its response, or one of its concurrent calls fails.
     @Test("W15: 1,000 steps all finish, whenever their calls are cancelled", arguments: [false, true])
-    func steps(isGroup: Bool) async throws {
+    func stepsFinishDespiteCancellation(isGroup: Bool) async throws {
         let world = try await OutsideWorldServer.start(port: 0)
         let delay: Int64 = isGroup ? 3 : 59
         world.fail(Fault(path: "/slow/broken", times: -1, status: 500, delayMs: delay))

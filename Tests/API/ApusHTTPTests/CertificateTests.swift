@@ -79,7 +79,7 @@ struct CertificateTests {
     }
 
     @Test("A certificate must name the host; its address is not sufficient", arguments: ["http/1.1", "h2"])
-    func hostnames(protocolName: String) async throws {
+    func certificateMustNameHost(protocolName: String) async throws {
         let cases = [
             "DNS:localhost": true, "DNS:LocalHost,IP:127.0.0.1": true, "IP:127.0.0.1": false,
             "DNS:other.test,IP:127.0.0.1": false, "DNS:other.test": false,
@@ -94,7 +94,7 @@ struct CertificateTests {
     }
 
     @Test("Through a proxy, a certificate must name the URL's host", arguments: ["http/1.1", "h2"])
-    func proxies(protocolName: String) async throws {
+    func proxiedCertificateMustNameHost(protocolName: String) async throws {
         // This form of a loopback address does not bypass the proxy.
         let address = "[::ffff:7f00:1]"
         let cases = [
@@ -113,7 +113,7 @@ struct CertificateTests {
     }
 
     @Test("A wildcard covers exactly one label")
-    func wildcards() {
+    func wildcardCoversOneLabel() {
         let failure = HostnameCheck.Failure(names: ["*.a.test", "*"])
         let hosts = ["x.a.test", "x.a.test.", "a.test", "x.y.a.test", "single"]
         #expect(hosts.map(failure.covers) == [true, true, false, false, false])

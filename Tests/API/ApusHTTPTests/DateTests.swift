@@ -13,13 +13,13 @@ struct DateTests {
     }
 
     @Test("A date is sent as RFC 3339 text")
-    func sending() throws {
+    func dateIsSentAsText() throws {
         let call = try HTTPCall("POST", "http://service.invalid", json: Shipment(due: july))
         #expect(String(decoding: call.body, as: UTF8.self) == #"{"due":"2026-07-01T09:00:00Z"}"#)
     }
 
     @Test("A date is read from text or from a Unix time, and anything else is an error")
-    func reading() throws {
+    func dateIsReadFromTextOrUnixTime() throws {
         for json in ["1782896400", "1782896400.0", "1782896400000", #""2026-07-01T11:00:00+02:00""#] {
             #expect(try due(json) == july, "\(json)")
         }

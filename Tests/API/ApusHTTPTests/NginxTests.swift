@@ -58,7 +58,7 @@ struct NginxTests {
     }
 
     @Test("A response that has arrived is delivered", arguments: ["1.1", "2.0"])
-    func responses(version: String) async throws {
+    func arrivedResponseIsDelivered(version: String) async throws {
         try await withNginx(version) { (server) async throws in
             let whole = try await server.send("GET", "/page.html")
             // nginx weakens the entity tag of a response that it compresses.

@@ -33,7 +33,7 @@ struct SecureListenerTests {
     }
 
     @Test("The listener reloads a renewed certificate and ignores invalid files")
-    func renewal() async throws {
+    func listenerReloadsCertificate() async throws {
         let (first, second) = (try TestCertificate(), try TestCertificate())
         defer { for identity in [first, second] { identity.end() } }
         let folder = FileManager.default.temporaryDirectory.appendingPathComponent(

@@ -24,7 +24,7 @@ struct StreamTests {
     }
 
     @Test("A stream that is cut or falls silent delivers its data and then fails", arguments: [true, false])
-    func interrupted(isCut: Bool) async throws {
+    func cutStreamDeliversDataThenFails(isCut: Bool) async throws {
         try await withServer { _, response in
             try await response.start()
             try await response.write(firstEvent)
@@ -41,7 +41,7 @@ struct StreamTests {
     }
 
     @Test("A body that is larger than the buffers reaches a late reader whole, in bounded chunks")
-    func backpressure() async throws {
+    func lateReaderReceivesWholeBody() async throws {
         let (block, count) = ([UInt8](repeating: 7, count: 1 << 20), 12)
         try await withServer { _, response in
             try await response.start()
@@ -69,7 +69,7 @@ struct StreamTests {
     }
 
     @Test("Events are the same for every line ending and chunk size", arguments: ["\n", "\r\n", "\r"])
-    func parsing(lineEnding: String) throws {
+    func eventsAreIndependentOfChunking(lineEnding: String) throws {
         let lines = [
             "\u{FEFF}data:caf\u{E9}", ": comment", "data:  two", "", "event: unused", "", "event: tick",
             "id: 7",

@@ -33,7 +33,7 @@ private final class Echo: ChannelInboundHandler {
 @Suite("HTTPS calls", .timeLimit(.minutes(1)))
 struct TLSTests {
     @Test("Calls reuse connections to a trusted server and reject an untrusted one")
-    func calls() async throws {
+    func onlyTrustedServersAreCalled() async throws {
         let identity = try TestCertificate()
         defer { identity.end() }
         let certificate = try ServerCertificate(chain: identity.file, key: identity.keyFile)

@@ -67,7 +67,7 @@ struct TransportTests {
     }
 
     @Test("A compressed response is decompressed, and the size limit applies to the result")
-    func compression() async throws {
+    func limitAppliesAfterDecompression() async throws {
         // The letter "a" repeated 1,000 times, compressed with gzip.
         let gzip = Array(try #require(Data(base64Encoded: "H4sIAAAAAAACA0tMHAWjYBQMdwAAA9o4mugDAAA=")))
         try await withServer {
@@ -91,7 +91,9 @@ struct TransportTests {
             (200, "deflate", "eJxLTAIAASYAxA==", "ab"), (200, "deflate", "S0wCAA==", "ab"),
             (200, "gzip", "YWI=", nil), (200, "gzip", "H4sIAAAAAAACA0tMAgBtSIOeAg==", nil),
         ] as [(Int, String, String, String?)])
-    func codings(status: Int, coding: String, base64: String, expected: String?) async throws {
+    func validCompressedBodiesAreDelivered(
+        status: Int, coding: String, base64: String, expected: String?
+    ) async throws {
         let body = Array(try #require(Data(base64Encoded: base64)))
         try await withServer {
             try await $1.send(status, headers: ["Content-Encoding": coding], body: body)

@@ -48,7 +48,7 @@ struct OpenAIDecoderTests {
     }
 
     @Test("Content in parts, fragments of signed reasoning and separately counted tokens are kept")
-    func dialects() throws {
+    func providerDialectsKeepAllContent() throws {
         let deltas =
             [
                 #"{"content":[{"type":"thinking","thinking":[{"text":"t"}]},{"type":"text","text":"1"}]}"#,
@@ -67,7 +67,7 @@ struct OpenAIDecoderTests {
     }
 
     @Test("Interleaved calls are assembled by index")
-    func interleaved() throws {
+    func interleavedCallsAreAssembled() throws {
         let response = try calls(
             #"{"index":0,"id":"a","function":{"name":"f","arguments":"{"}}"#,
             #"{"index":1,"id":"b","function":{"name":"g"}}"#,
@@ -113,7 +113,7 @@ struct OpenAIDecoderTests {
     }
 
     @Test("Errors under status 200 and incomplete streams fail the attempt")
-    func failures() {
+    func streamErrorsFailTheAttempt() {
         let cases: [([String], ModelError.Code)] = [
             ([#"{"error":{"message":"oops","type":"server_error"}}"#], .unavailable),
             ([#"[{"error":{"code":429,"message":"slow down"}}]"#], .rateLimited),

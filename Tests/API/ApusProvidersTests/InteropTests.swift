@@ -65,7 +65,7 @@ struct InteropTests {
 @Suite("MCP sessions", .timeLimit(.minutes(2)))
 struct MCPSessionTests {
     @Test("The client renews credentials, resumes a closed stream, and cancels an abandoned call")
-    func resumption() async throws {
+    func clientRenewsResumesAndCancels() async throws {
         let (messages, received) = AsyncStream.makeStream(of: RawJSON.self)
         let server = try await StubHTTPServer { request, response in
             guard request.headers["authorization"] == "new" else { return try await response.send(401) }

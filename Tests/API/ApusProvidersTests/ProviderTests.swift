@@ -121,7 +121,7 @@ struct ProviderTests {
     }
 
     @Test("Each failure is one request, and carries its retry advice", arguments: API.allCases)
-    func failures(api: API) async throws {
+    func failuresCarryRetryAdvice(api: API) async throws {
         let cases: [(ScriptedReply, ModelError.Code, RetryAdvice)] = [
             (ScriptedReply(status: 429, headers: ["Retry-After": "7"]), .rateLimited, .after(.seconds(7))),
             (ScriptedReply(status: 529), .unavailable, .byPolicy),
@@ -172,7 +172,7 @@ struct ProviderTests {
     }
 
     @Test("A comment in the stream counts as progress")
-    func comments() async throws {
+    func commentCountsAsProgress() async throws {
         let server = try await StubHTTPServer {
             try await $1.send(
                 headers: ["Content-Type": "text/event-stream"], body: Array(": working\n\n".utf8))
@@ -201,7 +201,7 @@ struct ProviderTests {
     }
 
     @Test("Cancellation ends a stalled call", arguments: API.allCases)
-    func cancellation(api: API) async throws {
+    func cancellationEndsStalledCall(api: API) async throws {
         try await withScriptedServer { server in
             server.enqueue(ScriptedReply(fault: .stall, afterPieces: 1))
             let (texts, text) = AsyncStream.makeStream(of: Void.self)

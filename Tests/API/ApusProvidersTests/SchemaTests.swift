@@ -29,7 +29,7 @@ struct SchemaTests {
     }
 
     @Test("A schema has the cases of enumerations, recursion and descriptions")
-    func exact() {
+    func derivedSchemaIsExact() {
         let schema = TypedSchema(Job.self)
         let fields = schema.json["properties"]
         #expect(schema.problem == nil)
@@ -44,7 +44,7 @@ struct SchemaTests {
     }
 
     @Test("A type that validates its fields needs an example")
-    func validating() {
+    func validatingTypeNeedsExample() {
         #expect(TypedSchema([Payment].self).problem?.contains("schemaExample") == true)
         let schema = TypedSchema(DescribedPayment.self)
         #expect(schema.problem == nil)
@@ -52,7 +52,7 @@ struct SchemaTests {
     }
 
     @Test("Arguments that decoding would ignore or misread are rejected with their cause")
-    func violations() throws {
+    func misreadArgumentsAreRejected() throws {
         let schema = TypedSchema(Job.self)
         try schema.validate(#"{"priority":"low","due":null,"term":{"number":{"value":1}}}"#)
         for (member, cause) in [

@@ -47,7 +47,7 @@ struct VocabularyTests {
     }
 
     @Test("A type that is not an object is wrapped, and a truncated call is never decoded")
-    func wrapping() throws {
+    func nonObjectTypeIsWrapped() throws {
         let schema = TypedSchema([Int].self)
         #expect(schema.json["properties"]?["value"]?["type"] == "array")
         #expect(try schema.decode(#"{"value":[1]}"#) == [1])
@@ -57,7 +57,7 @@ struct VocabularyTests {
     }
 
     @Test("Provider errors are classified, with the retry advice of the official clients")
-    func errors() {
+    func providerErrorsAreClassified() {
         let cases: [(Int, String, [String: String], ModelError.Code, RetryAdvice)] = [
             (429, #"{"error":{"code":"insufficient_quota"}}"#, [:], .quotaExceeded, .never),
             (429, "", ["retry-after-ms": "1500"], .rateLimited, .after(.milliseconds(1_500))),

@@ -78,7 +78,7 @@ struct AuthoringTests {
     private static let start = Date(timeIntervalSince1970: 1_800_000_000)
 
     @Test("Dates keep their full precision in inputs, state, results and events")
-    func dates() async throws {
+    func datesKeepFullPrecision() async throws {
         let node = try await TestNode(Practice(), startingAt: Self.start)
         let at = Self.start + 86_400.123_456_7
         let appointment = node.client.appointment("a")
@@ -103,7 +103,7 @@ struct AuthoringTests {
             9_500_000_000_000_003,
             .max,
         ] as [UInt64])
-    func times(micros: UInt64) throws {
+    func timestampRoundTrips(micros: UInt64) throws {
         let time = Timestamp(rawValue: micros)
         if micros < 9_007_199_254_740_992 { #expect(Timestamp(Date(time)) == time) }
         #expect(try JSONDecoder().decode([Timestamp].self, from: try JSONEncoder().encode([time])) == [time])
@@ -139,7 +139,7 @@ struct AuthoringTests {
             (#"{"at":0,"By":1,"reasons":[]}"#, #"the field "by" is missing; is "By" a misspelling?"#),
             (#"[]"#, "the value must be an object, not []"),
         ] as [(String, String?)])
-    func mismatches(input: String, sentence: String?) async throws {
+    func validationErrorNamesField(input: String, sentence: String?) async throws {
         let node = try await TestNode(Practice())
         let appointment = node.client.appointment("a")
         var said: String?

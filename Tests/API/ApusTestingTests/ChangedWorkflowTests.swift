@@ -76,7 +76,7 @@ struct ChangedWorkflowTests {
     @Test(
         "A renamed step keeps the key of its attempt, and new runs use the new name",
         arguments: [true, false])
-    func rename(isRecorded: Bool) async throws {
+    func renamedStepKeepsItsKey(isRecorded: Bool) async throws {
         let (node, key) = try await startHanging()
         if isRecorded { try await node.change(to: renamed) } else { try node.deploy(.init(renamed)) }
         #expect(try await node.settled().state.notes == [key])
@@ -217,7 +217,7 @@ struct ChangedWorkflowTests {
     }
 
     @Test("Without a deploy, a divergence is blamed on nondeterminism")
-    func advice() async throws {
+    func divergenceSuggestsNondeterminism() async throws {
         let node = try await Node.running { workflow in
             try await workflow.step("\(UUID())") {}
             try await workflow.sleep("pause", for: .days(1))
@@ -230,7 +230,7 @@ struct ChangedWorkflowTests {
     @Test(
         "Replaying after each operation does not change a deterministic workflow",
         .replayingAfterEachOperation)
-    func deterministic() async throws {
+    func replayKeepsDeterministicWorkflow() async throws {
         let node = try await Node.running { workflow in
             let ids = try await workflow.step("list") { Set(["a", "b", "c"]) }
             try await workflow.turn("secret") { _ in UUID() }
@@ -254,7 +254,7 @@ struct ChangedWorkflowTests {
     @Test(
         "Replaying after each operation names the nondeterministic operation",
         arguments: ["turn", "name", "send"])
-    func nondeterministic(place: String) async throws {
+    func replayNamesNondeterministicOperation(place: String) async throws {
         let test = try #require(Test.current)
         try await withKnownIssue {
             try await ReplayingTrait.replayingAfterEachOperation.provideScope(for: test, testCase: nil) {

@@ -62,7 +62,7 @@ enum NearlyRight {
 struct NearMissTests {
     #if os(Linux)
     @Test("Each ignored declaration is reported, and no correct one")
-    func list() throws {
+    func ignoredDeclarationsAreReported() throws {
         let registry = NearlyRight.Kinds()
         let found = NearMisses.all(in: registry, kinds: try RegistryReader.kinds(of: registry))
         #expect(

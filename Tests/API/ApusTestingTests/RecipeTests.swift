@@ -30,7 +30,7 @@ struct RecipeTests {
     private let effects: EffectList<String> = EffectList()
 
     @Test("Debouncing acts after a pause, and once a minute during a burst")
-    func debouncing() async throws {
+    func debouncingActsAfterPause() async throws {
         let node = try await TestNode(Program(effects))
         for edit in 1...17 {
             try await node.client.indexer("a").send("\(edit)", to: \.edits)
@@ -43,7 +43,7 @@ struct RecipeTests {
     }
 
     @Test("A run ends with its work or at its deadline", arguments: ["paid", "failing", "late"])
-    func deadline(outcome: String) async throws {
+    func runEndsByItsDeadline(outcome: String) async throws {
         let node = try await TestNode(Program(effects))
         let booking = node.client.booking("a")
         if outcome == "failing" { node.fail(step: "confirm", with: Unretryable("sold out")) }

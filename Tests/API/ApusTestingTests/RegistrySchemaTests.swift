@@ -72,7 +72,7 @@ final class RegistrySchemaTests {
     }
 
     @Test("Each breaking change is explained once, and leaves the file unchanged")
-    func breaking() async throws {
+    func breakingChangesAreExplained() async throws {
         struct Empty: Registry {}
         let original = Program<Original, Mail>(holder: Holder(migrations: ["CREATE TABLE a (x)"]))
         try await expect(original)
@@ -87,7 +87,7 @@ final class RegistrySchemaTests {
     }
 
     @Test("Declared and compatible changes pass, and become part of the file")
-    func compatible() async throws {
+    func compatibleChangesAreRecorded() async throws {
         try await expect(Program<Original, Mail>())
         try await expect(Program<Careful, Inbox>())
         try await expect(Program<Migrated, Inbox>())
@@ -95,7 +95,7 @@ final class RegistrySchemaTests {
     }
 
     @Test("An ignored declaration and a damaged file fail the check")
-    func invalid() async throws {
+    func invalidSchemaInputFailsCheck() async throws {
         struct Misplaced: DurableActor { let propertyChanges: [PropertyChange] = [.removed("a")] }
         struct Kinds: Registry { let kind: Misplaced = Misplaced() }
         try await expect(Kinds(), "`propertyChanges` would be ignored")

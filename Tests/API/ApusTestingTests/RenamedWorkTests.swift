@@ -77,7 +77,7 @@ private struct Careless: Registry { let ticket = Stripped(), sender = Sender() }
 @Suite("Renamed and undeliverable work")
 struct RenamedWorkTests {
     @Test("Schedules and messages follow the renames of their kind, action, queue and schedule")
-    func declared() async throws {
+    func storedWorkFollowsRenames() async throws {
         let old = try await TestNode(Original())
         try await old.client.ticket("a").arm()
         let node = try await old.deploy(switchingTo: Careful())
@@ -90,7 +90,7 @@ struct RenamedWorkTests {
     }
 
     @Test("A former name cannot bypass authorize, or be used by another kind")
-    func ambiguity() throws {
+    func formerNamesAreUnambiguous() throws {
         struct Both: Registry { let issue = Renamed(), ticket = Ticket() }
         #expect(throws: EvolutionError.self) { try RegistryReader.kinds(of: Both()) }
         guard case .synchronous(let allows)? = try RegistryReader.kinds(of: Careful())[0].authorize else {

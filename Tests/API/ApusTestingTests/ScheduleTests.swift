@@ -101,7 +101,7 @@ struct ScheduleTests {
     }
 
     @Test("A50: a 02:30 schedule fires once a day across a DST change", .crashingAfterEachRecord)
-    func nightly() async throws {
+    func nightlyScheduleFiresOnceAcrossDST() async throws {
         let node = try await node()
         let clerk = node.client.clerk("a")
         try await clerk.everyNight("Europe/Berlin")
@@ -114,7 +114,7 @@ struct ScheduleTests {
     }
 
     @Test("A50: an asynchronous action also commits once per firing", .crashingAfterEachRecord)
-    func asynchronous() async throws {
+    func asyncActionCommitsOncePerFiring() async throws {
         let node = try await node()
         let clerk = node.client.clerk("a")
         try await clerk.watch()
@@ -158,7 +158,7 @@ struct ScheduleTests {
             ("often", "at least one second"), ("twins", "give each schedule a name"),
             ("many", "at most 1000 schedules"),
         ])
-    func refused(_ mistake: String, _ reason: String) async throws {
+    func invalidScheduleFailsItsTurn(_ mistake: String, _ reason: String) async throws {
         let node = try await node()
         let clerk = node.client.clerk("a")
         _ = try await clerk.notes()

@@ -45,7 +45,7 @@ struct StateCodingTests {
     }
 
     @Test("An unread property follows its element through edits, moves and removals")
-    func elements() throws {
+    func unreadPropertyFollowsItsElement() throws {
         let list = "{'open':[\(item("a", 1)),\(item("b", 2)),\(item("c", 3))]}"
         #expect(try tags(list) { $0.open.reverse() } == ["c3", "b2", "a1"])
         #expect(try tags(list) { $0.open[1] = Item(name: "z", count: 5) } == ["a1", "z2", "c3"])
@@ -64,7 +64,7 @@ struct StateCodingTests {
     }
 
     @Test("Unread properties survive in dictionaries, sets and enums, with their exact text")
-    func containers() throws {
+    func unreadPropertiesSurviveInContainers() throws {
         let stored = """
             {'byName':{'a':\(item("a", 1)),'b':\(item("b", 2))},'old':[1.50E+000,18446744073709551617],\
             'slot':{'item':{'_0':\(item("c", 3))}},'unique':[\(item("d", 4)),\(item("e", 5))]}
@@ -114,7 +114,7 @@ struct StateCodingTests {
     }
 
     @Test("Migrations start at the stored version, and never overwrite a value that they did not read")
-    func migrations() throws {
+    func migrationsStartAtStoredVersion() throws {
         struct First: DurableState { var amount: Int = 0 }
         struct Second: DurableState { var amount: Int = 0 }
         struct Third: DurableState {

@@ -52,7 +52,7 @@ private struct NoMail: Error {}
 @Suite("TestNode")
 struct TestNodeTests {
     @Test("A ten-day campaign completes immediately in virtual time")
-    func campaign() async throws {
+    func campaignCompletesInVirtualTime() async throws {
         let mail = Mail()
         let node = try await TestNode(Shop(mail))
         try await node.client.drip("a").create()
@@ -76,7 +76,7 @@ struct TestNodeTests {
     }
 
     @Test("Workflows produce the same results despite crashes", .crashingAfterEachRecord)
-    func crashes() async throws {
+    func crashesDoNotChangeResults() async throws {
         let mail = Mail()
         let node = try await TestNode(Shop(mail))
         try await node.client.drip("a").create()
@@ -90,7 +90,7 @@ struct TestNodeTests {
     }
 
     @Test("A test can inject step failures and delays")
-    func faults() async throws {
+    func stepFaultsCanBeInjected() async throws {
         let mail = Mail()
         let node = try await TestNode(Shop(mail))
         node.fail(step: "send-welcome", with: NoMail(), times: 2)
@@ -123,7 +123,7 @@ struct TestNodeTests {
     }
 
     @Test("A node that does not become idle reports its pending work")
-    func busy() async throws {
+    func busyNodeReportsPendingWork() async throws {
         let node = try await TestNode(Stuck(), timeout: .milliseconds(50))
         try await node.client.stuck("a").create()
         while !Stuck.hasBegun.load(ordering: .relaxed) { await Task.yield() }
@@ -153,7 +153,7 @@ struct TestClusterTests {
     @Test(
         "Runs continue and turns apply once while nodes are killed and restarted",
         arguments: 1...12 as ClosedRange<UInt64>)
-    func killed(seed: UInt64) async throws {
+    func runsSurviveKilledNodes(seed: UInt64) async throws {
         let mail = Mail()
         let cluster = try await TestCluster(Shop(mail), seed: seed)
         var random = SplitMix64(seed: seed)

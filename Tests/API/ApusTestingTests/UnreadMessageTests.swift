@@ -11,7 +11,7 @@ struct UnreadMessageTests {
             ("help", true, ["unread help true"]), ("help", false, ["failed", "unread help false"]),
             ("poison", true, []),
         ] as [(String, Bool, [String])])
-    func hook(mail: String, completes: Bool, notes: [String]) async throws {
+    func hookTakesUnreadMessages(mail: String, completes: Bool, notes: [String]) async throws {
         let node = try await TestNode.running { workflow in
             guard try await workflow.next("wait", from: \.go).body else { throw Unretryable("no") }
         }

@@ -52,7 +52,7 @@ struct AuthorizeSignatureTests {
     }
 
     @Test("Correct and unrelated methods are accepted")
-    func accepted() throws {
+    func correctSignaturesAreAccepted() throws {
         let kinds: [any DurableActor] = [Open(), Payment(), WithPrivateMethod(), Inherited()]
         #expect(try kinds.map { try read($0).authorize != nil } == [false, false, true, true])
     }

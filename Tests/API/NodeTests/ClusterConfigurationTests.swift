@@ -30,7 +30,9 @@ import Testing
             ("10.0.0.1:1", "0.0.0.0:1", nil, "--advertise"),
             ("10.0.0.1:1", nil, "0.0.0.0:1", "--advertise-clients"),
         ])
-    func refused(_ mesh: String, _ advertised: String?, _ clients: String?, _ part: String) throws {
+    func wildcardAddressesAreRejected(
+        _ mesh: String, _ advertised: String?, _ clients: String?, _ part: String
+    ) throws {
         let cluster = ClusterConfiguration(
             mesh: try Self.address(mesh), advertisedMesh: try advertised.map(Self.address),
             advertisedClients: try clients.map(Self.address))

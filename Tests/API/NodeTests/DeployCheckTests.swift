@@ -50,7 +50,7 @@ private struct Changed: Registry { var shelf = Shelf<Int, NoState>() }
 @Suite("The deploy check against stored data", .timeLimit(.minutes(2)))
 struct DeployCheckTests {
     @Test("The check reports exactly the actors whose data the new program cannot use")
-    func findings() async throws {
+    func checkReportsIncompatibleActors() async throws {
         let directory = NSTemporaryDirectory() + "apus-\(UUID())"
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let node = try await Node.start(

@@ -44,7 +44,7 @@ struct EmbeddedNodeTests {
     }
 
     @Test("A node stops gracefully when its task is cancelled")
-    func cancelled() async throws {
+    func cancellationStopsNodeGracefully() async throws {
         let folder = Self.folder()
         defer { try? FileManager.default.removeItem(atPath: folder) }
         let node = try await ApusNode.start(Shelf(), .init(data: folder, port: 0))
@@ -59,7 +59,7 @@ struct EmbeddedNodeTests {
     }
 
     @Test("Starting throws if the data directory or the port is in use")
-    func errors() async throws {
+    func startFailsIfResourcesAreInUse() async throws {
         let folder = Self.folder()
         defer { try? FileManager.default.removeItem(atPath: folder) }
         let node = try await ApusNode.start(Shelf(), .init(data: folder, port: 0))

@@ -21,7 +21,7 @@ struct JSONLogTests {
     }
 
     @Test("Each line is one JSON object, even with special characters in the message")
-    func lines() throws {
+    func eachLogLineIsOneObject() throws {
         let found = try line("two\nlines, \"quoted\" \u{1B}[31m", ["request": "r-1", "level": "forged"])
         #expect(
             found == [
@@ -31,7 +31,7 @@ struct JSONLogTests {
     }
 
     @Test("Messages logged in a step include its actor, path and attempt")
-    func steps() throws {
+    func stepLogsIncludeTheirContext() throws {
         let address = ActorAddress(kind: try ActorKind("order"), key: try ActorKey(["o-1"]))
         let attempt = StepAttempt(run: [1], path: HistoryPath([.name("charge")]), number: 2, of: address)
         let found = try StepAttempt.run(attempt) { try line("paid", nil) }

@@ -114,7 +114,7 @@ struct MCPServerTests {
     }
 
     @Test("A malformed request gets an error that names the cause")
-    func malformed() async throws {
+    func malformedRequestNamesCause() async throws {
         let current = [("MCP-Protocol-Version", "2026-07-28"), ("Mcp-Method", "tools/call")]
         let named = request("tools/call", #""name":"tally_count",\#(Self.meta)"#)
         let cases: [(body: String, headers: [(String, String)], status: Int, hint: String)] = [

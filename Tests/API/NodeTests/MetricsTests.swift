@@ -27,7 +27,7 @@ private struct Press: Registry {
 @Suite("Node metrics")
 struct MetricsTests {
     @Test("Runs and waiting messages of actors that are not in memory are counted")
-    func hibernated() async throws {
+    func hibernatedActorsAreCounted() async throws {
         let folder = NSTemporaryDirectory() + "apus-metrics-\(UUID())"
         defer { try? FileManager.default.removeItem(atPath: folder) }
         var node = try await ApusNode.start(Press(), .init(data: folder, port: 0))
@@ -50,7 +50,7 @@ struct MetricsTests {
     }
 
     @Test("Failures of steps are counted at /metrics")
-    func failures() async throws {
+    func stepFailuresAreCounted() async throws {
         let folder = FileManager.default.temporaryDirectory.appendingPathComponent("apus-metrics-\(UUID())")
             .path
         defer { try? FileManager.default.removeItem(atPath: folder) }

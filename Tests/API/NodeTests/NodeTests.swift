@@ -114,7 +114,7 @@ private final class TestNode: Sendable {
 @Suite("A single node with a typed client")
 struct NodeTests {
     @Test("A10 A12 A14: the typed client calls actions and queries and receives their errors")
-    func actions() async throws {
+    func typedClientCallsActions() async throws {
         let node = try await TestNode()
         let client = try node.client()
         #expect(try await client.counter("a").increment(4) == 4)
@@ -175,7 +175,7 @@ struct NodeTests {
     }
 
     @Test("W2 W30 A5: state, queues and sleeping runs survive a restart and hibernation")
-    func restart() async throws {
+    func durableDataSurvivesRestart() async throws {
         let node = try await TestNode(idle: .zero)
         var client = try node.client()
         try await client.counter("a").increment(7)

@@ -177,7 +177,7 @@ struct WebhookTests {
     }
 
     @Test("A webhook responds to verification requests, and chooses its response and its limit")
-    func responses() async throws {
+    func webhookChoosesItsResponse() async throws {
         try await withNode { (provider) async throws in
             let slack = #"{"type":"url_verification","challenge":"c"}"#
             #expect(try await provider.post("account/slack", .slack, slack).text == #"{"challenge":"c"}"#)

@@ -71,7 +71,7 @@ struct ProductTests {
 
     /// A new feature changes the script of every seed, so the failure suggests seeds to add.
     @Test("The fixed seeds use every feature, and crash a cluster")
-    func coverage() throws {
+    func fixedSeedsUseEveryFeature() throws {
         let covered = try Self.fixedSeeds(nodes: 1).flatMap { try Self.featureNames(seed: $0) }
         for feature in Features.all where !covered.contains(feature.name) {
             let name: String = feature.name
@@ -83,7 +83,7 @@ struct ProductTests {
     }
 
     @Test("A seed always generates the same script, and the seeds combine every pair of features")
-    func generation() throws {
+    func scriptGenerationIsDeterministic() throws {
         var pairs: Set<[String]> = []
         for seed in UInt64(1)...600 {
             let names = try Self.featureNames(seed: seed)

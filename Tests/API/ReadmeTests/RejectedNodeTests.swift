@@ -6,7 +6,7 @@ import Testing
 @Suite("Compile-time errors")
 struct RejectedNodeTests {
     @Test("A10: a query cannot change anything")
-    func queries() throws {
+    func queryCannotMutate() throws {
         try expectRefusals(
             #"""
             import Apus
@@ -43,7 +43,7 @@ struct RejectedNodeTests {
     }
 
     @Test("W19: a step can change the state only in its commit turn")
-    func effects() throws {
+    func stepMutatesOnlyInCommit() throws {
         try expectRefusals(
             """
             import Apus
@@ -79,7 +79,7 @@ struct RejectedNodeTests {
     }
 
     @Test("W8: a workflow or a turn cannot escape its scope")
-    func escapes() throws {
+    func workflowAndTurnCannotEscape() throws {
         // Escape and ownership errors are diagnosed only after type checking.
         try expectRefusals(
             """
@@ -129,7 +129,7 @@ struct RejectedNodeTests {
     }
 
     @Test("Common beginner mistakes produce helpful compiler errors")
-    func mistakes() throws {
+    func commonMistakesHaveHelpfulErrors() throws {
         try expectRefusals(
             #"""
             import Apus

@@ -63,7 +63,7 @@ struct ActionKeyTests {
     }
 
     @Test("W11: a call from a run has the same key for the same input, and a different key otherwise")
-    func calls() async throws {
+    func callKeyDependsOnInput() async throws {
         let key = try await keyOfCall("A")
         #expect(try await keyOfCall("A", earlier: 1) == key)
         #expect(try await keyOfCall("B") != key)

@@ -195,7 +195,7 @@ struct ActorLifecycleTests {
     }
 
     @Test("A4: a hook that throws on creation leaves nothing behind")
-    func failingHooks() async throws {
+    func failedCreationLeavesNoActor() async throws {
         try await inAllModes(
             expecting: [
                 "user.unlucky", "actor.not_found", "internal.internal_error", "actor.not_found",

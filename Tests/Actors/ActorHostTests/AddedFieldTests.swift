@@ -21,7 +21,7 @@ struct AddedFieldTests {
     }
 
     @Test("W2: missing fields of step results, loop states and messages get their defaults")
-    func records() async throws {
+    func recordedValuesGetDefaults() async throws {
         let (seen, _) = try await WorkflowHarness { _ in
             Earlier.Program { workflow in
                 _ = try await workflow.step("charge") { Earlier.Receipt() }
@@ -132,7 +132,7 @@ struct AddedFieldTests {
             (#"{"entries":[{"id":1}]}"#, "entries.[0].notes"),
             (#"{"byName":{"a":{"notes":[]}}}"#, "byName.a.id"),
         ])
-    func missing(json: String, field: String) throws {
+    func errorNamesMissingField(json: String, field: String) throws {
         let error = #expect(throws: ActorError.self) {
             _ = try PayloadCoding.decodeInput(Holder.self, from: Array(json.utf8))
         }

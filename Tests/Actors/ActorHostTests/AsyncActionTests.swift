@@ -98,7 +98,7 @@ struct AsyncActionTests {
     }
 
     @Test("A11 A5: actions interleave, a retry joins the running action, and the actor stays awake")
-    func interleaved() async throws {
+    func actionsInterleave() async throws {
         let gates = Gates()
         let (seen, _, _) = try await WorkflowHarness { Fetchers($0, gates: gates) }.run(
             .hibernatedAtEveryWait
@@ -127,7 +127,7 @@ struct AsyncActionTests {
     }
 
     @Test("A11: a timeout fails the request, cancels the task and rejects its later turns")
-    func timeout() async throws {
+    func timeoutCancelsAction() async throws {
         let (seen, _, _) = try await WorkflowHarness { Fetchers($0) }.run(.live) { node in
             let wait = ActorRequest.Operation.action("wait", input: Payload(#""x""#))
             async let refusal = node.refusal("fetcher", "a", wait, as: .key("slow"))
@@ -144,7 +144,7 @@ struct AsyncActionTests {
     }
 
     @Test("A11 A14: a failed action returns its error and keeps its turns, which a retry skips")
-    func failure() async throws {
+    func failedActionKeepsTurns() async throws {
         let (seen, _) = try await WorkflowHarness { Fetchers($0) }.run { node in
             let refuse = ActorRequest.Operation.action("refuse", input: .null)
             var seen: [String?] = []
@@ -179,7 +179,7 @@ struct AsyncActionTests {
     }
 
     @Test("A7 A11: a graceful stop fails the request, and a retry resumes after the completed turns")
-    func stopped() async throws {
+    func retryResumesAfterStop() async throws {
         let gates = Gates()
         let (seen, _, _) = try await WorkflowHarness { Fetchers($0, gates: gates) }.run(.live) { node in
             let wait = ActorRequest.Operation.action("wait", input: Payload(#""x""#))

@@ -250,7 +250,7 @@ struct BranchTests {
     }
 
     @Test("W8: a branch sees the same time and random values on each replay")
-    func deterministic() async throws {
+    func branchesReplayDeterministically() async throws {
         try await inAllModes(expecting: ["completed", #"["true true","true true","true true"]"#]) {
             workflow, _ in
             let start = workflow.now
@@ -275,7 +275,7 @@ struct BranchTests {
     }
 
     @Test("W7: changing the branches of a completed join stalls the run with an explanation")
-    func otherBranches() async throws {
+    func changedBranchesStallRun() async throws {
         let seen = try await live { workflow, _ in
             try await workflow.join("j", Branch("a") { _ in 1 }, Branch("b") { _ in 2 })
             _ = try await workflow.next("wait", from: \.jobs)
@@ -341,7 +341,7 @@ struct BranchTests {
     }
 
     @Test("W34: a message released by a failed branch is redelivered to a waiting branch")
-    func redelivered() async throws {
+    func releasedMessageIsRedelivered() async throws {
         try await withoutCrashes(expecting: #"["sweep"]"#) { workflow, _ in
             do {
                 try await workflow.join(
@@ -363,7 +363,7 @@ struct BranchTests {
     }
 
     @Test("W7: renaming a branch of an open join, or removing a recorded timeout, stalls the run")
-    func renamed() async throws {
+    func renamedBranchStallsRun() async throws {
         for (before, after) in [("a", "b"), ("a", "a")] {
             let seen = try await live { workflow, log in
                 try await workflow.join(
@@ -395,7 +395,7 @@ struct BranchTests {
     }
 
     @Test("W33: only the branch that took a message can complete it")
-    func completion() async throws {
+    func onlyReceiverCompletesMessage() async throws {
         try await inAllModes(expecting: [#""late""#, #"["MessageOfAnotherBranch","MessageOfAnotherBranch"]"#])
         { workflow, _ in
             let ask = try await workflow.next("take", from: \.asks)
@@ -411,7 +411,7 @@ struct BranchTests {
     }
 
     @Test("W80: the history reports a losing branch and its open waits as cancelled")
-    func cancelled() async throws {
+    func losingBranchIsShownAsCancelled() async throws {
         let history = try await live(Self.auction) { node in
             try await node.create()
             try await node.until("asleep") { try await node.history("lab", "a").contains("sleeping") }

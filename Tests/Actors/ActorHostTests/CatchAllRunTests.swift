@@ -8,7 +8,7 @@ import WorkflowTrials
 @Suite("Runs that catch every error")
 struct CatchAllRunTests {
     @Test("A run that catches every error does not spin or block unloading, and survives a restart")
-    func catchesEverything() async throws {
+    func catchAllLoopDoesNotSpin() async throws {
         let rounds = Atomic<Int>(0)
         let script: LabActor.Script = { workflow, _ in
             try await workflow.loop("for-ever") { loop in

@@ -62,7 +62,7 @@ struct ChildLinkTests {
     }
 
     @Test("W60 W81: a restarted parent restarts its own child with the new input")
-    func restartedParent() async throws {
+    func restartedParentRestartsChild() async throws {
         let (seen, _) = try await WorkflowHarness { Family($0) }.run { node -> [String] in
             try await node.create("parent", "p", input: #""ada""#)
             let first = try await result(node)
@@ -73,7 +73,7 @@ struct ChildLinkTests {
     }
 
     @Test("W60: an actor that existed before is neither restarted nor cancelled")
-    func foreignActor() async throws {
+    func existingActorIsUnaffected() async throws {
         let (seen, _) = try await WorkflowHarness { Family($0) }.run { node -> [String] in
             try await node.create("child", "c", input: #""wait""#)
             try await node.create("parent", "p", input: #""ada""#)
@@ -95,7 +95,7 @@ struct ChildLinkTests {
     }
 
     @Test("W60: a parent does not cancel another actor that has its child's key")
-    func reusedKey() async throws {
+    func actorWithReusedKeyIsNotCancelled() async throws {
         let seen = try await WorkflowHarness { Family($0) }.runWithoutCrashes { node -> String in
             try await startWaitingChild(node)
             _ = try await node.steer("parent", "p", .pause(reason: ""))
@@ -187,7 +187,7 @@ struct ChildLinkTests {
     }
 
     @Test("W60: children that have ended do not count towards the limit")
-    func endedChildren() async throws {
+    func endedChildrenDoNotCount() async throws {
         let seen = try await WorkflowHarness { Family($0) }.run(.live) { node -> String in
             try await node.create("parent", "p", input: "\"\(RunCore.childrenMax + 5)\"")
             return try await result(node)

@@ -79,7 +79,7 @@ private struct Factory: Registry {
 @Suite("Child runs")
 struct ChildRunTests {
     @Test("W60: a run starts children, awaits their results, and cancels a linked child when it ends")
-    func children() async throws {
+    func runStartsAndAwaitsChildren() async throws {
         let (end, _) = try await WorkflowHarness { Factory($0) }.run { node -> [String] in
             try await node.create("supplier", "bell")
             try await node.create("assembly", "a")
@@ -105,7 +105,7 @@ struct ChildRunTests {
     }
 
     @Test("W32 W60: a run takes a batch from two queues, and cancels another run")
-    func cancelling() async throws {
+    func runCancelsAnotherRun() async throws {
         let (end, _) = try await WorkflowHarness { Factory($0) }.run { node -> [String] in
             for (queue, body) in [("doubts", "1"), ("protests", #""no""#), ("doubts", "2"), ("doubts", "3")] {
                 try await node.send("buyer", "b", queue, body)

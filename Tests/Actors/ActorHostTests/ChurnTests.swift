@@ -40,7 +40,7 @@ struct ChurnTests {
     @Test(
         "A12 A13 R17: each request runs once and no acknowledged result is lost across failovers",
         arguments: 0..<8)
-    func churn(seed: Int) async throws {
+    func requestsRunOnceAcrossFailovers(seed: Int) async throws {
         let node = try MovingNode { workflow, _ in
             // The run writes its own records concurrently with the requests.
             try await workflow.loop("beat") { loop in
@@ -92,7 +92,7 @@ struct ChurnTests {
     }
 
     @Test("A single node increments the epoch at each start, and does not write to unused partitions")
-    func singleNode() async throws {
+    func eachStartIncrementsEpoch() async throws {
         let directory = NSTemporaryDirectory() + "apus-single-" + UUID().uuidString
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let address = try MovingNode.address("a")

@@ -9,7 +9,7 @@ import WorkflowTrials
 @Suite("Management commands across failovers")
 struct CommandFailoverTests {
     @Test("Each command survives a failover, and its retry has no effect", arguments: [1, 2, 3])
-    func moves(seed: UInt64) async throws {
+    func commandsSurviveFailover(seed: UInt64) async throws {
         let log = EffectLog()
         let lab = Lab(log) { workflow, log in
             try await workflow.step("pay") {

@@ -10,7 +10,7 @@ import WorkflowTrials
 @Suite("Process crashes during steps")
 struct CrashLoopTests {
     /// Returns a one-step workflow that records the step's failure. Tests crash the node during the step.
-    static func deadly(_ policy: RetryPolicy) -> LabActor.Script {
+    static func crashingWorkflow(_ policy: RetryPolicy) -> LabActor.Script {
         { workflow, log in
             do {
                 try await workflow.step("deadly", retry: policy) { log.note("deadly") }
@@ -22,7 +22,7 @@ struct CrashLoopTests {
     }
 
     private func outcomeAfterCrashes(_ policy: RetryPolicy, crashCount: Int = .max) async throws -> [String] {
-        try await live(Self.deadly(policy)) { node in
+        try await live(Self.crashingWorkflow(policy)) { node in
             node.effects.when("deadly") { [weak node] in
                 guard let node, node.effects.entries.count <= crashCount else { return }
                 node.crash()
@@ -35,7 +35,7 @@ struct CrashLoopTests {
     }
 
     @Test("W13: a step with one retry survives nine crashes and succeeds on the tenth attempt")
-    func budget() async throws {
+    func stepSurvivesNineCrashes() async throws {
         #expect(try await outcomeAfterCrashes(.upTo(1), crashCount: 9) == ["completed", "10", "[]"])
     }
 
@@ -115,7 +115,7 @@ struct CrashLoopTests {
     }
 
     @Test("W13: a step completes after two crashes")
-    func recovers() async throws {
+    func stepCompletesAfterTwoCrashes() async throws {
         #expect(try await outcomeAfterCrashes(.upTo(3), crashCount: 2) == ["completed", "3", "[]"])
     }
 
@@ -132,7 +132,7 @@ struct CrashLoopTests {
     }
 
     @Test("W13: a quarantined run is not rolled back, and resumes once its step stops crashing")
-    func recovery() async throws {
+    func quarantinedRunCanResume() async throws {
         let seen = try await live { workflow, log in
             try await workflow.step("first") {
             } rollback: {
@@ -152,8 +152,8 @@ struct CrashLoopTests {
     }
 
     @Test("W7 W13: a hibernated actor serves actions without retrying its quarantined run")
-    func quarantineHolds() async throws {
-        let (seen, _, _) = try await WorkflowHarness { Lab($0, Self.deadly(.forever)) }.run(
+    func actionsDoNotRetryQuarantinedRun() async throws {
+        let (seen, _, _) = try await WorkflowHarness { Lab($0, Self.crashingWorkflow(.forever)) }.run(
             .hibernatedAtEveryWait
         ) {
             node in
@@ -169,7 +169,7 @@ struct CrashLoopTests {
 
     @Test("W13: a restart does not wake a quarantined run", arguments: [false, true])
     func restartDoesNotWakeQuarantinedRun(sendsActions: Bool) async throws {
-        let (seen, _, _) = try await WorkflowHarness { Lab($0, Self.deadly(.forever)) }.run(
+        let (seen, _, _) = try await WorkflowHarness { Lab($0, Self.crashingWorkflow(.forever)) }.run(
             .hibernatedAtEveryWait
         ) {
             node in
@@ -189,9 +189,9 @@ struct CrashLoopTests {
     }
 
     @Test("W13: a `never` step is not failed by a crash before it began")
-    func neverBegan() async throws {
+    func earlyCrashDoesNotFailStep() async throws {
         // The crash loses the second record, which marks the start of the step.
-        let (seen, effects, crashed) = try await WorkflowHarness { Lab($0, Self.deadly(.never)) }
+        let (seen, effects, crashed) = try await WorkflowHarness { Lab($0, Self.crashingWorkflow(.never)) }
             .run(.crashedAfter(records: 1)) { node in
                 try await node.create()
                 return [try await node.end(), try await node.notes()]

@@ -141,7 +141,7 @@ struct DatabaseTurnTests {
     }
 
     @Test("W20: SQL, state, step results and messages commit atomically and exactly once")
-    func atomic() async throws {
+    func turnCommitsAtomically() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Library() }.run { node in
             _ = try await node.call("shelf", "a", "add", Self.add("Emma", 3))
             _ = try await node.call("shelf", "a", "add", Self.add("Emma", 2))
@@ -168,7 +168,7 @@ struct DatabaseTurnTests {
     }
 
     @Test("Queries cannot write, a handle expires with its turn, and an oversized turn has no effect")
-    func bounds() async throws {
+    func databaseRestrictionsAreEnforced() async throws {
         let seen = try await WorkflowHarness { _ in Library() }.runWithoutCrashes { node in
             _ = try await node.call("shelf", "a", "add", Self.add("Emma", 3))
             _ = try await node.call("shelf", "a", "keep")

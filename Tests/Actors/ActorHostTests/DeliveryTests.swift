@@ -97,7 +97,7 @@ struct DeliveryTests {
     }
 
     @Test("R17, W60: a batch is acknowledged when it is committed, and not if the epoch ends before")
-    func acknowledgement() async throws {
+    func batchIsAcknowledgedAfterCommit() async throws {
         let node = try Node(holds: true)
         let partition = try node.partition("e")
         let results = Results()
@@ -243,7 +243,7 @@ struct DeliveryTests {
     }
 
     @Test("I18: an actor exceeds a full outbox by one turn, even if it hibernates", arguments: [false, true])
-    func repeatedOverflow(bySchedule: Bool) async throws {
+    func outboxOverflowIsBounded(bySchedule: Bool) async throws {
         let node = try Node(holds: false, idle: .seconds(1)) { workflow, _ in
             guard workflow.key.parts == ["a"] else { return try await workflow.sleep("nap", for: .days(9)) }
             _ = try await workflow.next("start", from: \.numbers)
@@ -280,7 +280,7 @@ struct DeliveryTests {
     }
 
     @Test("A full queue blocks its stream for a minute, even if responses keep arriving")
-    func fullQueue() async throws {
+    func fullQueueBlocksStream() async throws {
         let node = try Node(holds: false) { workflow, _ in try await workflow.sleep("nap", for: .days(9)) }
         node.take(try node.partition("e"))
         for _ in 0..<5 { _ = try await node.perform("e", .send(queue: "jobs", body: Payload(#""x""#))) }
@@ -311,7 +311,7 @@ struct DeliveryTests {
     }
 
     @Test("I18, W60: a full outbox rejects actions and suspends runs until the destination is served")
-    func fullOutbox() async throws {
+    func fullOutboxSuspendsRuns() async throws {
         let node = try Node(holds: false) { workflow, _ in
             guard workflow.key.parts == ["a"] else { return }
             _ = try await workflow.next("start", from: \.numbers)

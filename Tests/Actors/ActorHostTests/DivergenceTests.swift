@@ -135,7 +135,7 @@ struct DivergenceTests {
     }
 
     @Test("W7 W40: a loop's body may change while the run waits in a new iteration, even after a crash")
-    func betweenIterations() async throws {
+    func loopBodyMayChangeBetweenIterations() async throws {
         let seen = try await live(Self.worker("old")) { node in
             try await node.create()
             try await node.send("lab", "a", "jobs", #""1""#)

@@ -105,7 +105,7 @@ struct DowntimeTests {
     }
 
     @Test("W40: a run that was seen waiting in a new iteration accepts new code after a crash")
-    func newIteration() async throws {
+    func newIterationAcceptsNewCode() async throws {
         func worker(_ turn: String) -> LabActor.Script {
             { workflow, _ in
                 try await workflow.loop("jobs") { loop in

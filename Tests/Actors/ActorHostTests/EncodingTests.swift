@@ -63,7 +63,7 @@ private struct Counted: Encodable {
 @Suite("Encoding of user values")
 struct EncodingTests {
     @Test("A20: the output always matches Foundation's", arguments: 1...4 as ClosedRange<UInt64>)
-    func sameBytes(seed: UInt64) throws {
+    func outputMatchesFoundation(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         func below(_ count: Int) -> Int { Int.random(in: 0..<max(1, count), using: &random) }
         func text(_ more: String = "") -> String {
@@ -125,7 +125,7 @@ struct EncodingTests {
     }
 
     @Test("A20: values that can be mutated through a reference are always encoded again")
-    func references() throws {
+    func referenceValuesAreReencoded() throws {
         let unfit: [Any.Type] = [
             Boxed.self, [String: [Boxed?]].self, Shape.self, Custom.self, (any Encodable).self,
             UnsafeMutablePointer<Int>.self, TimeZone.self, DateComponents.self, ArraySlice<Int>.self,

@@ -108,7 +108,7 @@ struct EpochEndTests {
     }
 
     @Test("A13: a request retried after a failover runs once, whether or not its record survived")
-    func deduplication() async throws {
+    func retryAfterFailoverRunsOnce() async throws {
         let node = try MovingNode()
         await node.own()
         let session = SessionID(high: 1, low: 1)
@@ -137,7 +137,7 @@ struct EpochEndTests {
     }
 
     @Test("W35: a sleeping run wakes only on the node that owns its partition")
-    func sleeping() async throws {
+    func runWakesOnlyOnOwner() async throws {
         let node = try MovingNode { workflow, log in
             try await workflow.sleep("night", for: .seconds(100))
             log.note("awake")
@@ -164,7 +164,7 @@ struct EpochEndTests {
     }
 
     @Test("A10 A13: a waiting sender gets node.moved, and can continue to wait at the next owner")
-    func waitingRequest() async throws {
+    func waitingSenderFollowsOwner() async throws {
         let node = try MovingNode { workflow, _ in
             let message = try await workflow.next("go", from: \.jobs)
             _ = message
@@ -190,7 +190,7 @@ struct EpochEndTests {
     }
 
     @Test("W7: a stalled run stays stalled in every epoch, and its actor serves actions")
-    func parkedRun() async throws {
+    func stalledRunStaysStalled() async throws {
         let runs = Atomic<Int>(0)
         let node = try MovingNode { workflow, _ in
             // Simulate a deployment of incompatible code after the first execution.
@@ -216,7 +216,7 @@ struct EpochEndTests {
     }
 
     @Test("A5: a request that waited for an unloading actor can safely be sent to the next owner")
-    func departing() async throws {
+    func queuedRequestCanBeResent() async throws {
         let node = try MovingNode(settings: HostSettings(shards: 1, idleOverride: .zero))
         await node.own()
         node.store.holdApplying()
@@ -239,7 +239,7 @@ struct EpochEndTests {
     }
 
     @Test("A40: active, queued and starting subscriptions all end with an error when the epoch ends")
-    func subscriptions() async throws {
+    func subscriptionsEndWithEpoch() async throws {
         let node = try MovingNode()
         let address = try MovingNode.address("a")
         func subscribe(_ name: String, _ event: String = "kept") throws -> SubscriptionID {
@@ -281,7 +281,7 @@ struct EpochEndTests {
     }
 
     @Test("A11: an asynchronous action has no further effect after its epoch ends")
-    func asyncAction() async throws {
+    func asyncActionEndsWithEpoch() async throws {
         let stops = [ManualGate(), ManualGate()]
         let node = try MovingNode(registry: { Slow.Kinds(slow: Slow(log: $0, stops: stops)) })
         await node.own()
@@ -309,7 +309,7 @@ struct EpochEndTests {
     }
 
     @Test("A stop that waits for a commit is not held up by the end of the epoch")
-    func stopping() async throws {
+    func epochEndDoesNotBlockStop() async throws {
         let node = try MovingNode()
         await node.own()
         _ = try await node.perform(.add())

@@ -14,7 +14,7 @@ private struct Plain: Error {}
 @Suite("Errors of steps as values")
 struct ErrorValueTests {
     @Test("W16: a step's typed error is available on the first execution and on each replay")
-    func errors() async throws {
+    func typedErrorSurvivesReplay() async throws {
         try await inAllModes(expecting: #"["3","another type","no","Plain"]"#) { workflow, _ in
             var notes: [String] = []
             do {

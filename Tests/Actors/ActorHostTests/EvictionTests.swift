@@ -21,7 +21,7 @@ import WorkflowTrials
     }
 
     @Test("One admission evicts a constant number of actors")
-    func boundedWork() async throws {
+    func evictionsPerAdmissionAreBounded() async throws {
         let node = try HeldHost(liveActorsMax: 100)
         try await Self.createIdle(0..<100, on: node)
         #expect(try await Self.metric("hibernations", of: node) == 0)

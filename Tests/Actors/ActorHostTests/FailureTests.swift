@@ -46,7 +46,7 @@ private struct Shop: DurableActor {
 @Suite("Failure hooks and waits on several queues")
 struct FailureTests {
     @Test("W17 W32 W52: onFailure runs once for each permanent failure, and commits with it")
-    func reportedOnce() async throws {
+    func failureHookRunsOnce() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Shops() }.run { node in
             try await node.send("shop", "a", "orders", #""pen""#)
             try await node.send("shop", "a", "returns", "7")

@@ -39,7 +39,7 @@ struct GateTests {
     }
 
     @Test("A41 R17: an observer receives no change before its commit")
-    func observing() async throws {
+    func observerWaitsForCommit() async throws {
         let node = try HeldHost()
         try node.submit("created", .getOrCreate(input: nil))
         _ = await node.arrivals(1)
@@ -64,7 +64,7 @@ struct GateTests {
     }
 
     @Test("A12: a description contains only committed state")
-    func descriptions() async throws {
+    func descriptionShowsCommittedState() async throws {
         let node = try HeldHost()
         try node.submit("created", .getOrCreate(input: nil))
         _ = await node.arrivals(1)
@@ -83,7 +83,7 @@ struct GateTests {
     }
 
     @Test("A12: a duplicate key error waits until the first creation is durable")
-    func duplicateKey() async throws {
+    func duplicateKeyErrorWaitsForCommit() async throws {
         let node = try HeldHost()
         node.store.holdDurable()
         try node.submit("first", .create(input: nil))
@@ -110,7 +110,7 @@ struct GateTests {
     }
 
     @Test("A12: a request learns that the run has ended only after the end is durable")
-    func runEnded() async throws {
+    func runEndWaitsForCommit() async throws {
         let node = try HeldHost { workflow, _ in _ = try await workflow.next("take", from: \.jobs) }
         try node.submit("created", .getOrCreate(input: nil))
         _ = await node.arrivals(1)
@@ -143,7 +143,7 @@ struct GateTests {
     }
 
     @Test("A7 A5: requests that arrive during unloading are served in order by the next activation")
-    func parkedRequests() async throws {
+    func nextActivationServesQueuedRequests() async throws {
         let node = try HeldHost(idle: .zero)
         node.store.holdApplied()
         try node.submit("created", .getOrCreate(input: nil))
@@ -158,7 +158,7 @@ struct GateTests {
     }
 
     @Test("A63: a request that has not started by its deadline fails without running")
-    func deadlines() async throws {
+    func expiredRequestDoesNotRun() async throws {
         let node = try HeldHost(idle: .zero)
         let add = ActorRequest.Operation.action("add", input: Payload("1"))
         try node.submit("none", add, timeLeftMillis: 0)
@@ -200,7 +200,7 @@ struct GateTests {
     }
 
     @Test("A5: evicted actors keep their state and serve requests")
-    func evicted() async throws {
+    func evictedActorsKeepState() async throws {
         let node = try HeldHost(liveActorsMax: 1)
         for key in ["a", "b", "c", "d"] { try node.submit("created", .getOrCreate(input: nil), key: key) }
         _ = await node.arrivals(4)
@@ -217,7 +217,7 @@ struct GateTests {
     }
 
     @Test("A2: destroying an actor fails waiting requests, deletes its state and frees its key")
-    func destroying() async throws {
+    func destroyFailsWaitingRequests() async throws {
         let node = try HeldHost { workflow, _ in
             try await workflow.step("long", timeout: nil) { try await Task.sleep(for: .seconds(3_600)) }
         }

@@ -86,7 +86,7 @@ private struct BellRegistry: Registry {
     }
 
     @Test("A handover serves requests until running steps finish, and starts no new step")
-    func boundary() async throws {
+    func handoverWaitsForRunningSteps() async throws {
         let door = Switch()
         let node = try Self.node(door)
         await node.own()
@@ -180,7 +180,7 @@ private struct BellRegistry: Registry {
     }
 
     @Test("Requests that have waited for their partition, and then for their actor, are performed in order")
-    func waitingTwice() async throws {
+    func requeuedRequestsKeepOrder() async throws {
         let node = try MovingNode()
         await node.own()
         node.store.holdApplying()
@@ -200,7 +200,7 @@ private struct BellRegistry: Registry {
     }
 
     @Test("Requests that were waiting when a handover began keep their place ahead of later ones")
-    func waitingBefore() async throws {
+    func earlierRequestsKeepTheirPlace() async throws {
         let node = try MovingNode(settings: HostSettings(shards: 1, idleOverride: .seconds(1)))
         await node.own()
         node.store.holdApplying()
@@ -220,7 +220,7 @@ private struct BellRegistry: Registry {
     }
 
     @Test("The host reports the time that a running step has requested to finish")
-    func delay() async throws {
+    func requestedDelayIsReported() async throws {
         let (door, isReported) = (Switch(), Switch())
         let node = try MovingNode { workflow, log in
             try await workflow.step("long", timeout: nil) { attempt in
@@ -270,7 +270,7 @@ private struct BellRegistry: Registry {
     @Test(
         "A waiting sender without an identity gets one, and receives its reply from the next owner",
         arguments: [false, true])
-    func waiters(isTaken: Bool) async throws {
+    func nextOwnerRepliesToSender(isTaken: Bool) async throws {
         let door = Switch()
         let node = try MovingNode { workflow, _ in
             if !isTaken { try await workflow.step("busy", timeout: nil) { try await door.wait() } }
@@ -301,7 +301,7 @@ private struct BellRegistry: Registry {
     }
 
     @Test("W60: an interrupted call from another actor restarts after a completed or cancelled handover")
-    func calls() async throws {
+    func interruptedCallRestarts() async throws {
         let node = try MovingNode { _ in GatedRegistry() }
         await node.own()
         let call = ActorMessage(

@@ -128,7 +128,7 @@ struct IncompatibleValueTests {
     }
 
     @Test("W7, W31: a queued message survives a deployment that cannot decode it")
-    func message() async throws {
+    func undecodableMessageIsKept() async throws {
         let (seen, _) = try await WorkflowHarness { _ in
             Earlier.Program { workflow in
                 try await workflow.sleep("first", for: .hours(1))

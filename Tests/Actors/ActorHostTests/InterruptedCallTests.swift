@@ -97,7 +97,7 @@ struct InterruptedCallTests {
     }
 
     @Test("W60: a request waits while its target is parked")
-    func parkedTarget() async throws {
+    func requestWaitsForParkedTarget() async throws {
         let seen = try await WorkflowHarness { Market($0) }.runWithoutCrashes { node -> String in
             try await start(node, "request")
             _ = try await node.steer("seller", "s", .park(reason: ""))
@@ -110,7 +110,7 @@ struct InterruptedCallTests {
     }
 
     @Test("W60: a call to an overloaded actor is retried")
-    func overloadedTarget() async throws {
+    func overloadedCallIsRetried() async throws {
         let seen = try await WorkflowHarness { Market($0) }.run(.live) { node -> String in
             node.configure { $0.waitersMax = 1 }
             node.crash()
@@ -165,7 +165,7 @@ struct InterruptedCallTests {
     }
 
     @Test("A waiting sender learns that its message stays queued", arguments: [true, false])
-    func pendingMessage(isParked: Bool) async throws {
+    func senderLearnsMessageIsQueued(isParked: Bool) async throws {
         let seen = try await WorkflowHarness { Market($0) }.runWithoutCrashes { node -> [String] in
             let quote = ActorRequest.Operation.request(
                 queue: "quotes", body: Payload("1"), timeoutMillis: nil)

@@ -122,7 +122,7 @@ struct InterruptedStepTests {
     }
 
     @Test("W81: a preview lists the running step and does not interrupt it")
-    func preview() async throws {
+    func previewDoesNotInterruptStep() async throws {
         let detail = try await live { workflow, log in
             try await workflow.step("price") {}
             try await workflow.step("charge", timeout: nil) {
@@ -139,7 +139,7 @@ struct InterruptedStepTests {
     }
 
     @Test("W42 W54: the step of a losing branch is recorded, and compensated before the race returns")
-    func lostRace() async throws {
+    func losingStepIsCompensated() async throws {
         try await inAllModes(expecting: [
             ["refund unknown", "after"], ["first/mail/send", "first/pay/charge"], ["done"],
         ]) { workflow, log in
@@ -175,7 +175,7 @@ struct InterruptedStepTests {
     }
 
     @Test("W50: a step whose result cannot be stored is compensated with that result")
-    func unstorableResult() async throws {
+    func unstorableResultIsCompensated() async throws {
         let effects = try await inAllModes(expecting: ["failed", "measure", "undo inf", "measure"]) {
             workflow, log in
             try await workflow.step("measure") { () -> Double in
@@ -195,7 +195,7 @@ struct InterruptedStepTests {
     }
 
     @Test("W18: a commit turn that exceeds the state limit stalls, and new code commits the stored result")
-    func commitStalls() async throws {
+    func oversizedCommitStallsRun() async throws {
         func script(letters: Int) -> LabActor.Script {
             { workflow, log in
                 try await workflow.step("charge") { () -> Int in
@@ -237,7 +237,7 @@ struct InterruptedStepTests {
     struct Bookings: Registry { let booking = Booking() }
 
     @Test("onCancel runs once, also for a hibernated actor", arguments: [true, false])
-    func cancellationHook(rollback: Bool) async throws {
+    func cancellationHookRunsOnce(rollback: Bool) async throws {
         let (state, _) = try await WorkflowHarness { _ in Bookings() }.run { node -> String in
             try await node.create("booking", "a")
             _ = try await node.settle("booking", "a")

@@ -65,7 +65,7 @@ struct LargeDatabaseChangeTests {
     private static let intact = #"{"columns":["integrity_check"],"rows":[["ok"]]}"#
 
     @Test("A migration that spans many records takes effect exactly once, after a crash at any record")
-    func migration() async throws {
+    func largeMigrationAppliesOnce() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Archives() }.run { node in
             _ = try await node.call("archive", "a", "fill", "6")
             try node.deployWithSmallRecords(["UPDATE items SET n = n + 1; CREATE INDEX i ON items (text)"])
@@ -92,7 +92,7 @@ struct LargeDatabaseChangeTests {
     }
 
     @Test("An actor does not hibernate between the chunks of an import")
-    func chunks() async throws {
+    func importKeepsActorAwake() async throws {
         let seen = try await WorkflowHarness { _ in Archives() }.runWithoutCrashes { node in
             _ = try await node.call("archive", "source", "fill", "3")
             try await node.create("archive", "a")
@@ -133,7 +133,7 @@ struct LargeDatabaseChangeTests {
     }
 
     @Test("Before format version 3, a change that exceeds one record is refused")
-    func olderFormat() async throws {
+    func olderFormatRejectsLargeChange() async throws {
         let (seen, _, _) = try await WorkflowHarness { _ in Archives() }.run(.live) { node in
             _ = try await node.call("archive", "a", "fill", "1")
             node.store.formatVersion = .v2
@@ -151,7 +151,7 @@ struct LargeDatabaseChangeTests {
     }
 
     @Test("A new actor whose migration fails is rejected with the same error as an existing one")
-    func newActor() async throws {
+    func failedMigrationRejectsNewActor() async throws {
         let (seen, _, _) = try await WorkflowHarness { _ in Archives(["CREATE TABEL wrong (a)"]) }.run(.live)
         { node in
             try await node.refusal("archive", "a", .action("total", input: .null))
@@ -160,7 +160,7 @@ struct LargeDatabaseChangeTests {
     }
 
     @Test("External SQL keeps reals apart from integers, and returns columns and RETURNING rows")
-    func results() async throws {
+    func externalSQLReturnsTypedRows() async throws {
         let (seen, _, _) = try await WorkflowHarness { _ in Archives() }.run(.live) { node in
             _ = try await node.call("archive", "a", "fill", "1")
             var seen: [String] = []
@@ -181,7 +181,7 @@ struct LargeDatabaseChangeTests {
     }
 
     @Test("Slow migrations and external reads do not count against the turn timeout")
-    func slowStatements() async throws {
+    func slowStatementsDoNotTimeOutTurn() async throws {
         let count =
             "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 1500000) "
             + "SELECT max(i) AS n FROM c"

@@ -44,7 +44,7 @@ extension Album.State {
 @Suite("Large states")
 struct LargeStateTests {
     @Test("W3: changes to a large state survive hibernation and crashes")
-    func changes() async throws {
+    func changesSurviveCrashes() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Albums() }.run { node in
             for picture in [3, 399, 0] { _ = try await node.call("album", "a", "look", "\(picture)") }
             _ = try await node.refusal("album", "a", .action("refuse", input: Payload("7")))
@@ -60,7 +60,7 @@ struct LargeStateTests {
     }
 
     @Test("A turn writes only a delta of a large state, and the state is intact after many deltas")
-    func bytes() async throws {
+    func turnWritesOnlyDelta() async throws {
         _ = try await WorkflowHarness { _ in Albums() }.run(.live) { node in
             _ = try await node.call("album", "a", "look", "1")
             let before = node.store.recordBytes

@@ -104,7 +104,7 @@ struct LoopTests {
     }
 
     @Test("W40: a loop can retain no iterations, and a loop without operations terminates")
-    func extremes() async throws {
+    func emptyAndUnretainedLoopsComplete() async throws {
         try await inAllModes(
             expecting: ["completed", "500", "[]"], options: ActorOptions(retainedIterations: 0)
         ) { workflow, _ in

@@ -51,7 +51,7 @@ struct MessageTests {
     }
 
     @Test("W60: a call runs another actor's action once and returns its result, despite crashes")
-    func calls() async throws {
+    func callRunsActionOnce() async throws {
         let script = Self.script { workflow in
             let first = try await workflow.call("first", \Lab.lab, "e") { $0.add(4) }
             let second = try await workflow.call("second", \Lab.lab, "e") { $0.add(3) }
@@ -68,7 +68,7 @@ struct MessageTests {
     }
 
     @Test("W60: a call throws the target's error, or an error for an unknown kind")
-    func failedCalls() async throws {
+    func callThrowsTargetError() async throws {
         let script = Self.script { workflow in
             var seen: [String] = []
             do { try await workflow.call("late", \Lab.lab, "e") { $0.refuse(9) } } catch let error
@@ -96,7 +96,7 @@ struct MessageTests {
     }
 
     @Test("W60: messages from a run and its turns arrive exactly once and in order")
-    func sends() async throws {
+    func messagesArriveOnceInOrder() async throws {
         let script = Self.script { workflow in
             for number in 0..<3 {
                 try await workflow.send("send \(number)", number, to: \.numbers, of: \Lab.lab, "e")
@@ -150,7 +150,7 @@ struct MessageTests {
     }
 
     @Test("W32, W60: a call returns nil after its timeout, and a late response is ignored")
-    func timeouts() async throws {
+    func timedOutCallReturnsNil() async throws {
         let script = Self.script { workflow in
             let none = try await workflow.call("none", \Lab.lab, "e", within: .zero) { $0.add(1) }
             let some = try await workflow.call("some", \Lab.lab, "e", within: .seconds(60)) { $0.add(1) }
@@ -165,7 +165,7 @@ struct MessageTests {
     }
 
     @Test("A31, W60: a message to another actor respects its delay and deduplication key")
-    func options() async throws {
+    func messageOptionsApply() async throws {
         let script = Self.script { workflow in
             try await workflow.turn("send") { turn in
                 turn.send(1, to: \.numbers, of: \Lab.lab, "e", delay: .seconds(50))
@@ -184,7 +184,7 @@ struct MessageTests {
     }
 
     @Test("W60: a full queue holds messages back until there is room")
-    func backPressure() async throws {
+    func fullQueueDelaysMessages() async throws {
         let script: LabActor.Script = { workflow, _ in
             guard workflow.key.parts != ["a"] else {
                 return try await workflow.turn("send") { turn in
@@ -259,7 +259,7 @@ struct MessageTests {
     }
 
     @Test("W60, A11: a run can call asynchronous actions, whose turns run exactly once")
-    func asynchronousActions() async throws {
+    func runCallsAsyncActions() async throws {
         let script = Self.script { workflow in
             try await workflow.send("before", 1, to: \.numbers, of: \Lab.lab, "e")
             let some = try await workflow.call("some", \Lab.lab, "e") { $0.slow(4) }
@@ -288,7 +288,7 @@ struct MessageTests {
     }
 
     @Test("W60: a response to an actor that cannot be loaded is kept for a later deployment")
-    func unreadableCaller() async throws {
+    func responseToUnloadableActorIsKept() async throws {
         let script = Self.script { workflow in
             let sum = try await workflow.call("slow", \BarrierOnly.barrier, "g") { $0.pass() }
             try await Self.note("\(sum)", "note", &workflow)
@@ -311,7 +311,7 @@ struct MessageTests {
     }
 
     @Test("W60: messages that are returned together are all kept, even if their sender cannot be loaded")
-    func unreadableSender() async throws {
+    func returnedMessagesAreKept() async throws {
         let script: LabActor.Script = { workflow, _ in
             guard workflow.key.parts == ["a"] else { return try await workflow.sleep("nap", for: .days(9)) }
             try await workflow.turn("send") { turn in
@@ -352,7 +352,7 @@ struct MessageTests {
     }
 
     @Test("A11: an asynchronous action calls other actors")
-    func actionsCall() async throws {
+    func asyncActionCallsOtherActors() async throws {
         try await inAllModes(expecting: ["0", "user.unlucky"], Self.script { _ in }) { node in
             let sum = try await node.call("lab", "c", "gather", #"["d","e"]"#)
             let refused = try await node.refusal("lab", "c", .action("gather", input: Payload(#"["bad"]"#)))

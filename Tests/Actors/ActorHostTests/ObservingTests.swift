@@ -57,7 +57,7 @@ struct ObservingTests {
         #expect(seen[0] > 5 && seen[1] > seen[0] && seen[2] == seen[0])
     }
     @Test("A41: observers receive the changes that management commands make to older history entries")
-    func steering() async throws {
+    func observersReceiveCommandChanges() async throws {
         try await inAllModes(expecting: ["failed", "done", "done", "done"]) { workflow, log in
             try await workflow.join(
                 "all", failFast: true,
@@ -85,7 +85,7 @@ struct ObservingTests {
     }
 
     @Test("A41: a long history is delivered on demand, in parts of at most 256 KiB")
-    func parts() async throws {
+    func longHistoryArrivesInParts() async throws {
         let sizes = try await labHarness { workflow, _ in
             for number in 0..<30 {
                 try await workflow.step("step \(number)") { String(repeating: "x", count: 20_000) }
@@ -206,7 +206,7 @@ struct ObservingTests {
     }
 
     @Test("A41: both active and starting observers are notified when their actor moves")
-    func moves() async throws {
+    func observersAreNotifiedOfMove() async throws {
         let node = try MovingNode()
         let address = try MovingNode.address("a")
         func observe(_ name: String) throws {

@@ -93,7 +93,7 @@ struct OperatorInspectionTests {
     }
 
     @Test("The sender of a cancelled message receives an error")
-    func cancelledSender() async throws {
+    func cancelledMessageFailsSender() async throws {
         let code = try await live(QueueTests.later) { node in
             try await node.create()
             let ask = ActorRequest.Operation.request(
@@ -128,7 +128,7 @@ struct OperatorInspectionTests {
     }
 
     @Test("A redelivery that cannot succeed is rejected and keeps the dead letter")
-    func rejectedRedelivery() async throws {
+    func rejectedRedeliveryKeepsDeadLetter() async throws {
         let seen = try await live(QueueTests.later) { node in
             try await node.send("lab", "a", "failures", "\"a\"")
             var seen: [String] = []

@@ -10,7 +10,7 @@ import WorkflowTrials
 @Suite("Partition takeover")
 struct TakeoverTests {
     @Test("Requests fail before a partition is owned, and wait in order until it is served")
-    func arrivals() async throws {
+    func requestsWaitUntilPartitionIsServed() async throws {
         let node = try MovingNode()
         node.store.holdServing()
         #expect(try await node.perform(.add()) == "node.not_owner")
@@ -32,7 +32,7 @@ struct TakeoverTests {
     }
 
     @Test("The queue of an unserved partition is bounded, and expired or abandoned requests leave it")
-    func bound() async throws {
+    func waitQueueIsBounded() async throws {
         let node = try MovingNode(settings: HostSettings(shards: 1, arrivalsMax: 3))
         node.store.holdServing()
         node.store.lead(node.partition)
@@ -52,7 +52,7 @@ struct TakeoverTests {
     }
 
     @Test("Turns wait until the state store has applied all earlier epochs")
-    func catchesUp() async throws {
+    func turnsWaitForEarlierEpochs() async throws {
         let node = try MovingNode()
         await node.own()
         #expect(try await node.perform(.add(5)) == "5")

@@ -88,7 +88,7 @@ struct ParkingTests {
     }
 
     @Test("An actor with undecodable state is parked until compatible code is deployed")
-    func unreadable() async throws {
+    func undecodableStateParksActor() async throws {
         let seen = try await WorkflowHarness<Banking> { _ in Banking() }.run(.hibernatedAtEveryWait) { node in
             let neighbour = try Self.neighbour(in: node.store.identity.ring)
             for key in ["a", "b", neighbour] { _ = try await node.call("account", key, "open", "100") }
@@ -153,7 +153,7 @@ struct ParkingTests {
     }
 
     @Test("A parked actor can be destroyed, and a waiting call then reaches its successor")
-    func destroyed() async throws {
+    func parkedActorCanBeDestroyed() async throws {
         let (seen, _) = try await WorkflowHarness<Banking> { _ in Banking() }.run { node in
             _ = try await node.call("account", "a", "open", "100")
             _ = try await node.steer("account", "a", .park(reason: ""))
@@ -169,7 +169,7 @@ struct ParkingTests {
     }
 
     @Test("W81: parking and release survive failovers", arguments: [1, 2, 3] as [UInt64])
-    func moves(seed: UInt64) async throws {
+    func parkingSurvivesFailover(seed: UInt64) async throws {
         let nodes = try TwoNodes(Banking(), idle: .seconds(1), seed: seed)
         let partition = nodes.base.identity.ring.partition(of: try MovingNode.address("a", kind: "account"))
         func steer(_ command: Steering.Command) async throws -> Bool? {

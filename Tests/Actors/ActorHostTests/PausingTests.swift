@@ -66,7 +66,7 @@ struct PausingTests {
     }
 
     @Test("W81: a sleep that expires during a pause ends as soon as the run resumes")
-    func timers() async throws {
+    func expiredSleepEndsOnResume() async throws {
         let effects = try await inAllModes(expecting: ["done", "paused", "paused", "done", "completed"]) {
             workflow, log in
             try await workflow.sleep("a-day", for: .hours(24))

@@ -69,7 +69,7 @@ struct ProgramTests {
     }
 
     @Test("W31 W33 W40 A13: each message is consumed once and gets one reply")
-    func completableQueue() async throws {
+    func eachMessageGetsOneReply() async throws {
         let (end, _) = try await WorkflowHarness { World(log: $0) }.run { node in
             var replies: [String?] = []
             for amount in 1...5 {

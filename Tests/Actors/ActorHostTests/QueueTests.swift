@@ -33,7 +33,7 @@ struct QueueTests {
     }
 
     @Test("A31: a delayed message from an action to its own actor is delivered on time")
-    func ownDelay() async throws {
+    func delayedMessageToSelfArrivesOnTime() async throws {
         let isTaken = try await live { workflow, log in
             let message = try await workflow.next("wait", from: \.jobs)
             log.note(message.body)
@@ -51,7 +51,7 @@ struct QueueTests {
     }
 
     @Test("A31: a delayed message is delivered on time and never early, despite hibernation or crashes")
-    func delay() async throws {
+    func delayedMessageArrivesOnTime() async throws {
         let two = #"["now","minute"]"#
         try await inAllModes(expecting: [#"["now"]"#, #"["now"]"#, two, two, #"["now","minute","hour"]"#]) {
             workflow, _ in
@@ -78,7 +78,7 @@ struct QueueTests {
     }
 
     @Test("A31 A13: a deduplication key drops duplicates from any sender for 24 hours")
-    func deduplication() async throws {
+    func duplicatesAreDropped() async throws {
         let (seen, _) = try await labHarness(Self.later).run { node in
             var replies: [ActorReply] = []
             for (body, key) in [("a", "one"), ("b", "one"), ("c", "two"), ("d", "one")] {
@@ -104,7 +104,7 @@ struct QueueTests {
     }
 
     @Test("A31 W33: two requests with the same deduplication key get the same reply")
-    func waitingTwice() async throws {
+    func duplicateRequestsShareReply() async throws {
         try await inAllModes(expecting: [#""a 1""#, #""a 1""#]) { workflow, _ in
             try await workflow.loop("asks") { loop in
                 let ask = try await loop.next("take", from: \.asks)
@@ -160,7 +160,7 @@ struct QueueTests {
     }
 
     @Test("A15 A31: an out-of-range option is rejected with an error that names it")
-    func range() async throws {
+    func outOfRangeOptionIsRejected() async throws {
         let seen = try await live(Self.later) { node in
             var seen: [String] = []
             for options in [

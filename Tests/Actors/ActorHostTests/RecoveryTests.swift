@@ -57,7 +57,7 @@ struct RecoveryTests {
     }
 
     @Test("W81: recovery continues both the failed and the cancelled branches of a join")
-    func inBranches() async throws {
+    func recoveryContinuesBranches() async throws {
         try await inAllModes(expecting: Self.recovered + ["bill", "charge", "open", "pack", "ship"]) {
             workflow, log in
             try await workflow.join(
@@ -105,7 +105,7 @@ struct RecoveryTests {
     }
 
     @Test("W81 W40: recovery retries a step inside a loop iteration and a rethrown attempt")
-    func inLoops() async throws {
+    func recoveryRetriesStepInLoop() async throws {
         try await inAllModes(expecting: Self.recovered + ["count 0", "count 1", "charge", "count 2"]) {
             workflow, log in
             _ = try await workflow.loop("rounds", state: 0) { scope, round -> LoopStep<Int> in
@@ -123,7 +123,7 @@ struct RecoveryTests {
     }
 
     @Test("W81: recovery does not retry a step whose failure the code has caught")
-    func caught() async throws {
+    func caughtFailureIsNotRetried() async throws {
         let effects = try await inAllModes(expecting: ["failed", "done", "given up"]) { workflow, log in
             _ = try await workflow.attempt("try") { try await Self.charge("charge", log, &$0) }
             try await workflow.step("apologise") { log.note("apologise") }
@@ -138,7 +138,7 @@ struct RecoveryTests {
     }
 
     @Test("W50 W81: recovery rejects a rolled-back run, but retries a failed compensation")
-    func undone() async throws {
+    func rolledBackRunIsRejected() async throws {
         for isFixed in [true, false] {
             let refused = "actor.not_recoverable"
             let effects = try await inAllModes(expecting: [
@@ -164,8 +164,8 @@ struct RecoveryTests {
     }
 
     @Test("W13 W81: recovery resets the crash count of a quarantined run")
-    func afterCrashes() async throws {
-        let seen = try await live(CrashLoopTests.deadly(.forever)) { node in
+    func recoveryResetsCrashCount() async throws {
+        let seen = try await live(CrashLoopTests.crashingWorkflow(.forever)) { node in
             node.effects.when("deadly") { [weak node] in
                 guard let node, node.effects.entries.count <= 14 else { return }
                 node.crash()
@@ -199,7 +199,7 @@ struct RecoveryTests {
     }
 
     @Test("W81: the status filter accepts every status that a description can report")
-    func statuses() {
+    func filterAcceptsEveryStatus() {
         let stored = StoredRunStatus.allCases.filter { $0 != .destroyed }.map(\.name)
         #expect(ActorFilter.statusNames == stored + ["quarantined", "parked"])
     }

@@ -47,7 +47,7 @@ struct RefusedRequestTests {
     }
 
     @Test("W60: an oversized message from another actor creates no actor")
-    func messages() async throws {
+    func invalidMessageCreatesNoActor() async throws {
         let (seen, _) = try await WorkflowHarness { _ in
             Earlier.Program { workflow in
                 try await workflow.send(
@@ -110,7 +110,7 @@ struct RefusedRequestTests {
     }
 
     @Test("A31: an actor without a workflow keeps the messages sent to its queues")
-    func withoutWorkflow() async throws {
+    func actorWithoutWorkflowKeepsMessages() async throws {
         try await inAllModes(expecting: ["completed", "true"]) { _, _ in
         } _: { node in
             try await node.create()

@@ -114,7 +114,7 @@ struct RequestTests {
     }
 
     @Test("A13: a request below the session's acknowledged sequence number is rejected")
-    func expired() async throws {
+    func acknowledgedSequenceIsRejected() async throws {
         let half = ["session.expired", "session.expired", nil]
         try await withoutCrashes(expecting: half + half + ["200"], Self.idle) { node in
             let session = SessionID(high: 3, low: 4)
@@ -216,7 +216,7 @@ struct RequestTests {
     }
 
     @Test("A15: a validation error names the invalid field")
-    func fields() async throws {
+    func validationErrorNamesField() async throws {
         try await live(Self.idle) { node in
             do {
                 try await node.create("lab", "z", input: #"{"start":"seven"}"#)
@@ -265,7 +265,7 @@ struct RequestTests {
     }
 
     @Test("A40: committed events are delivered in order, and only to matching subscribers")
-    func events() async throws {
+    func eventsArriveInOrder() async throws {
         try await withoutCrashes(expecting: [1, 1, 2, 2, 3, 3].map { "changed a \($0)" }, Self.idle) { node in
             let receivedEvents = Mutex<[String]>([])
             let host = node.host

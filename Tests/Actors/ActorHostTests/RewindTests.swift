@@ -40,7 +40,7 @@ struct RewindTests {
     }
 
     @Test("W81: rewinding an active run cancels its current wait")
-    func inProgress() async throws {
+    func rewindCancelsCurrentWait() async throws {
         let effects = try await inAllModes(expecting: ["done", "completed", "2"], Self.order) { node in
             try await node.create()
             try await node.until("the run sleeps") {
@@ -81,7 +81,7 @@ struct RewindTests {
     }
 
     @Test("W41 W81: a rewind keeps a join's other branches, but cannot enter a decided race")
-    func inBranches() async throws {
+    func rewindKeepsOtherBranches() async throws {
         let effects = try await inAllModes(expecting: [
             "completed", "actor.not_recoverable", "done", "completed", "done", "completed",
         ]) { workflow, log in
@@ -118,7 +118,7 @@ struct RewindTests {
     }
 
     @Test("W50 W81: a run can be rewound to a compensated step, but not to a later one")
-    func undone() async throws {
+    func rewindCannotSkipCompensatedStep() async throws {
         let expected = ["failed", "actor.not_recoverable", "done", "completed"]
         try await inAllModes(expecting: expected) { workflow, log in
             try await workflow.step("look") { log.note("look") }
@@ -145,7 +145,7 @@ struct RewindTests {
 
     @Test(
         "W81: a restart accepts new input, keeps the old history and redelivers open messages")
-    func restarts() async throws {
+    func restartAcceptsNewInput() async throws {
         let script: LabActor.Script = { workflow, log in
             let start = try workflow.input?.start ?? 0
             try await workflow.step("begin") { log.note("begin \(start)") }

@@ -140,7 +140,7 @@ struct RollbackTests {
     }
 
     @Test("W18 W51: a step whose commit turn throws is compensated with its result")
-    func uncommitted() async throws {
+    func failedCommitTurnIsCompensated() async throws {
         for isCaught in [false, true] {
             let notes = isCaught ? #"["no such order"]"# : "[]"
             try await inAllModes(expecting: ["failed", "charge", "refund 42", "release", notes]) {
@@ -213,7 +213,7 @@ struct RollbackTests {
     }
 
     @Test("W50 W40: in a loop over messages, a checkpoint in each iteration keeps earlier orders")
-    func checkout() async throws {
+    func checkpointKeepsEarlierOrders() async throws {
         try await inAllModes(expecting: [
             "reserve a", "charge a", "reserve b", "charge b", "reserve c", "release c", #"["a","b"]"#,
         ]) { workflow, log in
@@ -300,7 +300,7 @@ struct RollbackTests {
     }
 
     @Test("W8 W7: scopes that fail immediately, and times read in scopes, replay identically")
-    func replays() async throws {
+    func scopesReplayIdentically() async throws {
         try await inAllModes(expecting: ["completed", "1", #"["true"]"#]) { workflow, _ in
             do { _ = try await workflow.attempt("parse") { _ in throw Oops("bad") } } catch is Oops {}
             do { try await workflow.loop("loop") { _ in throw Oops("bad") } } catch is Oops {}

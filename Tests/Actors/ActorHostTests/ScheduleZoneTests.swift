@@ -59,7 +59,7 @@ struct ScheduleZoneTests {
     enum Residence: CaseIterable { case inMemory, hibernated, nodeStopped }
 
     @Test("An update of a zone file moves the due times of all actors", arguments: Residence.allCases)
-    func update(_ residence: Residence) async throws {
+    func zoneUpdateMovesDueTimes(_ residence: Residence) async throws {
         let directory = URL.temporaryDirectory.appending(path: "apus-zones-\(UUID())")
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(at: directory) }
@@ -99,7 +99,7 @@ struct ScheduleZoneTests {
     }
 
     @Test("An abbreviation is rejected", arguments: ["BST", "PST", "IST", "CST", "AST", "CEST", "bst"])
-    func abbreviation(_ name: String) async throws {
+    func abbreviationIsRejected(_ name: String) async throws {
         let host = try start(MemoryStore())
         let error = await #expect(throws: ActorError.self) {
             try await call(host, "plan", ["0 9 * * *", name])
@@ -110,7 +110,7 @@ struct ScheduleZoneTests {
     }
 
     @Test("A schedule that an earlier release stored with an abbreviation keeps firing and can be set again")
-    func storedAbbreviation() async throws {
+    func storedAbbreviationKeepsFiring() async throws {
         let store = MemoryStore()
         let earlier = try start(store)
         try await call(earlier, "plan", ["0 18 * * *", "Asia/Dhaka"])
@@ -141,7 +141,7 @@ struct ScheduleZoneTests {
     @Test(
         "A rule that older nodes cannot read waits for format version 3",
         arguments: [["0 0 L * *", "UTC"], ["*/60 * * * *", "Europe/Berlin"], ["0 9 * * *", "+02:00"]])
-    func olderNodes(_ rule: [String]) async throws {
+    func newRuleWaitsForUpgrade(_ rule: [String]) async throws {
         let store = HeldStore()
         store.formatVersion = .v2
         let host = try start(store)

@@ -11,7 +11,7 @@ struct SelectiveWaitTests {
     // MARK: Matching messages
 
     @Test("Parallel waits each take their own message, and the other messages stay in order")
-    func matching() async throws {
+    func waitsTakeMatchingMessages() async throws {
         try await inAllModes(expecting: ["waiting", "completed", #"["20","10","1","2"]"#]) { workflow, _ in
             let wanted = try await workflow.forEach("each", over: [20, 10]) { branch, number in
                 try await branch.next("wait", from: \.numbers) { $0 == number }.body
@@ -27,7 +27,7 @@ struct SelectiveWaitTests {
     }
 
     @Test("Messages that do not match neither end the wait nor keep the actor awake")
-    func hibernation() async throws {
+    func unmatchedMessagesAllowHibernation() async throws {
         let harness = WorkflowHarness { log in
             Lab(log) { workflow, log in
                 log.note("execution")
@@ -49,7 +49,7 @@ struct SelectiveWaitTests {
     }
 
     @Test("After downtime, a matching message that was due before the timeout wins")
-    func downtime() async throws {
+    func earlierMessageWinsAfterDowntime() async throws {
         try await withoutCrashes(expecting: #"["wanted"]"#) { workflow, _ in
             let job = try await workflow.next("wait", from: \.jobs, within: .seconds(60)) { $0 == "wanted" }
             try await workflow.turn("note") { $0.state.notes = [job?.body ?? "none"] }
@@ -65,7 +65,7 @@ struct SelectiveWaitTests {
     // MARK: Stoppable work
 
     @Test("A stop that precedes its prompt is discarded, and a later one cancels the work")
-    func stopping() async throws {
+    func onlyLaterStopCancelsWork() async throws {
         let notes = #"["finished 7","stopped(\"now\")"]"#
         try await inAllModes(expecting: ["completed", notes, "0"]) { workflow, _ in
             for round in ["first", "second"] {
@@ -91,7 +91,7 @@ struct SelectiveWaitTests {
     }
 
     @Test("Work starts no step, turn or message if its stop is already queued")
-    func queuedStop() async throws {
+    func queuedStopPreventsWork() async throws {
         try await inAllModes(expecting: ["completed", "[]", "[]", "actor.not_found"]) { workflow, log in
             _ = try await workflow.next("start", from: \.numbers)
             try await workflow.run("job", until: \.jobs) { work in
@@ -201,7 +201,7 @@ struct SelectiveWaitTests {
     }
 
     @Test("A request returns nil after its timeout, and fails on a queue without replies")
-    func requestTimeout() async throws {
+    func timedOutRequestReturnsNil() async throws {
         try await inAllModes(expecting: #"["malformed","none"]"#) { workflow, _ in
             guard workflow.key.description == "a" else { return try await Self.serve(&workflow) }
             var notes: [String] = []

@@ -7,7 +7,7 @@ import WorkflowTrials
 @Suite("Convenience APIs")
 struct ShorthandTests {
     @Test("A step's body can receive its attempt, and branches and loops can omit results and state")
-    func workflows() async throws {
+    func workflowShorthandsRun() async throws {
         let effects = try await inAllModes(expecting: ["completed", #"["32 3"]"#]) { workflow, log in
             let key = try await workflow.step("charge") { attempt in
                 log.note("charge")
@@ -38,7 +38,7 @@ struct ShorthandTests {
             "\"2026-07-01T09:00:00Z\"", "\"2026-07-01T11:00:00.000+02:00\"", "\"2026-07-01 09:00\"",
             "804589200", "804589200.0",
         ])
-    func dates(text: String) throws {
+    func datesAcceptTextAndNumbers(text: String) throws {
         let date = try PayloadCoding.decodeInput(Date.self, from: Array(text.utf8))
         #expect(date.timeIntervalSince1970 == 1_782_896_400)
     }

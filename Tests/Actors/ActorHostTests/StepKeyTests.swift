@@ -43,7 +43,7 @@ struct StepKeyTests {
     }
 
     @Test("W11: the same work keeps its keys and random values, awake, hibernated and after a crash")
-    func sameWork() async throws {
+    func sameWorkKeepsKeys() async throws {
         let expected = try await effects(["A", "B"])
         #expect(expected.count == 5)
         #expect(try await effects(["A", "B"], .hibernatedAtEveryWait) == expected)
@@ -53,7 +53,7 @@ struct StepKeyTests {
     }
 
     @Test("W11: a step that is in flight during an upgrade keeps its key")
-    func upgrade() async throws {
+    func upgradeKeepsStepKey() async throws {
         let script: LabActor.Script = { workflow, log in
             _ = try await workflow.next("take", from: \.jobs)
             try await workflow.step("charge", timeout: nil) {
@@ -75,7 +75,7 @@ struct StepKeyTests {
     }
 
     @Test("W11: another message or another input gets other keys and random values")
-    func otherWork() async throws {
+    func differentWorkGetsDifferentKeys() async throws {
         let (before, after) = (try await effects(["A", "B"]), try await effects(["A", "C"]))
         #expect(before.prefix(3) == after.prefix(3))
         #expect(Set(before.suffix(2)).isDisjoint(with: after))

@@ -101,7 +101,7 @@ struct StepTests {
     }
 
     @Test("W12: a retry policy applies its initial delay, factor, cap, jitter and limit")
-    func policies() {
+    func retryPolicyControlsDelays() {
         let policy = RetryPolicy(retries: 9, initial: .milliseconds(10), factor: 3, cap: .milliseconds(200))
         #expect(
             (1...5).map { policy.delay(after: $0, chance: 0.5) }.map(\.wholeMicroseconds) == [
@@ -143,7 +143,7 @@ struct StepTests {
     }
 
     @Test("W13: the count of attempts survives crashes between them")
-    func attemptsSurvive() async throws {
+    func attemptCountSurvivesCrashes() async throws {
         let effects = try await inAllModes(expecting: ["completed", #"["5","work","false"]"#]) {
             workflow, log in
             do {

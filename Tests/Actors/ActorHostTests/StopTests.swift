@@ -12,7 +12,7 @@ import WorkflowTrials
 /// W11 W13: a graceful stop interrupts as little work as possible.
 @Suite("Steps during a graceful stop") struct StopTests {
     @Test("A stop lets running steps finish, and leaves later steps to the next process")
-    func boundary() async throws {
+    func stopWaitsForRunningSteps() async throws {
         let isOpen = Atomic<Bool>(false)
         let harness = WorkflowHarness<Lab>(stepStopTimeout: .seconds(3_600)) {
             Lab($0) { workflow, log in
@@ -42,7 +42,7 @@ import WorkflowTrials
     }
 
     @Test("A step that has requested more time may finish after the usual limit")
-    func delay() async throws {
+    func stepCanDelayStop() async throws {
         let isOpen = Atomic<Bool>(false)
         let harness = WorkflowHarness<Lab>(stepStopTimeout: .milliseconds(1)) {
             Lab($0) { workflow, log in
@@ -101,7 +101,7 @@ import WorkflowTrials
     }
 
     @Test("A `never` step that was recorded as started but did not run is run by the next process")
-    func neverBegan() async throws {
+    func unstartedStepRunsAfterRestart() async throws {
         let log = EffectLog()
         let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
         let script: LabActor.Script = { workflow, log in

@@ -11,7 +11,7 @@ import WorkflowTrials
 @Suite("Stored messages without a client retry")
 struct StoredMessageTests {
     @Test("W13 W31: a stored message wakes its waiting run after a crash at any record")
-    func wakes() async throws {
+    func storedMessageWakesRun() async throws {
         var isSeen = false
         for records in 1..<12 {
             let store = MemoryStore(crashAfter: records)

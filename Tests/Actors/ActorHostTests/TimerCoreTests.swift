@@ -6,7 +6,7 @@ import Testing
 @Suite("Deadlines by key")
 struct TimerCoreTests {
     @Test("W30: timers fire by deadline and then in scheduling order, and rescheduling replaces one")
-    func order() {
+    func timersFireInOrder() {
         var timers = TimerCore<String>()
         #expect(timers.next() == nil && timers.popAll(.max) == [])
         timers.schedule("late", at: 30)

@@ -12,7 +12,7 @@ struct TombstoneTests {
     private static let session = SessionID(high: 5, low: 6)
 
     @Test("A13 A2: a retried destroy gets its original reply and does not affect a new actor")
-    func destroyAgain() async throws {
+    func retriedDestroyGetsOriginalReply() async throws {
         @Sendable func script(
             _ node: HarnessNode<Lab>, restart: () async throws -> Void
         ) async throws -> [String] {
@@ -47,7 +47,7 @@ struct TombstoneTests {
     }
 
     @Test("A13: retrying an action that destroyed its actor does not recreate the actor")
-    func actionAgain() async throws {
+    func retriedActionDoesNotRecreateActor() async throws {
         try await inAllModes(
             expecting: ["4", "null", "4", "null", "4", "null", "null", "7", "actor.not_found"] as [String?],
             Self.idle
@@ -88,7 +88,7 @@ struct TombstoneTests {
     }
 
     @Test("A13: a retried creation or waiting request of a destroyed actor gets actor.destroyed")
-    func creationAgain() async throws {
+    func retriedCreationReportsDestruction() async throws {
         let gone: [String?] = Array(repeating: "actor.destroyed", count: 4)
         try await inAllModes(expecting: gone + [nil], Self.idle) { node in
             let ask = ActorRequest.Operation.request(
@@ -107,7 +107,7 @@ struct TombstoneTests {
     }
 
     @Test("A13 A2: a tombstone exists only if needed, is never listed, and expires after 24 hours")
-    func expiry() async throws {
+    func tombstoneExpiresAfterOneDay() async throws {
         try await withoutCrashes(expecting: "actor.not_found" as String?, Self.idle) { node in
             let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
             func isStored() -> Bool {

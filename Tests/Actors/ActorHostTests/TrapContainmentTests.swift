@@ -80,7 +80,7 @@ struct TrapContainmentTests {
     }
 
     @Test("A fault at any entry point affects only the faulting actor", arguments: cells)
-    func cell(_ bug: Rogue.Bug) async throws {
+    func faultAffectsOnlyFaultingActor(_ bug: Rogue.Bug) async throws {
         let node = try Node(bug)
         let input = Payload(Array(try JSONEncoder().encode(bug)))
         let created = await node.ask(node.rogue, .create(input: input))

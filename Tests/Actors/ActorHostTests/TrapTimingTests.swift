@@ -75,7 +75,7 @@ struct TrapTimingTests {
     }
 
     @Test("Every waiting request gets an error when an actor's activation traps")
-    func activation() async throws {
+    func activationTrapFailsRequests() async throws {
         FaultInjectingActor.set()
         let node = try node()
         await node.own()
@@ -92,7 +92,7 @@ struct TrapTimingTests {
     @Test(
         "A handover completes even if an actor traps or blocks in onSleep",
         arguments: [true, false])
-    func handover(isTrap: Bool) async throws {
+    func handoverSurvivesFaultyHook(isTrap: Bool) async throws {
         FaultInjectingActor.set()
         let node = try node()
         await node.own()
@@ -112,7 +112,7 @@ struct TrapTimingTests {
     }
 
     @Test("An actor whose creation outlasts its epoch does not appear in the next epoch")
-    func creation() async throws {
+    func lateCreationIsDiscarded() async throws {
         FaultInjectingActor.set(holds: ["onCreate"])
         let node = try node()
         await node.own()

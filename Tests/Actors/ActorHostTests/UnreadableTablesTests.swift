@@ -7,7 +7,7 @@ import WorkflowTrials
 @Suite("Timers and turns while the state store is unreadable")
 struct UnreadableTablesTests {
     @Test("I14: a timer fires once the state store is readable again", arguments: [false, true])
-    func timer(isTakenOver: Bool) async throws {
+    func timerFiresOnceStoreIsReadable(isTakenOver: Bool) async throws {
         let node = try MovingNode(settings: HostSettings(shards: 1, idleOverride: .seconds(1))) {
             workflow, log in
             try await workflow.sleep("nap", for: .seconds(60))
@@ -34,7 +34,7 @@ struct UnreadableTablesTests {
     }
 
     @Test("A turn that cannot read its database pages stalls the run instead of failing it")
-    func pages() async throws {
+    func unreadablePagesStallRun() async throws {
         let node = try MovingNode { workflow, log in
             try await workflow.sleep("nap", for: .seconds(60))
             try await workflow.turn("note") { _ = try $0.db.execute("CREATE TABLE notes (text)") }

@@ -75,7 +75,7 @@ struct ValueTests {
     @Test(
         "A15: an excessively nested value is rejected with message.too_deep at any depth",
         arguments: ["setNest", "tellNest"])
-    func depth(action: String) async throws {
+    func deepValueIsRejected(action: String) async throws {
         let (seen, _) = try await WorkflowHarness { _ in Program() }.run { node in
             var seen: [String] = []
             // Each level adds an object. The innermost value is `{"end":{}}`.
@@ -93,7 +93,7 @@ struct ValueTests {
     }
 
     @Test("A20: invalid JSON from an earlier release is shown as a string, and can be deleted")
-    func stored() async throws {
+    func invalidStoredJSONIsShownAsString() async throws {
         let (seen, _, _) = try await WorkflowHarness { _ in Program() }.run(.live) { node in
             try await node.create("till", "a")
             try await node.restart()

@@ -83,7 +83,7 @@ struct VersionTests {
     }
 
     @Test("W30: removing a timeout from the code also removes it from an open wait")
-    func limits() async throws {
+    func removedTimeoutNoLongerApplies() async throws {
         let script = { @Sendable (limit: Duration?) -> LabActor.Script in
             { workflow, log in
                 let first: String?
@@ -108,7 +108,7 @@ struct VersionTests {
     }
 
     @Test("W70: a run continues past an operation that is marked as removed")
-    func removals() async throws {
+    func runSkipsRemovedOperation() async throws {
         #expect(
             try await effects(of: Self.shorter, after: Self.original) == [
                 "completed", "first", "second", "last",
@@ -117,7 +117,7 @@ struct VersionTests {
     }
 
     @Test("W70: code that is older than a run's recorded version stalls the run")
-    func olderCode() async throws {
+    func olderCodeStallsRun() async throws {
         let (end, _, _) = try await WorkflowHarness { Lab($0, Self.gated) }.run(.live) { node in
             try await node.create("lab", "a", input: #"{"start":0}"#)
             _ = try await node.settle("lab", "a")

@@ -155,7 +155,7 @@ struct WaitTests {
     }
 
     @Test("W33: completing a message twice throws, both on the first execution and on replay")
-    func completedOnce() async throws {
+    func secondCompletionThrows() async throws {
         try await inAllModes(
             expecting: [
                 #""one""#, #""turn 1""#, #""after the error""#, "1", "completed",
@@ -242,7 +242,7 @@ struct WaitTests {
     }
 
     @Test("W33: a request that timed out gets its reply when it is retried")
-    func timedOut() async throws {
+    func retryAfterTimeoutGetsReply() async throws {
         let seen = try await live { workflow, _ in
             _ = try await workflow.next("gate", from: \.jobs)
             let ask = try await workflow.next("take", from: \.asks)

@@ -36,7 +36,7 @@ private struct ReleasingLog: LogHandler {
 @Suite("The shard watchdog")
 struct WatchTests {
     @Test("A step that blocks its thread is named in the log, and the shard continues meanwhile")
-    func blocked() async throws {
+    func blockingStepIsLogged() async throws {
         let lines = ReleasingLog.Lines()
         let lab = Lab(EffectLog()) { workflow, _ in
             // Block until the warning is logged, so that the test does not depend on timing.
@@ -66,7 +66,7 @@ struct WatchTests {
 
 extension WatchTests {
     @Test("Newly started shards are not reported as blocked")
-    func fresh() async throws {
+    func newShardsAreNotReported() async throws {
         let lines = ReleasingLog.Lines()
         for _ in 0..<5 {
             let host = ActorHost(

@@ -153,7 +153,7 @@ struct DeliveryTests {
     }
 
     @Test("Users, tags and subjects are compared by bytes")
-    func equivalentNames() throws {
+    func namesAreComparedAsBytes() throws {
         var room = Room()
         let names = ["Kate", "\u{212A}ate"]
         for (index, name) in names.enumerated() {

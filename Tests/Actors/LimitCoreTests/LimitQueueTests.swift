@@ -294,7 +294,7 @@ private struct Model {
     @Test(
         "Grants equal those of a reference model while the settings change",
         arguments: 1...10 as ClosedRange<UInt64>)
-    func referenceModel(seed: UInt64) throws {
+    func grantsMatchReferenceModel(seed: UInt64) throws {
         var (random, limit, model) = (SplitMix64(seed: seed), Harness(), Model())
         func pick(_ values: UInt64...) -> UInt64 { values[Int(random.next() % UInt64(values.count))] }
         for number in 1...400 as ClosedRange<UInt64> {
@@ -363,7 +363,7 @@ private struct Model {
     }
 
     @Test("A long period counts the grants of a short override without slowing it down")
-    func shortOverride() throws {
+    func longPeriodCountsOverrideGrants() throws {
         var limit = Harness()
         limit.queue.override(with: rate(1, perSeconds: 1), at: limit.now)
         for number in 1...200 as ClosedRange<UInt64> {
@@ -377,7 +377,7 @@ private struct Model {
     }
 
     @Test("A rate delays steps only while one declares it, and keeps its usage meanwhile")
-    func undeclaredRate() throws {
+    func rateAppliesOnlyWhileDeclared() throws {
         var limit = Harness()
         try limit.acquire(1, demand(nil, (1, 60, 1)))
         #expect(try limit.acquire(2, demand(5)) == [])

@@ -33,7 +33,7 @@ struct DeduplicationCoreTests {
     static func request(_ sequence: UInt64) -> RequestIdentityID { .session(session, sequence: sequence) }
 
     @Test("A13: requests are new, known or expired, and are trimmed after 64 acknowledgements")
-    func verdicts() throws {
+    func requestsAreClassifiedAndTrimmed() throws {
         var core = DeduplicationCore()
         var table = Table()
         #expect(core.isEmpty)
@@ -62,7 +62,7 @@ struct DeduplicationCoreTests {
     }
 
     @Test("A13: a message's outcome is replaced by the reply")
-    func completion() throws {
+    func replyReplacesOutcome() throws {
         var core = DeduplicationCore()
         var table = Table()
         for identity in [Self.request(3), .key("k"), .key("ü🛒")] {
@@ -75,7 +75,7 @@ struct DeduplicationCoreTests {
     }
 
     @Test("A13: keys and idle sessions are deleted from memory and storage after a day")
-    func retention() throws {
+    func entriesExpireAfterOneDay() throws {
         var core = DeduplicationCore()
         var table = Table()
         let day = DeduplicationCore.retentionMicros
@@ -249,7 +249,7 @@ struct DeduplicationCoreTests {
     }
 
     @Test("A11: action turns have a stable encoding, and identifiers within their request's range")
-    func actionTurns() throws {
+    func actionTurnEncodingIsStable() throws {
         #expect(ActionTurn(time: 300, value: [7, 8]).encoded() == [1, 0xAC, 2, 2, 7, 8])
         #expect(try ActionTurn.decode([1, 0xAC, 2, 2, 7, 8]) == ActionTurn(time: 300, value: [7, 8]))
         #expect(throws: WireError.self) { try ActionTurn.decode([2, 0xAC, 2, 2, 7, 8]) }

@@ -9,7 +9,7 @@ struct MailboxCoreTests {
     }
 
     @Test("W31 W32 A30: queues enforce their capacity and deliver in arrival order")
-    func table() {
+    func queuesEnforceCapacityAndOrder() {
         var mailbox = MailboxCore()
         #expect(mailbox.take(from: ["a"], upTo: 3, at: 0) == [])
         for (queue, fits) in [("a", true), ("b", true), ("a", true), ("a", false), ("b", true), ("c", true)] {
@@ -116,7 +116,7 @@ struct MailboxCoreTests {
     }
 
     @Test("A40: the latest events of each name are retained, restored and stably encoded")
-    func retainedEvents() throws {
+    func latestEventsAreRetained() throws {
         var events = RetainedEvents()
         var items: [[UInt8]: [UInt8]] = [:]
         for number in UInt8(1)...5 {
@@ -146,7 +146,7 @@ struct MailboxCoreTests {
     private func id(_ number: UInt8) -> [UInt8] { [1, 0x65, 0, 0, 0, 0, 0, 0, 0, number] }
 
     @Test("Overdue messages keep the order of their due times", arguments: ["a", "b"])
-    func overdue(otherQueue: String) {
+    func overdueMessagesKeepOrder(otherQueue: String) {
         var mailbox = MailboxCore()
         for (queue, due) in [("a", 0), ("a", 30), (otherQueue, 10), ("a", 20), ("a", 0)] {
             _ = mailbox.enqueue([], to: queue, capacity: 9, at: 1, requester: nil, visibleAt: UInt64(due))

@@ -81,7 +81,7 @@ struct MessageCodingTests {
         }
     }
 
-    @Test("W60: batches have a stable encoding") func batches() throws {
+    @Test("W60: batches have a stable encoding") func batchEncodingIsStable() throws {
         let message = Self.message(.answer(to: 300, reply: [5]))
         let batch = MessageBatch(
             source: PartitionID(rawValue: 1), destination: PartitionID(rawValue: 258), flow: .answer,
@@ -105,7 +105,7 @@ struct MessageCodingTests {
         for other in others { #expect(throws: WireError.self) { try MessageBatch.decode(other) } }
     }
 
-    @Test("W60: batch results have a stable encoding") func results() throws {
+    @Test("W60: batch results have a stable encoding") func resultEncodingIsStable() throws {
         let golden: [(BatchResult, [UInt8])] = [
             (.received(through: 300, isHeld: true), [1, 1, 0xAC, 2, 1]),
             (.received(through: 0, isHeld: false), [1, 1, 0, 0]), (.unavailable, [1, 2]),
@@ -126,7 +126,8 @@ struct MessageCodingTests {
         }
     }
 
-    @Test("W60: all undelivered messages are counted, and the last 100 are kept") func undelivered() throws {
+    @Test("W60: all undelivered messages are counted, and the last 100 are kept")
+    func undeliveredMessagesAreCounted() throws {
         let message = UndeliveredMessage(time: 300, target: Self.target, queue: "q", body: [7], error: [6])
         let bytes: [UInt8] = [1, 0xAC, 2, 1, 0x6B, 2, 1, 0x74, 0, 1, 0x71, 1, 7, 1, 6]
         #expect(message.encoded() == bytes)
@@ -159,7 +160,7 @@ struct MessageCodingTests {
         #expect(table.items.count == 1)
     }
 
-    @Test("W60: stream watermarks have a stable encoding") func lines() throws {
+    @Test("W60: stream watermarks have a stable encoding") func watermarkEncodingIsStable() throws {
         var outbox = OutboxCore()
         let destination = PartitionID(rawValue: 258)
         let message = Self.message(.call(action: "a", input: []))

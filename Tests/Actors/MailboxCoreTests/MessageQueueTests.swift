@@ -30,7 +30,7 @@ import Testing
     }
 
     @Test("A retention check examines no message while none can have expired")
-    func nothingExpired() {
+    func earlyRetentionCheckScansNothing() {
         let messages = (1...Self.length).map { message($0, at: 1_000 + $0, priority: UInt8($0 % 3)) }
         let cost = cost(among: messages) {
             #expect($0.expire(before: $1).isEmpty)
@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test("A queue that loses a message for each new one examines only its ends")
-    func steadyExpiry() {
+    func expiryExaminesOnlyQueueEnds() {
         let messages = (1...Self.length).map { message($0) }
         let cost = cost(among: messages) { queue, round in
             #expect(queue.expire(before: round + 1).map(\.number) == [round])
@@ -49,7 +49,7 @@ import Testing
     }
 
     @Test("A delayed message finds its position by binary search")
-    func delayed() {
+    func delayedInsertUsesBinarySearch() {
         let messages = (1...Self.length).map { message($0, visibleAt: 10 * $0) }
         let cost = cost(among: messages) { queue, round in
             queue.insert(message(Self.length + round, visibleAt: 400 * round + 5))
@@ -58,7 +58,7 @@ import Testing
     }
 
     @Test("A selected message is removed by binary search")
-    func selected() {
+    func removalUsesBinarySearch() {
         let messages = (1...Self.length).map { message($0, priority: UInt8($0 % 3)) }
         let cost = cost(among: messages) { queue, round in
             queue.remove(message(40 * round, priority: UInt8(40 * round % 3)))

@@ -28,7 +28,9 @@ struct MessageStreamTests {
             // The receiver has lost messages that it had acknowledged.
             (0, 5...6, 4, 0), (2, 5...6, 4, 0), (2, 6...7, 4, nil),
         ] as [(UInt64, ClosedRange<UInt64>, UInt64, Int?)])
-    func verdicts(performed: UInt64, numbers: ClosedRange<UInt64>, acknowledged: UInt64, from: Int?) {
+    func inboxRejectsDuplicatesAndGaps(
+        performed: UInt64, numbers: ClosedRange<UInt64>, acknowledged: UInt64, from: Int?
+    ) {
         var inbox = InboxCore()
         _ = inbox.note(performed, from: Self.here, .request)
         // Other directions and partitions are independent streams.
@@ -71,7 +73,7 @@ struct MessageStreamTests {
     }
 
     @Test("Batches are bounded in bytes; streams do not wait for each other")
-    func bounds() {
+    func batchSizeIsBounded() {
         var outbox = OutboxCore()
         for number in 1...3 as ClosedRange<UInt64> {
             _ = outbox.post(
@@ -88,7 +90,7 @@ struct MessageStreamTests {
     }
 
     @Test("Failed and held batches are resent with exponential backoff")
-    func retries() throws {
+    func batchesAreResentWithBackoff() throws {
         var outbox = OutboxCore()
         _ = outbox.post(Self.message(1), to: Self.there, at: .zero)
         _ = outbox.post(Self.message(2), to: Self.there, at: .zero)
@@ -157,7 +159,7 @@ struct MessageStreamTests {
     }
 
     @Test("Loading fails if a stored message is missing or in the wrong stream")
-    func damage() throws {
+    func corruptOutboxFailsToLoad() throws {
         var table = ItemTable()
         var outbox = OutboxCore()
         for number in 1...3 as ClosedRange<UInt64> {

@@ -8,7 +8,7 @@ private let outputPath = ProcessInfo.processInfo.environment["APUS_INSPECTOR_SAM
 @Suite("Random workflows as the inspector receives them")
 struct InspectorSampleTests {
     @Test("Each run is exported with its program, one run for each line", .enabled(if: outputPath != nil))
-    func export() throws {
+    func runsAreExportedWithPrograms() throws {
         var lines: [String] = []
         for seed in 0..<200 as Range<UInt64> {
             let run = ProgramRun(seed: seed)

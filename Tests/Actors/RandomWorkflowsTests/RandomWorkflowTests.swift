@@ -12,7 +12,7 @@ struct RandomWorkflowTests {
     }
 
     @Test("W1 W2 W5: results, effects, turns and histories match a model")
-    func programs() {
+    func programsMatchModel() {
         let first = Self.number("APUS_PROGRAMS_FROM") ?? 0
         var failures = 0
         for seed in first..<first + (Self.number("APUS_PROGRAMS") ?? 1_000) where failures < 3 {
@@ -26,7 +26,7 @@ struct RandomWorkflowTests {
     }
 
     @Test("W72: a program passes the replay check for its own runs")
-    func replayChecks() async throws {
+    func programsPassReplayCheck() async throws {
         for seed in 0..<200 as Range<UInt64> {
             let run = ProgramRun(seed: seed)
             var waiting: [String] = []
@@ -41,7 +41,7 @@ struct RandomWorkflowTests {
     @Test(
         "The model detects a host that violates a rule",
         arguments: [("recordedSteps", HostRules.recordedSteps), ("takenWithRecord", .takenWithRecord)])
-    func brokenRules(name: String, rule: HostRules) {
+    func modelDetectsViolations(name: String, rule: HostRules) {
         let isFound = (0..<3_000 as Range<UInt64>).contains { seed in
             var run = ProgramRun(seed: seed)
             run.broken = rule
@@ -52,7 +52,7 @@ struct RandomWorkflowTests {
     }
 
     @Test("A failing program shrinks to a few lines")
-    func shrinking() throws {
+    func failingProgramShrinks() throws {
         for seed in 0..<3_000 as Range<UInt64> {
             var run = ProgramRun(seed: seed)
             run.broken = .recordedSteps

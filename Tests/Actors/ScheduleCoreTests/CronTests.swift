@@ -55,7 +55,7 @@ struct CronTests {
             ("  0\t6 ?  * mon\u{2013}fri\n", ["2027-01-01 06:00 +0", "2027-01-04 06:00 +0"]),
             ("7/30 0 * * *", ["2027-01-01 00:07 +0", "2027-01-01 00:37 +0", "2027-01-02 00:07 +0"]),
         ])
-    func times(_ expression: String, _ expected: [String]) throws {
+    func timesMatchCrontab(_ expression: String, _ expected: [String]) throws {
         #expect(
             try next(expression, "Etc/UTC", after: "2026-12-31T23:59:59Z", count: expected.count) == expected)
         #expect(try !CronExpression(expression).isExtended)
@@ -84,7 +84,7 @@ struct CronTests {
             ("0 */24 * * *", ["2027-01-01", "2027-01-02"]),
             ("*/60 0 * * *", ["2027-01-01", "2027-01-02"]),
         ])
-    func extendedForms(_ expression: String, _ days: [String]) throws {
+    func extendedFormsMatchCalendar(_ expression: String, _ days: [String]) throws {
         #expect(
             try next(expression, "Etc/UTC", after: "2026-12-31T23:59:59Z", count: days.count)
                 == days.map { $0 + " 00:00 +0" })
@@ -115,7 +115,7 @@ struct CronTests {
                 ["2027-10-31 02:30 +2", "2027-10-31 02:30 +1", "2027-10-31 03:30 +1"]
             ),
         ])
-    func clockChanges(_ expression: String, _ start: String, _ expected: [String]) throws {
+    func firesOnceOnClockChange(_ expression: String, _ start: String, _ expected: [String]) throws {
         #expect(try next(expression, "europe/berlin", after: start, count: expected.count) == expected)
     }
 
@@ -180,7 +180,7 @@ struct CronTests {
             ("CRON_TZ=Asia/Tokyo 0 9 * * *", "timeZone argument"),
             ("@every 5m", "use schedule(every:)"),
         ])
-    func refused(_ expression: String, _ reason: String) {
+    func invalidExpressionIsRejected(_ expression: String, _ reason: String) {
         let fault = #expect(throws: CronExpression.Fault.self) { try CronExpression(expression) }
         #expect(fault?.description.contains(reason) == true, "\(fault?.description ?? "")")
     }

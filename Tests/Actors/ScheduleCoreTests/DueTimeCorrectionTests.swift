@@ -35,7 +35,7 @@ struct DueTimeCorrectionTests {
             ["0 * * * *", "10T09:00", "15T08:30", "10T09:00"],
             ["0 9 * * FRI", "16T08:00", "12T00:00", "15T08:00"],
         ])
-    func corrected(_ row: [String]) throws {
+    func dueTimeKeepsLocalTime(_ row: [String]) throws {
         var table = try table(row[0], due: row[1])
         let changes = table.applyTimeZoneChanges(at: try time(row[2]))
         #expect(try table.timer == time(row[3]))
@@ -44,7 +44,7 @@ struct DueTimeCorrectionTests {
     }
 
     @Test("A correction never repeats a time that has fired")
-    func noRepetition() throws {
+    func correctionNeverRepeatsFiring() throws {
         var table = try table("0 9,11 * * *", due: "15T08:00")
         guard case .fire(let firing, _) = table.next(at: try time("15T08:00")) else {
             Issue.record("the schedule is due")

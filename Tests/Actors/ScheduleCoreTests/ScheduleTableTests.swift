@@ -77,7 +77,7 @@ struct ScheduleTableTests {
     }
 
     @Test("A crash repeats only the firings whose outcome was not recorded")
-    func crash() throws {
+    func crashRepeatsUnrecordedFirings() throws {
         var (table, stored) = (ScheduleTable(), Stored())
         stored.apply(table.set(try schedule()))
         guard case .fire(let firing, let advance) = table.next(at: Self.at(10)) else {
@@ -124,7 +124,7 @@ struct ScheduleTableTests {
     }
 
     @Test("Setting an identical schedule keeps its due time, and a changed one replaces it")
-    func setAgain() throws {
+    func identicalScheduleKeepsDueTime() throws {
         var table = ScheduleTable()
         #expect(table.set(try schedule()).count == 1)
         var again = try schedule()
@@ -139,7 +139,7 @@ struct ScheduleTableTests {
     }
 
     @Test("The last hundred firings are kept, and at most a thousand schedules")
-    func limits() throws {
+    func firingsAndSchedulesAreLimited() throws {
         var (table, stored) = (ScheduleTable(), Stored())
         stored.apply(table.set(try schedule()))
         for turn in 1...250 { #expect(fire(&table, at: turn * 10, &stored).count == 1) }

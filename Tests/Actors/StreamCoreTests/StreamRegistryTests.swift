@@ -24,7 +24,7 @@ import Testing
     }
 
     @Test("Stream names are compared by bytes")
-    mutating func equivalentNames() throws {
+    mutating func namesAreComparedAsBytes() throws {
         try streams.turn(.append(stream("K"), json(1)), .append(stream("\u{212A}"), json(2)))
         #expect(try streams.registry.streams["K"]?.contents(after: nil, streams.fetch).values == [json(1)])
     }

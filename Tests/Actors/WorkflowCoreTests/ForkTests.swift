@@ -41,7 +41,7 @@ struct ForkTests {
     ]
 
     @Test("W41 W42: branches start and the fork ends according to its rule and limit", arguments: rows)
-    func table(row: Row) {
+    func forkFollowsRuleAndLimit(row: Row) {
         var fork = Fork(branches: row.branches, rule: row.rule, limit: row.limit)
         #expect(fork.begin() == row.begin)
         for (branch, outcome, effects) in row.ends {
@@ -83,7 +83,7 @@ struct ForkTests {
     }
 
     @Test("W42 W7: ending a race closes its branches, including unvisited operations")
-    func closed() throws {
+    func endingRaceClosesBranches() throws {
         var core = WorkflowCore(startedAt: 0)
         let race = try core.visit(.name("r"), kind: .race, in: .root).node
         let (a, b) = (try core.enter(branch: "a", of: race), try core.enter(branch: "b", of: race))
@@ -111,7 +111,7 @@ struct ForkTests {
     }
 
     @Test("W7: the kind of a scope without an entry is inferred from its children")
-    func withoutRecord() throws {
+    func scopeKindIsInferred() throws {
         for (path, kind, others) in [
             (
                 [PathComponent.name("x"), .name("a"), .name("s")], OperationKind.join,
@@ -152,7 +152,7 @@ struct ForkTests {
     }
 
     @Test("W40: the nodes of a pruned iteration stay invalid after their indexes are reused")
-    func generations() throws {
+    func prunedNodesStayInvalid() throws {
         var core = WorkflowCore(startedAt: 0)
         let loop = try core.visit(.name("l"), kind: .loop, in: .root).node
         let old = core.enter(iteration: 0, of: loop)

@@ -121,7 +121,7 @@ struct GoldenTests {
     }
 
     @Test("W16: an error with a value is encoded as version 8")
-    func errorValues() throws {
+    func errorValueUsesVersion8() throws {
         let value = ErrorValue(type: "M.E", json: [0x37])
         let failure = FailureRecord(type: "E", message: "no", value: value)
         let cases: [(HistoryOperation, [UInt8])] = [
@@ -140,7 +140,8 @@ struct GoldenTests {
         }
     }
 
-    @Test("W34: a prioritized or redelivered message is encoded as version 2") func specialMessages()
+    @Test("W34: a prioritized or redelivered message is encoded as version 2")
+    func prioritizedMessageUsesVersion2()
         throws
     {
         let again = TakenMessage(
@@ -243,7 +244,7 @@ struct GoldenTests {
     }
 
     @Test("The identity of a fan-out item never changes")
-    func itemIdentity() {
+    func itemIdentityIsStable() {
         let items = FanOutItems([Array(#"{"a":[1,"b"]}"#.utf8)])
         let entry = HistoryEntry(sequence: 2, path: Self.path, recordedAt: 5, operation: .items(items))
         let hashes: [UInt8] = [
@@ -292,7 +293,7 @@ struct GoldenTests {
     }
 
     @Test("Run records keep their encoding")
-    func runRecords() throws {
+    func runRecordEncodingIsStable() throws {
         let plain = RunRecord(status: .running, since: 300, startedAt: 1)
         let full = RunRecord(
             status: .stalled, since: 2, detail: "d", failure: Self.failure, crashWakes: 128, startedAt: 3)
@@ -326,7 +327,7 @@ struct GoldenTests {
     }
 
     @Test("W11: idempotency keys are deterministic, and keys and seeds differ for different inputs")
-    func stableNames() {
+    func idempotencyKeysAreDeterministic() {
         let key = StableNames.idempotencyKey(run: [1, 2, 3], path: Self.path)
         #expect(key == StableNames.idempotencyKey(run: [1, 2, 3], path: Self.path))
         #expect(key.count == 32)

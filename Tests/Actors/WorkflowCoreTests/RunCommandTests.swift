@@ -86,7 +86,7 @@ struct RunCommandTests {
     }
 
     @Test("Children from before format version 3 are tracked separately from linked children")
-    func linkedChildren() {
+    func linkedChildrenAreTrackedSeparately() {
         var run = RunCoreTests.run()
         for child in ["a", "b", "starting"] { run.expect(child: child) }
         for child in ["old", "a", "older", "b", "oldest"] { _ = run.adopt(child: child) }

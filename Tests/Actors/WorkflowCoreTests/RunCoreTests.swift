@@ -134,7 +134,7 @@ struct RunCoreTests {
     ]
 
     @Test("W11 to W17: a step is attempted, retried or failed according to its policy", arguments: stepRows)
-    func steps(row: StepRow) throws {
+    func stepFollowsRetryPolicy(row: StepRow) throws {
         var entries: [HistoryEntry] = []
         if let recorded = row.recorded {
             entries = [
@@ -329,7 +329,7 @@ struct RunCoreTests {
     ]
 
     @Test("W13 W35: the stored wake time reflects the run's state", arguments: wakeRows)
-    func wakes(row: WakeRow) throws {
+    func wakeTimeReflectsState(row: WakeRow) throws {
         var run = Self.run()
         try row.prepare(&run)
         let wake = run.wake(after: row.stored, isLeaving: row.isLeaving) {
@@ -342,7 +342,7 @@ struct RunCoreTests {
     // MARK: Status
 
     @Test("W13: a crash is counted once, and the count resets when the run makes progress")
-    func crashes() throws {
+    func crashIsCountedOnce() throws {
         var run = Self.run(wake: .interrupted)
         #expect(run.record.crashWakes == 1)
         let (turn, _) = try run.history.visit(.name("a"), kind: .turn, in: .root)
@@ -352,7 +352,7 @@ struct RunCoreTests {
     }
 
     @Test("W80: the status and detail describe the run's current activity")
-    func descriptions() throws {
+    func statusDescribesActivity() throws {
         var run = Self.run()
         let branches = try Self.join(&run)
         try Self.sleep("nap", &run, until: Self.later, in: branches[0])
@@ -367,7 +367,7 @@ struct RunCoreTests {
     }
 
     @Test("A cancellation's rollback survives reloading and pausing")
-    func cancelling() {
+    func rollbackSurvivesReload() {
         var run = Self.run()
         run.cancelWithRollback("an operator cancelled it", at: Self.start)
         #expect(run.record.status == .rollingBack && run.unwinding == nil)
@@ -381,7 +381,7 @@ struct RunCoreTests {
     }
 
     @Test("W7: stalling again for the same reason keeps the original stall time")
-    func stalling() {
+    func repeatedStallKeepsTime() {
         var run = Self.run()
         run.stall("no step \"a\"", isQuarantined: false, at: Self.start)
         // Simulate a restart with unchanged code, which stalls for the same reason.

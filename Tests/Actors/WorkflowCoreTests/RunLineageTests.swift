@@ -6,7 +6,7 @@ struct RunLineageTests {
     @Test(
         "A run record stores restarts and rewinds, and stays at version 1 without them"
     )
-    func record() throws {
+    func recordStoresRestartsAndRewinds() throws {
         var run = RunRecord(status: .running, since: 5, startedAt: 4)
         #expect(run.encoded().first == 1)
         run.lineage.rewind(to: 17)

@@ -24,7 +24,7 @@ struct Version3GoldenTests {
     }
 
     @Test("A child call keeps its encoding")
-    func childCall() throws {
+    func childCallEncodingIsStable() throws {
         let bytes = [1] + Self.link + [0, 1, 0x31]
         let call = try ChildCall.decode(bytes)
         #expect(call.request == .start(input: [0x31]))
@@ -55,7 +55,7 @@ struct Version3GoldenTests {
     }
 
     @Test("A run record keeps its encoding")
-    func runRecord() throws {
+    func runRecordEncodingIsStable() throws {
         var run = RunRecord(status: .rollingBack, since: 9, startedAt: 8)
         run.inputDigest = InputDigest(rawValue: 5)
         run.parent = try ChildCall.decode([1] + Self.link + [1]).parent

@@ -58,7 +58,7 @@ struct WorkflowCoreTests {
     ]
 
     @Test("W1 W7: replay accepts matching code and reports divergence", arguments: rows)
-    func table(row: Row) throws {
+    func replayDetectsDivergence(row: Row) throws {
         var core = WorkflowCore(startedAt: 5)
         for (number, (name, operation)) in row.history.enumerated() {
             core.restore(
@@ -101,7 +101,7 @@ struct WorkflowCoreTests {
     }
 
     @Test("W40: iterations are entered, pruned and skipped without reusing sequence numbers")
-    func loops() throws {
+    func iterationsNeverReuseSequences() throws {
         var core = WorkflowCore(startedAt: 0)
         var stored: [UInt64: HistoryEntry] = [:]
         func keep(_ entry: HistoryEntry) { stored[entry.sequence] = entry }
@@ -145,7 +145,7 @@ struct WorkflowCoreTests {
     }
 
     @Test("W7: a loop in its first iteration is recognized although it has no record of its own")
-    func firstIteration() throws {
+    func loopWithoutRecordIsRecognized() throws {
         func restored() -> WorkflowCore {
             var core = WorkflowCore(startedAt: 0)
             core.restore(
@@ -172,7 +172,7 @@ struct WorkflowCoreTests {
     }
 
     @Test("W33: completions belong to their message and do not affect the replay order")
-    func completions() throws {
+    func completionsDoNotAffectOrder() throws {
         let path = HistoryPath([.name("take")])
         var core = WorkflowCore(startedAt: 0)
         core.restore(
@@ -194,7 +194,7 @@ struct WorkflowCoreTests {
     }
 
     @Test("W60, W8: a response does not advance the workflow's time until the replay reaches its call")
-    func answers() throws {
+    func responseDoesNotAdvanceTimeEarly() throws {
         let sent = SentMessage(target: "k/a", partition: 3, number: 9)
         var first = WorkflowCore(startedAt: 1)
         let (step, _) = try first.visit(.name("step"), kind: .step, in: .root)

@@ -13,7 +13,7 @@ struct ActorClusterTests {
     private typealias Cluster = ActorCluster
 
     @Test("A request to any node reaches the actor's owner in at most one hop")
-    func routing() async throws {
+    func requestsReachOwnerInOneHop() async throws {
         let running = try Cluster()
         let map = try await running.startAll()
         var sequence: UInt64 = 0
@@ -142,7 +142,7 @@ struct ActorClusterTests {
     }
 
     @Test("A40: a subscription follows its actor to the next owner")
-    func subscriptions() async throws {
+    func subscriptionFollowsActor() async throws {
         let running = try Cluster()
         let map = try await running.startAll()
         let key = try #require(
@@ -207,7 +207,7 @@ struct ActorClusterTests {
     @Test(
         "A41: an observer of a remote actor receives each change exactly once across a failover"
     )
-    func observing() async throws {
+    func observerSurvivesFailover() async throws {
         let running = try Cluster()
         let (key, owner) = try Self.findRemoteActor("traveller", try await running.startAll())
         let client = try running.service(1)

@@ -150,7 +150,7 @@ struct PeerCodingTests {
     }
 
     @Test("A newer version is rejected with an error that includes the version number")
-    func versions() {
+    func newerVersionIsRejected() {
         #expect(throws: WireError.version(what: "call between nodes", found: 3, newest: 2)) {
             try PeerCall.decode([3, 0, 2])
         }

@@ -29,28 +29,28 @@ struct RouteIndexTests {
     }
 
     @Test("A60: a client gets a delta for a known version, and the full map otherwise")
-    func changes() throws {
+    func knownVersionGetsDelta() throws {
         let (before, copied, after) = try Self.history()
         var index = RouteIndex()
-        #expect(index.routes(after: nil, teller: Self.me) == nil && !index.hasNews(after: nil))
+        #expect(index.routes(after: nil, sourceNode: Self.me) == nil && !index.hasNews(after: nil))
         index.publish(before)
         let all = [PartitionID(0): 1, PartitionID(1): 1] as [PartitionID: UInt64]
         for version in [nil, 0, before.version.rawValue - 1] {
-            #expect(Self.owners(index.routes(after: version, teller: Self.me)) == all)
+            #expect(Self.owners(index.routes(after: version, sourceNode: Self.me)) == all)
             #expect(index.hasNews(after: version))
         }
-        let whole = try #require(index.routes(after: nil, teller: Self.me))
-        #expect(whole.nodes.map(\.address) == ["c1:1", "c2:1"] && whole.teller == Self.me)
+        let whole = try #require(index.routes(after: nil, sourceNode: Self.me))
+        #expect(whole.nodes.map(\.address) == ["c1:1", "c2:1"] && whole.sourceNode == Self.me)
         #expect(whole.version == before.version.rawValue && whole.ring == MapHistory.ring)
         // An additional replica does not affect routing.
         index.publish(copied)
         #expect(!index.hasNews(after: before.version.rawValue))
         index.publish(after)
         #expect(index.hasNews(after: before.version.rawValue))
-        let news = try #require(index.routes(after: before.version.rawValue, teller: Self.me))
+        let news = try #require(index.routes(after: before.version.rawValue, sourceNode: Self.me))
         #expect(Self.owners(news) == [PartitionID(0): 0, PartitionID(1): 2])
         #expect(news.nodes.map(\.address) == ["c2:1"])
-        #expect(Self.owners(index.routes(after: after.version.rawValue, teller: Self.me)).isEmpty)
+        #expect(Self.owners(index.routes(after: after.version.rawValue, sourceNode: Self.me)).isEmpty)
     }
 
     @Test("A long poll returns on a map change, a timeout or cancellation")
@@ -59,16 +59,16 @@ struct RouteIndexTests {
         let mapCache = MapCache()
         mapCache.publish(before)
         let version = before.version.rawValue
-        async let news = mapCache.routes(after: version, within: .seconds(60), teller: Self.me)
+        async let news = mapCache.routes(after: version, within: .seconds(60), sourceNode: Self.me)
         try await within("the question to wait") {
             while mapCache.routeIndex.withLock({ $0.waiters.isEmpty }) { await Task.yield() }
         }
         mapCache.publish(after)
         #expect(await news?.version == after.version.rawValue)
         let late = after.version.rawValue
-        let nothing = await mapCache.routes(after: late, within: .milliseconds(1), teller: Self.me)
+        let nothing = await mapCache.routes(after: late, within: .milliseconds(1), sourceNode: Self.me)
         #expect(nothing?.entries.isEmpty == true)
-        let left = Task { await mapCache.routes(after: late, within: .seconds(60), teller: Self.me) }
+        let left = Task { await mapCache.routes(after: late, within: .seconds(60), sourceNode: Self.me) }
         left.cancel()
         #expect(await left.value?.entries.isEmpty == true)
         #expect(mapCache.routeIndex.withLock { $0.waiters.isEmpty })

@@ -163,7 +163,7 @@ struct RoutingTests {
     }
 
     @Test("A63: an expired request fails with deadlineExceeded only if it cannot have executed")
-    func deadlines() throws {
+    func expiredRequestsReportOutcome() throws {
         try publish(isOwned: true)
         let (late, _) = try submitRequest(timeLeftMillis: 0)
         host.submittedRequests[0].reply(.failure(.notOwner))
@@ -175,7 +175,7 @@ struct RoutingTests {
     }
 
     @Test("Waiting requests are limited in number and fail when the node stops")
-    func bounds() throws {
+    func waitingRequestsAreBounded() throws {
         let waiting = [try submitRequest().answer, try submitRequest().answer]
         let (refused, _) = try submitRequest()
         #expect(refused.all == [.failure(.overloaded)])
@@ -185,7 +185,7 @@ struct RoutingTests {
     }
 
     @Test("A60: a client is redirected only if this node knows a newer owner")
-    func redirected() throws {
+    func redirectRequiresNewerOwner() throws {
         var history = try MapHistory(partitions: try #require(HashRing(partitionCount: 1, seed: (1, 2))))
         try history.promote(0, to: 1)
         try history.join(2)

@@ -10,7 +10,7 @@ import Testing
         formats: FormatVersions(journal: 1, map: 1))
 
     @Test("The membership file format is stable")
-    func membership() throws {
+    func membershipFormatIsStable() throws {
         let record = MembershipRecord(
             origin: .joined, constants: Self.constants, node: NodeID(rawValue: 7),
             store: StoreID(high: 5, low: 6))
@@ -41,7 +41,7 @@ import Testing
     }
 
     @Test("The join token encoding is stable")
-    func tokens() throws {
+    func tokenEncodingIsStable() throws {
         var table = JoinTokenTable()
         var entry = JoinTokenTable.Entry(
             id: [1, 2], memberKey: [3, 4, 5], expiresAt: Timestamp(rawValue: 0x0102), usesMax: 3)

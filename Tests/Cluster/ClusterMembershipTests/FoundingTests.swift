@@ -183,7 +183,7 @@ import Testing
     }
 
     @Test("Bootstrapping can be retried after a crash at any stage", arguments: 0..<7)
-    func crash(_ lost: Int) throws {
+    func bootstrapCanBeRetriedAfterCrash(_ lost: Int) throws {
         let scratch = try Scratch()
         let first = try MemberDirectory.open(scratch.sub("n1"))
             .found(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)

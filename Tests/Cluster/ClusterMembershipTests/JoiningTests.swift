@@ -10,7 +10,7 @@ import Testing
 
 @Suite("Joining a cluster") struct JoiningTests {
     @Test("A node joins with a token and its own store ID, and the control plane assigns its node ID")
-    func joining() async throws {
+    func nodeJoinsWithToken() async throws {
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token()
         let membership: Membership
@@ -68,7 +68,7 @@ import Testing
     }
 
     @Test("A node that crashes after the join response rejoins with the same identity")
-    func crash() async throws {
+    func crashedNodeRejoinsWithSameIdentity() async throws {
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token()
         let first: Membership
@@ -86,7 +86,7 @@ import Testing
     }
 
     @Test("R15: a join request replayed after the node has started is rejected")
-    func replay() async throws {
+    func replayedJoinIsRejected() async throws {
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token()
         let recorded = Mutex<[UInt8]>([])
@@ -104,7 +104,7 @@ import Testing
     }
 
     @Test("A corrupted byte in the request or response fails the join", arguments: [true, false])
-    func tampering(ofRequest: Bool) async throws {
+    func corruptedByteFailsJoin(ofRequest: Bool) async throws {
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token(uses: 1)
         let joiningNode = try testCluster.joiningNode(2)
@@ -259,7 +259,7 @@ import Testing
     }
 
     @Test("A release that is too old or too new for the cluster gets an explanatory error")
-    func versions() async throws {
+    func incompatibleReleaseIsExplained() async throws {
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token()
         func ask(_ details: [UInt8], version: UInt8? = nil) async throws {
@@ -293,7 +293,7 @@ import Testing
     }
 
     @Test("An unattended join waits for the token file and the seed, and logs its progress")
-    func unattended() async throws {
+    func unattendedJoinWaitsForTokenAndSeed() async throws {
         let testCluster = try BootstrappedCluster(isRunning: false)
         let joiningNode = try testCluster.joiningNode(2)
         let file = testCluster.scratch.sub("token")

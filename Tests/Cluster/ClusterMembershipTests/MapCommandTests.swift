@@ -45,7 +45,7 @@ import Testing
     }
 
     @Test("The status documents match the partition map")
-    func documents() async throws {
+    func statusDocumentsMatchMap() async throws {
         let testCluster = try await testCluster()
         let cluster: ClusterDocument = try ClusterAdministrator.read(
             try await testCluster.founder.perform(.describe, .null))
@@ -143,7 +143,7 @@ import Testing
     }
 
     @Test("A command based on a stale map is rebuilt and retried")
-    func races() async throws {
+    func staleCommandIsRetried() async throws {
         let testCluster = try await testCluster()
         let settings = try #require(testCluster.control.map)
         // Advance the map version just before the proposal.
@@ -156,7 +156,7 @@ import Testing
     }
 
     @Test("Commands fail and the status is partial when the control plane does not respond")
-    func silence() async throws {
+    func commandsFailWithoutControlPlane() async throws {
         let testCluster = try await testCluster()
         testCluster.control.setUnresponsive()
         await expectError("not reached the control plane") {

@@ -98,7 +98,7 @@ import Testing
     @Test(
         "Steps can delay a handover from format version 3 on, and the leader learns of it",
         arguments: [false, true])
-    mutating func delay(isUpgraded: Bool) throws {
+    mutating func stepsCanDelayHandover(isUpgraded: Bool) throws {
         let leader = voterGroup.elect()
         if isUpgraded {
             let members = try #require(client.map).nodes.map(\.instance.replica)

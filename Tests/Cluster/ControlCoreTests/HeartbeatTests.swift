@@ -116,7 +116,7 @@ import Testing
     }
 
     @Test("D35: heartbeats report suspected nodes and nodes disconnected for half a second")
-    mutating func observing() throws {
+    mutating func heartbeatsReportSuspectedNodes() throws {
         var client = clients[leader]
         let (lost, suspect) = (
             InMemoryVoterGroup.node((leader + 1) % 3), InMemoryVoterGroup.node((leader + 2) % 3)

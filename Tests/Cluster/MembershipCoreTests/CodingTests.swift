@@ -49,7 +49,7 @@ struct CodingTests {
     }
 
     @Test("Malformed messages cause specific errors, and list lengths are bounded")
-    func malformed() {
+    func malformedMessagesAreRejected() {
         func error(_ bytes: [UInt8]) -> WireError? {
             do { _ = try SwimMessage.decode(bytes) } catch { return error }
             return nil

@@ -6,7 +6,7 @@ import Testing
 @Suite("Failure detector membership and self-checks")
 struct MembersTests {
     @Test("D33: a node does not suspect others because of its own stall")
-    func stall() throws {
+    func ownStallCausesNoSuspicion() throws {
         var harness = SwimHarness(3)
         harness.receive(3, .gossip, [SwimHarness.suspect(2, by: 3)])
         _ = try harness.awaitPing(to: 3)
@@ -120,7 +120,7 @@ struct MembersTests {
     }
 
     @Test("A recovered node is as likely as any other to enter an active view")
-    func returning() {
+    func recoveredNodeReentersActiveViews() {
         var harness = SwimHarness(100)
         var count = 0
         for time in 0..<200 as Range<UInt64> {
@@ -135,7 +135,7 @@ struct MembersTests {
     }
 
     @Test("The same seed produces the same effects")
-    func determinism() {
+    func sameSeedProducesSameEffects() {
         func run(_ seed: UInt64) -> [Swim.Effect] {
             var harness = SwimHarness(20, seed: seed)
             harness.tick(for: .seconds(30))

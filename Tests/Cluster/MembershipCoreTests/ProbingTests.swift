@@ -6,7 +6,7 @@ import Testing
 @Suite("Probes of the failure detector")
 struct ProbingTests {
     @Test("A ping is acknowledged immediately with its sequence number")
-    func answers() {
+    func pingIsAcknowledgedImmediately() {
         var harness = SwimHarness(3)
         let sent = SwimHarness.sent(harness.receive(2, .ping(77)))
         #expect(sent.map(\.body) == [.ack(77)])
@@ -14,7 +14,7 @@ struct ProbingTests {
     }
 
     @Test("Every member is probed once per round")
-    func rounds() {
+    func everyMemberIsProbedOncePerRound() {
         var harness = SwimHarness(9)
         harness.tick(for: .seconds(16), answering: Set(2...9))
         let pinged = SwimHarness.sent(harness.effects).compactMap { sent in
@@ -26,7 +26,7 @@ struct ProbingTests {
     }
 
     @Test("A silent member is probed indirectly, then suspected, and then stays unreachable")
-    func silence() throws {
+    func silentMemberBecomesUnreachable() throws {
         var harness = SwimHarness(3)
         let number = try harness.awaitPing(to: 2)
         let asked = SwimHarness.sent(harness.tick(for: .milliseconds(300)))
@@ -49,7 +49,7 @@ struct ProbingTests {
     }
 
     @Test("An indirect ack counts only from a node that was asked to probe")
-    func indirect() throws {
+    func unrequestedIndirectAckIsIgnored() throws {
         var harness = SwimHarness(3)
         let number = try harness.awaitPing(to: 2)
         harness.receive(3, .ack(number))
@@ -128,7 +128,7 @@ struct ProbingTests {
     }
 
     @Test("A connection change triggers an immediate probe")
-    func links() {
+    func connectionChangeTriggersProbe() {
         var harness = SwimHarness(9)
         let first = SwimHarness.sent(harness.handle(.linkChanged(SwimHarness.node(5))))
         #expect(first.map(\.to) == [SwimHarness.node(5)])

@@ -25,7 +25,7 @@ struct RumourTests {
     }
 
     @Test("Updates converge to the same status in any delivery order")
-    func convergence() {
+    func updatesConvergeInAnyOrder() {
         let updates = [
             SwimHarness.rumour(2, .alive(NodeMeta())), SwimHarness.suspect(2, by: 3),
             SwimHarness.rumour(2, .unreachable(by: SwimHarness.node(3))),
@@ -91,7 +91,7 @@ struct RumourTests {
     }
 
     @Test("Repeated suspicions from the same accuser count once")
-    func independence() {
+    func repeatedSuspicionsCountOnce() {
         var harness = SwimHarness(10)
         harness.receive(3, .gossip, [SwimHarness.suspect(2, by: 3)])
         for _ in 0..<3 { harness.receive(4, .gossip, [SwimHarness.suspect(2, by: 3)]) }
@@ -106,7 +106,7 @@ struct RumourTests {
     }
 
     @Test("A suspect becomes alive only by refuting with a higher SWIM incarnation")
-    func refutation() {
+    func refutationRequiresHigherIncarnation() {
         var harness = SwimHarness(3)
         harness.receive(3, .gossip, [SwimHarness.suspect(2, by: 3)])
         harness.receive(3, .gossip, [SwimHarness.rumour(2, .alive(NodeMeta()))])
@@ -180,7 +180,7 @@ struct RumourTests {
     }
 
     @Test("A node that leaves gracefully announces it and then sends no more messages")
-    func leaving() {
+    func leavingNodeAnnouncesDeparture() {
         var harness = SwimHarness(5)
         let sent = SwimHarness.sent(harness.handle(.leave))
         #expect(Set(sent.map(\.to)).count == 4)
@@ -190,7 +190,7 @@ struct RumourTests {
     }
 
     @Test("The least-sent updates go first, with limits on retransmissions and updates per message")
-    func dissemination() {
+    func leastSentUpdatesGoFirst() {
         var settings = SwimSettings()
         settings.rumoursPerMessage = 2
         var harness = SwimHarness(12, settings: settings)
@@ -257,7 +257,7 @@ struct RumourTests {
     }
 
     @Test("A new node pulls the full state until it succeeds, and rarely afterwards")
-    func synchronizing() {
+    func newNodePullsFullState() {
         var harness = SwimHarness(5)
         func pulls(_ effects: [Swim.Effect]) -> Int { SwimHarness.sent(effects).count { $0.body == .pull } }
         let first = harness.tick(for: .seconds(5))

@@ -51,7 +51,7 @@ import Testing
     }
 
     @Test("The second process is also rejected when its peer opens the connection")
-    func dialled() {
+    func dialedSecondProcessIsRejected() {
         var mesh = Self.mesh()
         mesh.handle(.introduce(VirtualMesh.address(2)), at: 1)
         mesh.run()
@@ -63,7 +63,7 @@ import Testing
     }
 
     @Test("If the first process does not respond, the second is admitted after the deadline")
-    func silent() {
+    func secondProcessReplacesSilentProcess() {
         var mesh = Self.mesh()
         // Simulate a power loss, which does not close the connection.
         if let wire = mesh.wire(0, 1) { mesh.wires[wire]?.isSilent = true }

@@ -30,7 +30,7 @@ struct FrameTests {
     static let stream = frames.flatMap { $0.encoded(on: .data) }
 
     @Test("A frame matches its golden bytes: length, kind, lane, flags, checksum, payload")
-    func golden() {
+    func frameMatchesGoldenBytes() {
         let bytes = Frame(FrameKind(rawValue: 32), Array("apus".utf8)).encoded(on: .bulk)
         let head: [UInt8] = [4, 0, 0, 0, 32, 2, 0, 0]
         #expect(bytes == head + [0xD2, 0xB4, 0x5D, 0x44] + Array("apus".utf8))
@@ -99,7 +99,7 @@ struct FrameTests {
     }
 
     @Test("After an error, the decoder rejects all further input")
-    func sticky() {
+    func decoderRejectsInputAfterError() {
         var decoder = FrameDecoder(payloadBytesMax: 10, lane: .data)
         let bad = Frame(.ping, [UInt8](repeating: 0, count: 11)).encoded(on: .data)
         for bytes in [bad, Self.stream] {
@@ -111,7 +111,7 @@ struct FrameTests {
     }
 
     @Test("Garbage never becomes a frame", arguments: 0..<50)
-    func garbage(seed: UInt64) {
+    func garbageNeverBecomesFrame(seed: UInt64) {
         var random = SplitMix64(seed: seed)
         var bytes = (0..<4096).map { _ in UInt8.random(in: 0...255, using: &random) }
         // Use a valid header prefix so that the decoder examines the remaining bytes.
@@ -121,7 +121,7 @@ struct FrameTests {
     }
 
     @Test("A frame of the maximum size is accepted, and one more byte is rejected")
-    func largest() throws {
+    func maximumFrameSizeIsEnforced() throws {
         var decoder = FrameDecoder()
         let frame = Frame(FrameKind(rawValue: 30), [UInt8](repeating: 7, count: Frame.payloadBytesMax))
         let bytes = frame.encoded(on: .bulk)

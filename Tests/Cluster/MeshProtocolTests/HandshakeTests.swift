@@ -96,7 +96,7 @@ struct HandshakeTests {
     }
 
     @Test("The hello message matches its golden bytes, and trailing bytes are ignored")
-    func golden() throws {
+    func helloMatchesGoldenBytes() throws {
         let hello = Hello(Self.dialler, lane: .bulk)
         let expected: [UInt8] =
             [1, 0, 0, 0, 1, 0, 0, 0] + [1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]

@@ -107,7 +107,7 @@ import Testing
     }
 
     @Test("After random faults, the mesh converges to one connection per pair and lane", arguments: 0..<150)
-    func chaos(seed: UInt64) {
+    func meshConvergesAfterRandomFaults(seed: UInt64) {
         var mesh = VirtualMesh(count: 3, seed: seed)
         var random = SplitMix64(seed: seed &+ 99)
         for node in 0..<3 {
@@ -164,7 +164,7 @@ import Testing
     }
 
     @Test("A lost connection is redialed with bounded exponential backoff")
-    func reconnect() {
+    func lostConnectionIsRedialed() {
         var mesh = connectedPair()
         mesh.unreachable = [1]
         if let wire = mesh.wire(0, 1) { mesh.cut(wire) }
@@ -373,7 +373,7 @@ import Testing
     }
 
     @Test("An introduction identifies the node at an address and is not retried")
-    func introduction() {
+    func introductionIdentifiesNode() {
         var mesh = VirtualMesh(count: 2)
         mesh.handle(.introduce(VirtualMesh.address(1)), at: 0)
         mesh.run()

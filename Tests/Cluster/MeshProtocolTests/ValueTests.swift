@@ -35,7 +35,7 @@ import Testing
     }
 
     @Test("Byte and frame limits are enforced, but an empty queue accepts any frame")
-    func bounds() {
+    func queueLimitsAreEnforced() {
         var queue = OutgoingQueue(limits: Self.limits, lane: .data)
         expect(queue.offer(frame(5000)) == .takenToHighMark)
         expect(queue.offer(frame(0)) == .full)
@@ -62,7 +62,7 @@ import Testing
     }
 
     @Test("The high mark is reported once, then the low mark once")
-    func marks() {
+    func watermarksAreReportedOnce() {
         var queue = OutgoingQueue(limits: Self.limits, lane: .data)
         expect(queue.offer(frame(300)) == .taken)
         expect(queue.offer(frame(100)) == .takenToHighMark)
@@ -104,7 +104,7 @@ import Testing
     }
 
     @Test("The idle timeout is suspended while reading is paused")
-    func paused() {
+    func pausedReadingSuspendsIdleTimeout() {
         var deadlines = LinkDeadlines(Self.settings, .open, now: .zero)
         deadlines.readingPaused(true, now: .zero)
         for second in 1...20 {
@@ -139,7 +139,7 @@ import Testing
 
 @Suite("Reconnection backoff") struct BackoffTests {
     @Test("Delays double up to the limit, with jitter determined by the seed")
-    func steps() {
+    func delaysDoubleUpToLimit() {
         var settings = Backoff.Settings()
         settings.first = .milliseconds(100)
         settings.longest = .seconds(2)

@@ -78,7 +78,7 @@ import Darwin
     }
 
     @Test("Only the canonical form of an identity URI is accepted")
-    func identities() {
+    func onlyCanonicalIdentityIsAccepted() {
         let identity = CertificateIdentity(cluster: Self.cluster, node: Self.node)
         #expect(identity.uri == "apus://00000000-0000-000a-0000-00000000000b/42")
         #expect(CertificateIdentity(uri: identity.uri) == identity)
@@ -125,7 +125,7 @@ import Darwin
     }
 
     @Test("Damaged files cause errors rather than crashes")
-    func damage() throws {
+    func damagedFilesCauseErrors() throws {
         let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
         let pem = try authority.certificate.pem
         let der = authority.certificate.der
@@ -178,7 +178,7 @@ import Darwin
     }
 
     @Test("A flipped bit invalidates a join request or response")
-    func tampering() throws {
+    func flippedBitInvalidatesJoin() throws {
         let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
         let token = try JoinToken(for: authority.certificate)
         let key = try PrivateKey()
@@ -210,7 +210,7 @@ import Darwin
     }
 
     @Test("A71: descriptions, dumps and errors contain no secrets")
-    func secrets() throws {
+    func descriptionsContainNoSecrets() throws {
         let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
         let token = try JoinToken(for: authority.certificate)
         let credentials = try authority.credentials(for: Self.node, at: Lab.time)

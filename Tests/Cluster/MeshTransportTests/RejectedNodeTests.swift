@@ -71,7 +71,7 @@ struct RejectedNodeTests {
     }
 
     @Test("A70: a node can connect again after renewing its certificate")
-    func renewal() async throws {
+    func nodeReconnectsAfterRenewal() async throws {
         let lab = try Lab()
         let old = Timestamp(rawValue: Lab.time.rawValue - 100_000_000_000)
         let expired = try lab.authority.credentials(for: NodeID(rawValue: 1), at: old, validFor: .seconds(60))
@@ -136,7 +136,7 @@ struct RejectedNodeTests {
     }
 
     @Test("A node rejects connections from itself and from a copy of itself")
-    func oneself() async throws {
+    func nodeRejectsConnectionFromItself() async throws {
         let lab = try Lab()
         let node = try await lab.node(1)
         await node.transport.introduce(node.address)
@@ -149,7 +149,7 @@ struct RejectedNodeTests {
     }
 
     @Test("A71: an incomplete frame or handshake times out")
-    func silence() async throws {
+    func incompleteInputTimesOut() async throws {
         var settings = MeshSettings()
         settings.deadlines.idle = .milliseconds(50)
         settings.deadlines.pong = .milliseconds(50)

@@ -140,7 +140,7 @@ struct TransportTests {
     }
 
     @Test("A broken connection is reestablished automatically")
-    func reconnect() async throws {
+    func brokenConnectionIsReestablished() async throws {
         let lab = try Lab()
         let left = try await lab.node(1, settings: Lab.quick)
         let right = try await lab.node(2)

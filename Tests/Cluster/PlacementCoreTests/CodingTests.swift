@@ -113,7 +113,7 @@ struct CodingTests {
     }
 
     @Test("Map snapshots and deltas match their golden bytes")
-    func updates() throws {
+    func mapUpdatesMatchGoldenBytes() throws {
         let map = try #require(Self.state().map)
         let snapshot = MapUpdate.snapshot(map)
         #expect(snapshot.encoded() == [1, 2] + Self.mapBytes)
@@ -135,7 +135,7 @@ struct CodingTests {
     }
 
     @Test("Audit entries match their golden bytes")
-    func audit() throws {
+    func auditEntriesMatchGoldenBytes() throws {
         let events: [(AuditEntry.Event, [UInt8])] = [
             (.initialized, [1]), (.registered(Self.instance), [2] + Self.instanceBytes),
             (
@@ -234,7 +234,7 @@ struct CodingTests {
     }
 
     @Test("The handover encoding is stable")
-    func handovers() throws {
+    func handoverEncodingIsStable() throws {
         let handover = Handover(
             partition: PartitionID(200), epoch: Epoch(rawValue: 3), revision: Revision(rawValue: 9),
             successor: Self.instance)

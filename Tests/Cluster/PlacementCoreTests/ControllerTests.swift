@@ -167,7 +167,7 @@ struct ControllerTests {
     }
 
     @Test("A proposal is repeated only after its retry timeout")
-    func timeout() {
+    func proposalIsRepeatedAfterTimeout() {
         var cluster = Cluster(nodes: 1, partitions: 2)
         #expect(cluster.controller.tick(cluster.plane.map, group: cluster.group, isLeader: false).isEmpty)
         cluster.tick(isLost: true)
@@ -184,7 +184,7 @@ struct ControllerTests {
     }
 
     @Test("R4: ownership is never granted outside the in-sync set")
-    func offline() {
+    func ownershipStaysWithinInSyncSet() {
         var cluster = Cluster(nodes: 3)
         cluster.tick(50)
         for node in 1...3 { cluster.plane.down(UInt64(node)) }
@@ -199,7 +199,7 @@ struct ControllerTests {
     }
 
     @Test("The placement plan runs to completion, but only after all partitions have owners")
-    func plans() {
+    func placementWaitsForOwners() {
         var cluster = Cluster(nodes: 3, partitions: 8)
         let first = cluster.tick(2, isLost: true)
         #expect(first.count == 2, "the grants, and a learner of the group: \(first)")
@@ -232,7 +232,7 @@ struct ControllerTests {
     }
 
     @Test("An absent node's replicas are moved only after a grace period")
-    func awaited() {
+    func absentNodeGetsGracePeriod() {
         var cluster = Cluster(nodes: 3, partitions: 8)
         cluster.tick(100)
         cluster.plane.down(3)
@@ -330,7 +330,7 @@ struct ControllerTests {
     }
 
     @Test("Voters are spread across zones")
-    func zones() {
+    func votersAreSpreadAcrossZones() {
         var cluster = Cluster(nodes: 1)
         for (number, zone) in ["", "", "a", "b"].enumerated() {
             cluster.plane.join(store: number + 2, zone: zone)

@@ -46,7 +46,7 @@ struct FailureTests {
     }
 
     @Test("A node that refuses connections needs the same reports but only half a second of silence")
-    mutating func refusing() {
+    mutating func refusedConnectionsShortenDetection() {
         let cases: [([UInt64], [UInt64], Bool)] = [
             ([1, 2], [10, 9], false), ([1], [10, 10], false), ([1, 2], [10, 10], true),
         ]
@@ -59,7 +59,7 @@ struct FailureTests {
     }
 
     @Test("Two seconds of silence at a majority suffice if the leader and another node report it")
-    mutating func fast() {
+    mutating func reportsShortenDetection() {
         #expect(decide(evidence(3, reporters: [1, 2], silent: [40, 39])).down.isEmpty)
         #expect(decide(evidence(3, reporters: [1], silent: [40, 40])).down.isEmpty)
         #expect(decide(evidence(3, reporters: [2, 4], silent: [40, 40])).down.isEmpty)
@@ -68,7 +68,7 @@ struct FailureTests {
     }
 
     @Test("Six seconds of silence at a majority of voters suffice without any reports")
-    mutating func slow() {
+    mutating func longSilenceNeedsNoReports() {
         #expect(decide(evidence(2, reporters: [], silent: [500, 119])).down.isEmpty)
         #expect(decide(evidence(2, reporters: [], silent: [120, 120])).down == [2: .silent])
     }
@@ -97,7 +97,7 @@ struct FailureTests {
     }
 
     @Test("A lost proposal is repeated only after the retry timeout")
-    mutating func timeout() {
+    mutating func lostProposalIsRepeatedAfterTimeout() {
         let evidence = evidence(3, reporters: [1, 2], silent: [40, 40])
         let before = plane.map
         #expect(decide(evidence).down.count == 1)

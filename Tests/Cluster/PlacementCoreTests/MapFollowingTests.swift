@@ -31,7 +31,7 @@ struct MapFollowingTests {
     }
 
     @Test("A follower that is too far behind gets the whole map")
-    func bounded() {
+    func laggingFollowerGetsWholeMap() {
         var plane = plane()
         var log = MapLog(changesMax: 3)
         var versions: [MapVersion] = []

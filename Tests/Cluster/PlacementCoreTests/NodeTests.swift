@@ -45,7 +45,7 @@ struct NodeTests {
     }
 
     @Test("I19: an incarnation that is declared down is fenced permanently, but its successor can join")
-    func fenced() {
+    func downIncarnationIsFencedPermanently() {
         var plane = shared()
         let one = plane.instance(1)
         plane.down(1)
@@ -188,7 +188,7 @@ struct NodeTests {
     }
 
     @Test("Reapplying an entry has no effect")
-    func replayed() {
+    func reappliedEntryHasNoEffect() {
         var plane = ControlPlane(nodes: 2)
         let before = plane.state
         let entry = ClusterEntry(

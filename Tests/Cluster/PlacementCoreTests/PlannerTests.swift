@@ -154,7 +154,7 @@ struct PlannerTests {
     }
 
     @Test("Above twenty nodes, the scatter width is limited as far as balance allows")
-    func scatter() {
+    func scatterWidthIsLimited() {
         func settled(widthMax: Int) -> Fleet {
             var fleet = Fleet(Array(repeating: ("", 1), count: 24), partitions: 512)
             fleet.planner.limits.scatterWidthMax = widthMax

@@ -110,7 +110,7 @@ struct PromotionTests {
     }
 
     @Test("A stale promotion does not block the other promotions in its batch")
-    func batch() {
+    func stalePromotionDoesNotBlockBatch() {
         var plane = ControlPlane(nodes: 2)
         for number in 0..<4 {
             plane.promote(number, to: 1)

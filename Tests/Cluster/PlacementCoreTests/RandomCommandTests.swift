@@ -120,7 +120,7 @@ struct RandomCommandTests {
     }
 
     @Test("The same entries always produce the same state")
-    func deterministic() {
+    func sameEntriesProduceSameState() {
         var source = Source(random: SplitMix64(seed: 99))
         var (one, two) = (ClusterState(), ClusterState())
         for index in 1...800 {

@@ -5,7 +5,7 @@ import Testing
 @Suite("Nodes register")
 struct RegistrationTests {
     @Test("IDs are never reused, and an incarnation is up only after confirmation")
-    func incarnations() {
+    func incarnationRequiresConfirmation() {
         var plane = ControlPlane()
         #expect(plane.register(store: 1) == .refused(.notInitialized))
         let first = plane.instance(of: plane.run(ControlPlane.initialization()))
@@ -87,7 +87,7 @@ struct RegistrationTests {
     }
 
     @Test("An unknown used disk, an unknown node and an invalid profile are rejected")
-    func unknown() {
+    func invalidRegistrationsAreRejected() {
         var plane = ControlPlane(nodes: 1)
         #expect(plane.register(store: 7, last: 1) == .refused(.unknownStore))
         #expect(plane.register(node: 7, store: 7) == .refused(.unknownNode))

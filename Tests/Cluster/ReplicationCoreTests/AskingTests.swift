@@ -111,7 +111,7 @@ import Testing
     }
 
     @Test("The check is retried after silence or a reconnect, and drops a member only after a timeout")
-    func silence() {
+    func unansweredCheckIsRetried() {
         var owner = Owner()
         owner.handle(.configured(owner.configuration))
         owner.answer(Owner.instance(2), epoch: 1, position: 1)

@@ -16,7 +16,7 @@ import Testing
     }
 
     @Test("An owner below the minimum commits nothing until another replica is in sync")
-    func shrunk() throws {
+    func ownerBelowMinimumCommitsNothing() throws {
         var pair = Pair(inSyncMin: 2)
         pair.acknowledge(as: Pair.instance(2, 1), pair.end.position)
         change(&pair, true)
@@ -48,7 +48,7 @@ import Testing
     }
 
     @Test("The minimum can be changed while the owner is serving")
-    func changed() {
+    func minimumCanChangeWhileServing() {
         var pair = Pair()
         pair.configuration.inSyncMin = 2
         pair.handle(.configured(pair.configuration))

@@ -129,7 +129,7 @@ import Testing
     }
 
     @Test("Only the owner requests removals, and it never removes itself")
-    func owners() {
+    func onlyOwnerRequestsRemovals() {
         var node = Self.follower(partitions: 1)
         Self.configure(
             &node, Self.configuration(epoch: 2, revision: 2, owner: 1, inSync: [1, 2], leaving: [1]), now: 1,

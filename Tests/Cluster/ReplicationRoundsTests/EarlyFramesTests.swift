@@ -5,7 +5,7 @@ import Testing
 @Suite("Frames that arrive before registration")
 struct EarlyFramesTests {
     @Test("The most recent small frames are buffered in order until they are taken")
-    func bounds() {
+    func recentSmallFramesAreBuffered() {
         let sender = NodeIncarnation(
             node: NodeID(rawValue: 1), incarnation: Incarnation(rawValue: 1), store: StoreID(high: 0, low: 1))
         var early = EarlyFrames()

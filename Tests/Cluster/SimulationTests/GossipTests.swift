@@ -5,7 +5,7 @@ import Testing
 @Suite("Failure detection in simulated clusters") struct GossipTests {
     /// The limits, in virtual seconds, cover one probe round, the failed probe and the suspicion timeout.
     @Test("All nodes detect a silent node in bounded time", arguments: [(3, 8.0), (40, 17.0)])
-    func detection(nodes: Int, limit: Double) {
+    func allNodesDetectSilentNode(nodes: Int, limit: Double) {
         for isKilled in [true, false] {
             let report = GossipScenario(nodes: nodes, .crashes(count: 2, isKilled: isKilled), seed: 3).run()
             #expect(report.first.count == 2 && report.all.count == 2)
@@ -29,7 +29,7 @@ import Testing
         switch condition {
         // Check that the faults had an observable effect.
         case .loss: #expect(report.suspicions > 0)
-        case .pauses: #expect(report.stillCalledUnreachable > 0)
+        case .pauses: #expect(report.pausedNodeVerdicts > 0)
         default: break
         }
     }
@@ -41,7 +41,7 @@ import Testing
         let report = GossipScenario(nodes: nodes, condition, seconds: 20, seed: 7).run()
         #expect(report.all.count == 1)
         #expect(report.falsePositives == 0)
-        #expect(report.isCutOffLonely && report.othersLonely == 0)
+        #expect(report.didDetectIsolation && report.otherIsolatedCount == 0)
         #expect(report.isHealed)
     }
 

@@ -90,7 +90,7 @@ struct AccessTests {
     }
 
     @Test("The encoding of a grant matches its golden bytes")
-    func format() throws {
+    func grantEncodingIsStable() throws {
         var grant = grant(7, name: "shop", [.read, .call])
         (grant.kinds, grant.keys) = (["order"], [try #require(KeyPattern("o-*"))])
         (grant.createdAt, grant.expiresAt) = (Timestamp(rawValue: 5), Timestamp(rawValue: 6))

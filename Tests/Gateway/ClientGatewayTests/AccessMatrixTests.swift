@@ -162,7 +162,7 @@ struct AccessMatrixTests {
     }
 
     @Test("The matrix has a row for each case of the route enums")
-    func completeness() throws {
+    func matrixCoversEveryRoute() throws {
         let file = #filePath.replacing(
             /Tests\/Gateway\/.*/, with: "Sources/Gateway/ApusGateway/HTTPRoute.swift")
         let declarations = try String(contentsOfFile: file, encoding: .utf8).split(
@@ -175,7 +175,7 @@ struct AccessMatrixTests {
     }
 
     @Test("A read token cannot hide a write behind a duplicate member")
-    func duplicateMember() async throws {
+    func duplicateMemberCannotHideWrite() async throws {
         try await Self.with { running, make in
             let token = try await make(#"{"may":["read"]}"#)
             let http = try await running.connect()
@@ -188,7 +188,7 @@ struct AccessMatrixTests {
     }
 
     @Test("WebSocket requests require the same scopes, with the token in hello")
-    func webSocket() async throws {
+    func webSocketRequiresSameScopes() async throws {
         try await Self.with { running, make in
             let address = ActorAddress(kind: try ActorKind("counter"), key: try ActorKey(["a"]))
             func request(_ id: UInt64, _ operation: RequestFrame.Operation) -> ClientFrame {
@@ -275,7 +275,7 @@ struct AccessMatrixTests {
     }
 
     @Test("Probes without a token receive only health and membership")
-    func probes() async throws {
+    func anonymousProbesAreRestricted() async throws {
         try await Self.with { running, make in
             let (http, token) = (try await running.connect(), try await make(#"{"may":"cluster"}"#))
             #expect(try await http.ask("GET", "/cluster").body == #"{"member":false}"#)
@@ -307,7 +307,7 @@ struct AccessMatrixTests {
     }
 
     @Test("A connection outlives its first token only if it renews it in time with an equivalent token")
-    func renewal() async throws {
+    func renewalKeepsConnectionOpen() async throws {
         try await Self.with { running, make in
             let permissions = #"{"may":"call","expiresInSeconds":600"#
             let (first, second) = (try await make(permissions + "}"), try await make(permissions + "}"))
@@ -344,7 +344,7 @@ struct AccessMatrixTests {
     }
 
     @Test("A connection is closed when its token is revoked")
-    func expiry() async throws {
+    func revocationClosesConnection() async throws {
         try await Self.with { running, make in
             let token = try await make(#"{"may":"call","name":"short"}"#)
             let address = ActorAddress(kind: try ActorKind("counter"), key: try ActorKey(["a"]))
@@ -375,7 +375,7 @@ struct AccessMatrixTests {
     }
 
     @Test("A rate-limited caller receives Retry-After, and other callers are unaffected")
-    func limits() async throws {
+    func rateLimitAppliesPerCaller() async throws {
         try await Self.with { running, make in
             let slow = try await make(#"{"may":"call","requestsPerSecond":3}"#)
             let other = try await make(#"{"may":"call"}"#)
@@ -408,7 +408,7 @@ struct AccessMatrixTests {
     }
 
     @Test("Without authentication, local clients have all scopes")
-    func open() async throws {
+    func localClientsHaveAllScopes() async throws {
         try await Self.with(isClosed: false) { running, _ in
             let http = try await running.connect()
             for (method, path) in [

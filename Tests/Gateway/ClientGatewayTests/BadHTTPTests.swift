@@ -19,7 +19,7 @@ import Testing
     }
 
     @Test("A15: a chunked body is rejected only when it exceeds the limit")
-    func chunked() async throws {
+    func chunkedBodyIsLimited() async throws {
         var configuration = GatewayConfiguration()
         configuration.inputBytesMax = 64
         try await RunningGateway.with(configuration) { running in
@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test("Expect: 100-continue gets 100 or a rejection before the body is sent")
-    func expectContinue() async throws {
+    func expectContinueIsSupported() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let expect = "host: t\r\ncontent-length: 3\r\nexpect: 100-continue\r\n\r\n"
@@ -69,7 +69,7 @@ import Testing
     ]
 
     @Test("A malformed head gets 400 or 431 and closes only its connection", arguments: brokenHeads)
-    func brokenHead(_ head: BrokenHead) async throws {
+    func malformedHeadClosesConnection(_ head: BrokenHead) async throws {
         try await RunningGateway.with { running in
             let other = try await running.connect()
             let http = try await running.connect()
@@ -94,7 +94,7 @@ import Testing
     }
 
     @Test("A71: a connection that sends nothing times out")
-    func silentStart() async throws {
+    func silentConnectionTimesOut() async throws {
         var configuration = GatewayConfiguration()
         configuration.deadlines.handshake = .milliseconds(50)
         try await RunningGateway.with(configuration) { running in
@@ -119,7 +119,7 @@ import Testing
     }
 
     @Test("A71: a connection over the limit gets 503, and the others keep working")
-    func connectionLimit() async throws {
+    func excessConnectionIsRejected() async throws {
         var configuration = GatewayConfiguration()
         configuration.connectionsMax = 2
         try await RunningGateway.with(configuration) { running in
@@ -134,7 +134,7 @@ import Testing
     }
 
     @Test("A pipelining client that never reads is paused and then disconnected")
-    func neverReads() async throws {
+    func nonReadingClientIsDisconnected() async throws {
         var configuration = GatewayConfiguration()
         configuration.deadlines.stalledWrite = .seconds(3)
         try await RunningGateway.with(configuration) { running in
@@ -151,7 +151,7 @@ import Testing
     }
 
     @Test("A slow reader receives a complete large response, followed by the next one")
-    func slowReader() async throws {
+    func slowReaderGetsFullResponse() async throws {
         try await RunningGateway.with { running in
             let slow = try await running.connect()
             try await slow.stopReading()
@@ -167,7 +167,7 @@ import Testing
     }
 
     @Test("Stopping completes running requests and closes idle connections")
-    func stopping() async throws {
+    func stopCompletesRunningRequests() async throws {
         try await RunningGateway.with { running in
             let idle = try await running.connect()
             #expect(try await idle.ask("GET", "/healthz").status == 200)

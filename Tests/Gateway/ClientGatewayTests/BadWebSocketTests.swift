@@ -67,7 +67,7 @@ import Testing
     }
 
     @Test("Fragments are joined up to the limit, with control frames between them")
-    func fragments() async throws {
+    func fragmentsAreJoined() async throws {
         var configuration = GatewayConfiguration()
         configuration.session.messageBytesMax = 100
         configuration.linger = .milliseconds(20)
@@ -118,7 +118,7 @@ import Testing
     }
 
     @Test("An idle socket is pinged, and closed if it does not respond")
-    func keepAlive() async throws {
+    func idleSocketIsPinged() async throws {
         var configuration = GatewayConfiguration()
         configuration.deadlines.ping = .milliseconds(50)
         configuration.deadlines.pong = .milliseconds(50)
@@ -131,7 +131,7 @@ import Testing
     }
 
     @Test("The first frame must be hello")
-    func noHello() async throws {
+    func firstFrameMustBeHello() async throws {
         try await RunningGateway.with { running in
             let socket = try await RawWebSocket(running, sendsHello: false)
             try await socket.connection.send(Self.ping)
@@ -144,7 +144,7 @@ import Testing
         arguments: [
             ([], 1000), ([3, 0xE8], 1000), ([3, 0xED], 1002), ([3], 1002), ([3, 0xE8, 0xFF], 1002),
         ] as [([UInt8], UInt16)])
-    func clientCloses(payload: [UInt8], code: UInt16) async throws {
+    func closeFrameIsAcknowledged(payload: [UInt8], code: UInt16) async throws {
         try await RunningGateway.with { running in
             let socket = try await RawWebSocket(running)
             try await socket.connection.send(RawWebSocket.frame(payload, opcode: 8))

@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test("Requests from other origins are rejected, and requests without an origin are served")
-    func foreign() async throws {
+    func otherOriginsAreRejected() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let path = "/actors/counter/a/actions/increment"
@@ -55,7 +55,7 @@ import Testing
     }
 
     @Test("An allowed origin passes the preflight and receives CORS headers")
-    func allowed() async throws {
+    func allowedOriginGetsCORSHeaders() async throws {
         try await RunningGateway.with(Self.configuration("https://Shop.example:443/")) { running in
             let http = try await running.connect()
             let path = "/actors/counter/a/actions/increment"
@@ -81,7 +81,7 @@ import Testing
     }
 
     @Test("Same-origin requests are allowed for IP addresses and localhost, but not for domains")
-    func own() async throws {
+    func sameOriginNeedsIPOrLocalhost() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             for (host, status) in [
@@ -96,7 +96,7 @@ import Testing
     }
 
     @Test("An HTTP/2 upgrade request is served with HTTP/1.1, and the connection stays usable")
-    func ignoredUpgrade() async throws {
+    func http2UpgradeIsIgnored() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let path = "/actors/counter/a/actions/increment"
@@ -115,7 +115,7 @@ import Testing
 
     @Test(
         "Responding to an upgrade request before it ends does not break the server")
-    func earlyAnswers() async throws {
+    func earlyUpgradeResponseIsSafe() async throws {
         try await RunningGateway.with { running in
             let upgrade = "host: t\r\nconnection: upgrade\r\nupgrade: h2c\r\n"
             for (head, status) in [
@@ -146,7 +146,7 @@ import Testing
     }
 
     @Test("A reused connection can upgrade to WebSocket and pipeline its first frame")
-    func usedConnection() async throws {
+    func reusedConnectionCanUpgrade() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             for _ in 0..<2 { #expect(try await http.ask("GET", "/healthz").status == 200) }

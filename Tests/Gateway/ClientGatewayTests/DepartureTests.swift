@@ -4,7 +4,7 @@ import Testing
 @Suite("Draining before a stop")
 struct DepartureTests {
     @Test("A draining node fails health checks but keeps serving requests")
-    func departure() async throws {
+    func drainingNodeKeepsServing() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             #expect(try await http.ask("GET", "/healthz").status == 200)

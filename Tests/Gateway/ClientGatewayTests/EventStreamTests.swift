@@ -25,7 +25,7 @@ extension RawConnection {
     private static let path = "/actors/counter/a/events/changed"
 
     @Test("Events are sent as text/event-stream, with positions for retained events")
-    func events() async throws {
+    func eventsAreStreamed() async throws {
         try await RunningGateway.with { running in
             let connection = try await running.connect()
             let head = try await connection.listen(Self.path)
@@ -49,7 +49,7 @@ extension RawConnection {
     }
 
     @Test("A client resumes after the event in Last-Event-ID, or else in the query")
-    func lastEvent() async throws {
+    func clientResumesAfterLastEvent() async throws {
         try await RunningGateway.with { running in
             let query = Self.path + "?x=1&lastEventId=7%2E1"
             _ = try await running.connect().listen(query)
@@ -59,7 +59,7 @@ extension RawConnection {
     }
 
     @Test("HEAD gets no stream, and HTTP/1.0 gets no chunked encoding")
-    func oldClients() async throws {
+    func headAndHTTP10AreSupported() async throws {
         try await RunningGateway.with { running in
             let head = try await running.connect()
             #expect(
@@ -77,7 +77,7 @@ extension RawConnection {
     }
 
     @Test("Unknown events and kinds get 404, and a key may end like an event path")
-    func refusals() async throws {
+    func unknownEventsAreRejected() async throws {
         try await RunningGateway.with { running in
             let connection = try await running.connect()
             let unknown = try await connection.ask("GET", "/actors/counter/a/events/nope")
@@ -101,7 +101,7 @@ extension RawConnection {
     }
 
     @Test("A42: a slow subscriber is disconnected, and a slow reader of changes catches up")
-    func slowReaders() async throws {
+    func slowSubscriberIsDisconnected() async throws {
         var configuration = GatewayConfiguration()
         configuration.session.pendingBytesMax = 256 << 10
         try await RunningGateway.with(configuration) { running in
@@ -129,7 +129,7 @@ extension RawConnection {
     }
 
     @Test("Stopping ends all streams, and disconnecting ends the subscription")
-    func endings() async throws {
+    func stopAndDisconnectEndStreams() async throws {
         try await RunningGateway.with { running in
             let leaving = try await running.connect()
             _ = try await leaving.listen(Self.path)

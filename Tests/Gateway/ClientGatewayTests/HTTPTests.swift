@@ -6,7 +6,7 @@ import Testing
 
 @Suite("HTTP") struct HTTPTests {
     @Test("A62: the basic routes respond as documented")
-    func routes() async throws {
+    func basicRoutesRespond() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let made = try await http.ask("PUT", "/actors/counter/a")
@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test("A31: send returns the message ID, and request returns the response or timedOut")
-    func queues() async throws {
+    func queueRoutesRespond() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let path = "/actors/counter/a/queues/requests"
@@ -101,7 +101,7 @@ import Testing
     }
 
     @Test("A14, A15: errors have all fields and the right status, and keep the connection open")
-    func errors() async throws {
+    func errorsHaveFieldsAndStatus() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let user = try await http.ask("POST", "/actors/counter/a/actions/fail")
@@ -126,7 +126,7 @@ import Testing
     }
 
     @Test("A13: requests with the same Idempotency-Key execute once and get the same response")
-    func idempotency() async throws {
+    func idempotentRequestsRunOnce() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let path = "/actors/counter/a/actions/increment"
@@ -185,7 +185,7 @@ import Testing
     }
 
     @Test("Pipelined requests get responses in order, and HTTP/1.0 closes the connection")
-    func pipelining() async throws {
+    func pipelinedResponsesKeepOrder() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let one =

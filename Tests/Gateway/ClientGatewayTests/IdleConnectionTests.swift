@@ -10,7 +10,7 @@ import Testing
     static let count = 9_000
 
     @Test("With thousands of idle connections, new and existing clients are served")
-    func thousands() async throws {
+    func idleConnectionsDoNotBlockClients() async throws {
         var configuration = GatewayConfiguration()
         // Only the number of connections is under test, so keep them from timing out.
         configuration.deadlines.handshake = .seconds(600)

@@ -6,7 +6,7 @@ import Testing
 struct InspectorPageTests {
     /// A file that `pages.c` omits would be missing from every executable.
     @Test("Every inspector file is embedded unchanged")
-    func files() throws {
+    func everyFileIsEmbedded() throws {
         let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
             .deletingLastPathComponent().deletingLastPathComponent()
             .appending(path: "inspector/pages")
@@ -25,7 +25,7 @@ struct InspectorPageTests {
         }
     }
     @Test("Pages have the right content type, and are not served if the inspector is disabled")
-    func served() async throws {
+    func pagesAreServedOnlyIfEnabled() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let page = try await http.ask("GET", "/")

@@ -100,7 +100,7 @@ import Testing
     }
 
     @Test("A public key verifies an Ed25519 signature from OpenSSL")
-    func publicKey() {
+    func publicKeyVerifiesSignature() {
         let signature =
             "GweWDKjyGVR91YSZ1C5Fx/qa6wyEzUXWCBPt34f68BFWMmOljn4CDXlD12Iw7BgpoAYoRiMzFhmTwM7gl6QSBg=="
         let sample = Sample(

@@ -6,7 +6,7 @@ import Testing
 @Suite("Handwritten requests")
 struct TypedRequestTests {
     @Test("Byte-order marks, UTF-16 and trailing line breaks are accepted")
-    func encodings() async throws {
+    func unicodeEncodingsAreAccepted() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let text = #"{"n":"ü"}"#
@@ -36,7 +36,7 @@ struct TypedRequestTests {
             ("/actors/counter/a/actions/incremnet", "1", #"did you mean \"increment\""#),
             ("/actors/Counter/a/actions/echo", "1", #"did you mean \"counter\""#),
         ])
-    func mistakes(path: String, body: String, sentence: String) async throws {
+    func commonMistakesAreExplained(path: String, body: String, sentence: String) async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let answer = try await http.ask("POST", path, body)
@@ -49,7 +49,7 @@ struct TypedRequestTests {
     }
 
     @Test("A multipart form is rejected with advice to send JSON")
-    func multipart() async throws {
+    func multipartFormIsRejected() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             try await http.send(
@@ -75,7 +75,7 @@ struct TypedRequestTests {
     }
 
     @Test("Dates from actors are formatted as text over HTTP")
-    func dates() async throws {
+    func datesAreFormattedAsText() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let answer = try await http.ask("POST", "/actors/counter/a/actions/echo", "[804592800.5E+000]")

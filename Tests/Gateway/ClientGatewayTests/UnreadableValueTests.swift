@@ -15,7 +15,7 @@ import Testing
         arguments: [
             ("{\"total\":NaN}", "apus.v1.json"), (nest(64), "apus.v1.json"), (nest(64), "apus.v1.cbor"),
         ])
-    func replies(value: String, encoding: String) async throws {
+    func invalidReplyBecomesError(value: String, encoding: String) async throws {
         try await RunningGateway.with { running in
             func take(_ socket: RawWebSocket) async throws -> ServerFrame {
                 let payload = try await socket.take().payload
@@ -59,7 +59,7 @@ import Testing
     }
 
     @Test("A40: an event with invalid JSON arrives as a string, and later events are unaffected")
-    func events() async throws {
+    func invalidEventArrivesAsString() async throws {
         try await RunningGateway.with { running in
             let socket = try await RawWebSocket(running)
             try await socket.send(.subscribe(id: 1, counter("a"), event: "changed"))
@@ -73,7 +73,7 @@ import Testing
     }
 
     @Test("A15: an input that is nested too deeply fails only its request")
-    func inputs() async throws {
+    func deepInputFailsOnlyItsRequest() async throws {
         try await RunningGateway.with { running in
             let socket = try await RawWebSocket(running)
             let call = RequestFrame(

@@ -28,7 +28,7 @@ func counter(_ key: String...) -> ActorAddress {
     }
 
     @Test("A61: apus.v1.cbor carries the same frames as CBOR in binary messages")
-    func binaryEncoding() async throws {
+    func cborCarriesSameFrames() async throws {
         func cbor(_ frame: ClientFrame) throws -> [UInt8] {
             var json: [UInt8] = []
             frame.encode(into: &json)
@@ -113,7 +113,7 @@ func counter(_ key: String...) -> ActorAddress {
     @Test(
         "A13: session and sequence reach the host; a repeated sequence is executed once"
     )
-    func deduplication() async throws {
+    func repeatedSequenceRunsOnce() async throws {
         try await RunningGateway.with { running in
             let call = RequestFrame(
                 target: counter("a"), operation: .call(action: "increment", input: Payload("5")),
@@ -131,7 +131,7 @@ func counter(_ key: String...) -> ActorAddress {
     }
 
     @Test("A40: only subscribers receive events, in order, until they unsubscribe")
-    func events() async throws {
+    func onlySubscribersReceiveEvents() async throws {
         try await RunningGateway.with { running in
             let socket = try await RawWebSocket(running)
             try await socket.send(.subscribe(id: 1, counter("a"), event: "changed"))
@@ -158,7 +158,7 @@ func counter(_ key: String...) -> ActorAddress {
     }
 
     @Test("A40: a subscription that the node ends reports the reason, and its ID can be reused")
-    func endedSubscription() async throws {
+    func endedSubscriptionReportsReason() async throws {
         try await RunningGateway.with { running in
             let socket = try await RawWebSocket(running)
             for _ in 0..<2 {
@@ -194,7 +194,7 @@ func counter(_ key: String...) -> ActorAddress {
     }
 
     @Test("A41: a long history is fetched in parts, each after the previous position")
-    func parts() async throws {
+    func longHistoryArrivesInParts() async throws {
         try await RunningGateway.with { running in
             let socket = try await RawWebSocket(running)
             let changes = ClientWire.changes
@@ -214,7 +214,7 @@ func counter(_ key: String...) -> ActorAddress {
     }
 
     @Test("A41 A42: a slow reader of changes stays connected and catches up")
-    func slowObserver() async throws {
+    func slowObserverCatchesUp() async throws {
         var configuration = GatewayConfiguration()
         configuration.session.pendingBytesMax = 256 << 10
         try await RunningGateway.with(configuration) { running in
@@ -262,7 +262,7 @@ func counter(_ key: String...) -> ActorAddress {
     }
 
     @Test("Reading pauses at the in-flight limit and resumes after replies")
-    func backPressure() async throws {
+    func readingPausesAtLimit() async throws {
         var configuration = GatewayConfiguration()
         configuration.session.inFlightMax = 4
         try await RunningGateway.with(configuration) { running in
@@ -284,7 +284,7 @@ func counter(_ key: String...) -> ActorAddress {
     }
 
     @Test("Calls that do not end block neither a ping nor a later cancellation")
-    func slowCalls() async throws {
+    func slowCallsDoNotBlockPing() async throws {
         var configuration = GatewayConfiguration()
         configuration.session.inFlightMax = 4
         try await RunningGateway.with(configuration) { running in
@@ -304,7 +304,7 @@ func counter(_ key: String...) -> ActorAddress {
     }
 
     @Test("Stopping completes running requests, then closes with 1001")
-    func stopping() async throws {
+    func stopCompletesRunningRequests() async throws {
         try await RunningGateway.with { running in
             let idle = try await RawWebSocket(running), busy = try await RawWebSocket(running)
             let hold = RequestFrame(target: counter("a"), operation: .call(action: "hold", input: .null))

@@ -20,7 +20,7 @@ import Testing
     ]
 
     /// Alternative encodings that the reader accepts but the writer does not produce.
-    static let onlyRead: [(json: String, cbor: [UInt8])] = [
+    static let decodeOnlyExamples: [(json: String, cbor: [UInt8])] = [
         ("1.0", [0xF9, 0x3C, 0x00]), ("65504.0", [0xF9, 0x7B, 0xFF]), ("null", [0xF7]),
         ("\"AQIDBA\"", [0x44, 1, 2, 3, 4]), ("\"AQ\"", [0x41, 1]), ("\"_-8\"", [0x42, 0xFF, 0xEF]),
         ("\"2013\"", [0xC0, 0x64, 0x32, 0x30, 0x31, 0x33]),
@@ -45,12 +45,12 @@ import Testing
             #expect(try Self.cbor(json) == cbor, "\(json)")
             #expect(try Self.json(cbor) == json)
         }
-        for (json, cbor) in Self.onlyRead { #expect(try Self.json(cbor) == json) }
+        for (json, cbor) in Self.decodeOnlyExamples { #expect(try Self.json(cbor) == json) }
     }
 
     @Test("Every truncation is an error")
     func everyTruncationIsAnError() {
-        for (_, cbor) in Self.both + Self.onlyRead {
+        for (_, cbor) in Self.both + Self.decodeOnlyExamples {
             for count in cbor.indices {
                 #expect(throws: CBORError.self) { try Self.json(Array(cbor[..<count])) }
             }

@@ -12,14 +12,14 @@ struct DuplicateMemberTests {
             ("{\(many),\"k7\":1}", true), (#"{"a":{"b":1},"c":[{"b":1}],"a":0}"#, true), ("{\(many)}", false),
             (#"{"a":{"a":1},"b":[{"a":1},{"a":"a"}]}"#, false), (#"{"a":"\"a\":{","b":"}"}"#, false),
         ])
-    func detection(json: String, isDuplicate: Bool) {
+    func duplicatesAreDetectedPerObject(json: String, isDuplicate: Bool) {
         let bytes = Array(json.utf8)
         let error = DuplicateMembers.first(in: bytes.span)
         #expect((error != nil) == isDuplicate)
     }
 
     @Test("A duplicate in a request's input fails that request, not the connection")
-    func frame() throws {
+    func duplicateFailsOnlyItsRequest() throws {
         let bytes = Array(
             #"{"type":"call","id":4,"kind":"k","key":["a"],"action":"x","input":{"n":1,"n":2}}"#.utf8)
         let error = try #require(throws: FrameError.self) { try ClientFrame.decode(bytes) }

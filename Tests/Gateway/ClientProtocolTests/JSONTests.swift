@@ -19,7 +19,7 @@ import Testing
             "[]", "{}", " [ 1 , [ ] , { } ] ", #"{"a":{"b":[1,"x",null]},"c":-1.5}"#, "\"é🐦\u{7f}\"",
             "\t\r\n 1\n",
         ])
-    func wellFormed(_ text: String) { #expect(check(text) == nil) }
+    func wellFormedValuesPass(_ text: String) { #expect(check(text) == nil) }
 
     @Test(
         "Everything else does not",
@@ -30,7 +30,7 @@ import Testing
             "{1:2}", "1 2",
             "[1}", #"{"a":1]"#, "'a'", "// 1\n1", "NaN", "\u{FEFF}1",
         ])
-    func malformed(_ text: String) { #expect(check(text) != nil) }
+    func malformedValuesAreRejected(_ text: String) { #expect(check(text) != nil) }
 
     @Test(
         "Bytes that are not UTF-8 are refused as such",

@@ -3,7 +3,7 @@ import Testing
 
 @Suite("Applying change events") struct KnownActorTests {
     @Test("Entries replace older ones, and those that are not retained are forgotten")
-    func events() throws {
+    func newerEntriesReplaceOlderOnes() throws {
         var actor = KnownActor()
         try actor.take(
             Payload(
@@ -25,7 +25,7 @@ import Testing
             #"{"actor":null,"entries":[{}],"retained":[]}"#, #"{"actor":null,"entries":[],"retained":[[2]]}"#,
             #"{"actor":null,"entries":[],"retained":[[2,1]]}"#, #"{"actor":null,"entries":{},"retained":[]}"#,
         ])
-    func others(_ text: String) throws {
+    func malformedEventChangesNothing(_ text: String) throws {
         var actor = KnownActor()
         try actor.take(Payload(#"{"actor":1,"entries":[{"sequence":1}],"retained":[[1,1]]}"#))
         let before = actor

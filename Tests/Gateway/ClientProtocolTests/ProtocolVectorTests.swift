@@ -15,7 +15,7 @@ func vectors(_ name: String) throws -> [String] {
 
 @Suite("Protocol vectors") struct ProtocolVectorTests {
     @Test("A61: the documented client frames round-trip exactly")
-    func clientFrames() throws {
+    func clientFramesRoundTrip() throws {
         for line in try vectors("client") {
             let frame = try ClientFrame.decode(Array(line.utf8))
             var bytes: [UInt8] = []
@@ -25,7 +25,7 @@ func vectors(_ name: String) throws -> [String] {
     }
 
     @Test("A61: the documented server frames round-trip exactly")
-    func serverFrames() throws {
+    func serverFramesRoundTrip() throws {
         for line in try vectors("server") {
             let frame = try ServerFrame.decode(Array(line.utf8))
             var bytes: [UInt8] = []
@@ -35,7 +35,7 @@ func vectors(_ name: String) throws -> [String] {
     }
 
     @Test("A60: the documented map round-trips exactly, and a truncated map throws")
-    func maps() throws {
+    func mapRoundTrips() throws {
         for line in try vectors("map") {
             let map = try RoutingMap.decode(Payload(line))
             #expect(map.encoded().text == line)
@@ -55,7 +55,7 @@ func vectors(_ name: String) throws -> [String] {
             ("[0,3,7,1]", "[0,3,7]"), ("[0,3,7,1]", #"[0,3,"7",1]"#), ("[0,3,7,1]", "[4,3,7,1]"),
             ("[0,3,7,1]", "{}"), (#"[1,"10.0.0.1:7420"]"#, #"[0,"a:1"]"#), (#""version":17,"#, ""),
         ])
-    func impossibleMaps(_ change: (String, String)) throws {
+    func invalidMapThrows(_ change: (String, String)) throws {
         let line = try vectors("map")[0]
         #expect(line.contains(change.0))
         let changed = Payload(line.replacingOccurrences(of: change.0, with: change.1))
@@ -63,7 +63,7 @@ func vectors(_ name: String) throws -> [String] {
     }
 
     @Test("A61: other spellings of a frame are understood as documented")
-    func acceptedFrames() throws {
+    func alternativeSpellingsAreAccepted() throws {
         let lines = try vectors("accepted")
         for pair in stride(from: 0, to: lines.count, by: 2) {
             let frame = try ClientFrame.decode(Array(lines[pair].utf8))
@@ -72,14 +72,14 @@ func vectors(_ name: String) throws -> [String] {
     }
 
     @Test("A71: the documented invalid frames throw typed errors")
-    func refusedFrames() throws {
+    func invalidFramesThrow() throws {
         for line in try vectors("refused") {
             #expect(throws: FrameError.self, "\(line)") { try ClientFrame.decode(Array(line.utf8)) }
         }
     }
 
     @Test("A71: truncated or corrupted frames never trap a decoder")
-    func damagedFrames() throws {
+    func corruptFramesNeverTrap() throws {
         for line in try vectors("client") + vectors("server") {
             let whole = Array(line.utf8)
             for count in 0..<whole.count {

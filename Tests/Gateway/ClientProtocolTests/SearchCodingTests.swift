@@ -41,7 +41,7 @@ import Testing
     }
 
     @Test("A search has golden bytes")
-    func goldenSearch() throws {
+    func searchEncodingIsStable() throws {
         var search = ActorSearch(limit: 5, groupings: [])
         (search.keyPatterns, search.now) = ([try #require(KeyPattern("a*"))], 9)
         var writer = ByteWriter()
@@ -52,7 +52,7 @@ import Testing
     }
 
     @Test("A result has golden bytes")
-    func goldenResult() throws {
+    func resultEncodingIsStable() throws {
         var result = SearchResult()
         (result.count, result.unindexed, result.partitions, result.partitionCount) = (2, 3, 4, 5)
         result.hits = [.init(position: try position("07~k/a"), description: Payload("1"))]

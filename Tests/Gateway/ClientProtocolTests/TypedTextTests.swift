@@ -15,7 +15,7 @@ struct TypedTextTests {
             (#"[915000000000.0E+000]"#, #"[915000000000.0E+000]"#),
             (#"{"a":{"b":[1.5E+000]},"c":"ü"}"#, #"{"a":{"b":["2001-01-01T00:00:01.500Z"]},"c":"ü"}"#),
         ])
-    func dates(json: String, text: String) {
+    func markedDatesBecomeText(json: String, text: String) {
         #expect(String(decoding: WrittenDate.asText(Array(json.utf8)), as: UTF8.self) == text)
     }
 
@@ -27,12 +27,12 @@ struct TypedTextTests {
             ("incremnet", ["increment", "get"], "increment"),
             ("a", ["b"], nil), ("get", ["set"], nil), ("cart", ["order"], nil), ("", ["order"], nil),
         ] as [(String, [String], String?)])
-    func names(name: String, known: [String], meant: String?) {
+    func misspelledNameGetsSuggestion(name: String, known: [String], meant: String?) {
         #expect(Spelling.nearest(to: name, among: known) == meant)
     }
 
     @Test("All Unicode encodings convert to the same UTF-8")
-    func encodings() {
+    func encodingsConvertToUTF8() {
         let text = #"{"name":"Ü 🙂"}"#
         let units = Array(text.utf16)
         let little = units.flatMap { [UInt8(truncatingIfNeeded: $0), UInt8($0 >> 8)] }
@@ -57,7 +57,7 @@ struct TypedTextTests {
             ("{'a':1}", "enclosed in double quotes"), ("{a:1}", "enclosed in double quotes"),
             ("amount=4&b=5", "found form data"), ("{} // no", "followed by extra data"),
         ])
-    func mistakes(json: String, hint: String) {
+    func commonMistakesAreExplained(json: String, hint: String) {
         do throws(JSONError) {
             _ = try JSONSlice.payload(checking: Array(json.utf8).span)
             Issue.record("\(json) is not JSON")

@@ -19,7 +19,7 @@ import Testing
     func validOutputIsAccepted(text: String) { #expect(fault(text, levels: 2) == nil) }
 
     @Test("NaN and excessive nesting are rejected")
-    func faults() {
+    func invalidOutputIsRejected() {
         #expect(fault("NaN", levels: 2) == .syntax)
         #expect(fault(#"{"a":"\\","b":NaN}"#, levels: 2) == .syntax)
         #expect(fault("[[[]]]", levels: 2) == .tooDeep)
@@ -27,7 +27,7 @@ import Testing
     }
 
     @Test("A document stays valid if a stored value is invalid")
-    func documents() throws {
+    func documentStaysValid() throws {
         let json = Payload.object([
             "no": JSONValue.encoded(Array(#"{"a":NaN}"#.utf8)), "absent": String?.none,
             "yes": JSONValue.encoded(Array(#"{"a":1}"#.utf8)),

@@ -8,7 +8,7 @@ import Testing
     private func ledger() -> RequestLedger { RequestLedger(session: SessionID(high: 1, low: 2)) }
 
     @Test("A13: only a contiguous prefix of sequences is acknowledged, and reads have no sequence")
-    func acknowledgement() {
+    func contiguousPrefixIsAcknowledged() {
         var ledger = ledger()
         let ids = (0..<4).map { _ in ledger.begin(counter("a"), .destroy, deadline: nil) { _ in } }
         let reading = ledger.begin(counter("a"), .get, deadline: nil) { _ in }
@@ -24,16 +24,16 @@ import Testing
     }
 
     @Test("Completed requests do not accumulate behind a slow request")
-    func longWait() {
+    func completedRequestsDoNotAccumulate() {
         var ledger = ledger()
         let first = ledger.begin(counter("a"), .destroy, deadline: nil) { _ in }
         for _ in 0..<10_000 {
             let id = ledger.begin(counter("a"), .destroy, deadline: nil) { _ in }
             _ = ledger.finish(id)
-            #expect(ledger.acknowledged == 0 && ledger.inOrder.count <= 67)
+            #expect(ledger.acknowledged == 0 && ledger.sequencedRequests.count <= 67)
         }
         _ = ledger.finish(first)
-        #expect(ledger.acknowledged == 10_001 && ledger.inOrder.count <= 67)
+        #expect(ledger.acknowledged == 10_001 && ledger.sequencedRequests.count <= 67)
     }
 
     @Test("A63: backoff doubles from the minimum to the maximum")

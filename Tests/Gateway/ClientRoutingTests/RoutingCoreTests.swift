@@ -27,7 +27,7 @@ import Testing
     }
 
     @Test("A60: a newer redirect is followed, and a stale one causes a delay and forwarding")
-    func redirects() throws {
+    func onlyNewerRedirectIsFollowed() throws {
         var (harness, first, second) = try RoutingHarness.connectedToBoth()
         func redirect(_ epoch: UInt64, _ revision: UInt64, to owner: UInt64) -> ActorError {
             .redirect(
@@ -71,7 +71,7 @@ import Testing
     }
 
     @Test("A13: after a lost connection requests go to another node at once, in order, with their sequences")
-    func failover() throws {
+    func requestsFailOverInOrder() throws {
         var (harness, first, second) = try RoutingHarness.connectedToBoth()
         let actor = try RoutingHarness.actor(in: 1)
         let ids = [harness.request(actor), harness.request(actor, .get), harness.request(actor)]
@@ -117,7 +117,7 @@ import Testing
     }
 
     @Test("A13: acknowledgements never cover a request that is pending on another node")
-    func acknowledgement() throws {
+    func pendingRequestIsNotAcknowledged() throws {
         var (harness, first, second) = try RoutingHarness.connectedToBoth()
         let open = harness.request(try RoutingHarness.actor(in: 1))
         let done = harness.request(try RoutingHarness.actor(in: 0))
@@ -178,7 +178,7 @@ import Testing
     }
 
     @Test("A14: an actor's error fails a request or subscription without a retry")
-    func outcomes() throws {
+    func actorErrorIsNotRetried() throws {
         var (harness, first) = try RoutingHarness.started()
         let actor = try RoutingHarness.actor(in: 0)
         let (id, subscription) = (harness.request(actor), harness.subscribe(actor))
@@ -189,7 +189,7 @@ import Testing
     }
 
     @Test("A63: deadlines apply to in-flight, delayed and queued requests")
-    func deadlines() throws {
+    func deadlinesApplyInEveryState() throws {
         var (harness, first) = try RoutingHarness.started()
         let actor = try RoutingHarness.actor(in: 0)
         let sent = harness.request(actor, within: .seconds(1))

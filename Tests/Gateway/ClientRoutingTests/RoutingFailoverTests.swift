@@ -6,7 +6,7 @@ import Testing
 
 @Suite("A client during a failover") struct RoutingFailoverTests {
     @Test("A slow request makes the client poll other nodes, and is rerouted when its node is marked down")
-    func silentNode() throws {
+    func slowRequestIsRerouted() throws {
         var (harness, silent) = try RoutingHarness.started()
         let actor = try RoutingHarness.actor(in: 0)
         let (id, subscription) = (harness.request(actor), harness.subscribe(actor))
@@ -30,7 +30,7 @@ import Testing
         #expect(harness.answers == [.success(.destroyed)])
     }
 
-    @Test("A new map ends the backoff of a request") func backoffEnds() throws {
+    @Test("A new map ends the backoff of a request") func newMapEndsBackoff() throws {
         var (harness, first, second) = try RoutingHarness.connectedToBoth()
         let id = harness.request(try RoutingHarness.actor(in: 0))
         harness.receive(.error(id: id, .moved), from: first)

@@ -136,13 +136,13 @@ struct RoutingHarness {
 
     /// Replies to the connection's pending map request.
     mutating func deliverMap(_ map: RoutingMap, from link: ClientLinkID) throws {
-        let question = try #require(core.links[link]?.question)
-        receive(.reply(id: question, .document(map.encoded())), from: link)
+        let mapRequest = try #require(core.links[link]?.mapRequest)
+        receive(.reply(id: mapRequest, .document(map.encoded())), from: link)
     }
 
     mutating func refuseMap(_ error: ActorError, from link: ClientLinkID) throws {
-        let question = try #require(core.links[link]?.question)
-        receive(.error(id: question, error), from: link)
+        let mapRequest = try #require(core.links[link]?.mapRequest)
+        receive(.error(id: mapRequest, error), from: link)
     }
 
     /// Builds a map with nodes at `n1:1`, `n2:1`, … and the given partition owners.
@@ -152,7 +152,7 @@ struct RoutingHarness {
         cluster: ClusterID = cluster
     ) -> RoutingMap {
         RoutingMap(
-            cluster: cluster, teller: NodeID(rawValue: by), version: version, ring: ring,
+            cluster: cluster, sourceNode: NodeID(rawValue: by), version: version, ring: ring,
             nodes: (1...nodes).map { RoutingMap.Node(node: NodeID(rawValue: $0), address: "n\($0):1") },
             entries: owners.enumerated().map { index, owner in
                 RoutingMap.Entry(

@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Client connection management") struct RoutingLinkTests {
     @Test("A60: one reachable seed is enough, and an unresponsive seed does not block the client")
-    func seeds() throws {
+    func oneReachableSeedIsEnough() throws {
         var harness = RoutingHarness(["a:1", "b:1", "c:1"])
         harness.connect()
         let first = try harness.nextConnection()
@@ -27,7 +27,7 @@ import Testing
     }
 
     @Test("Many clients with the same list do not all begin with its first node")
-    func spread() throws {
+    func clientsSpreadAcrossSeeds() throws {
         let begun = try (1...40).map { number in
             var harness = RoutingHarness(["a:1", "b:1", "c:1"], session: UInt64(number))
             harness.connect()
@@ -69,7 +69,7 @@ import Testing
     }
 
     @Test("A version 1 node receives no map requests")
-    func olderNode() throws {
+    func olderNodeGetsNoMapRequests() throws {
         var harness = RoutingHarness(["n1:1"])
         harness.connect()
         let (link, _) = try harness.nextConnection()
@@ -80,7 +80,7 @@ import Testing
     }
 
     @Test("Behind NAT, all requests use the reachable node")
-    func unreachable() throws {
+    func requestsUseReachableNode() throws {
         var (harness, first) = try RoutingHarness.started()
         let actor = try RoutingHarness.actor(in: 1)
         var attempts = 0
@@ -100,7 +100,7 @@ import Testing
     }
 
     @Test("An advertised address that belongs to another cluster gets no requests")
-    func foreignNode() throws {
+    func otherClusterGetsNoRequests() throws {
         var (harness, first) = try RoutingHarness.started()
         let actor = try RoutingHarness.actor(in: 1)
         _ = harness.request(actor)
@@ -116,7 +116,7 @@ import Testing
     }
 
     @Test("A second connection to the same node is closed")
-    func sameNode() throws {
+    func duplicateConnectionIsClosed() throws {
         var (harness, _) = try RoutingHarness.started()
         _ = harness.request(try RoutingHarness.actor(in: 1))
         let (second, _) = try harness.nextConnection()
@@ -150,7 +150,7 @@ import Testing
     @Test("The client polls the map on one node, and switches when that node is lost")
     func mapPollingFailsOver() throws {
         var (harness, first, second) = try RoutingHarness.connectedToBoth()
-        #expect(harness.core.links[first]?.question != nil && harness.core.links[second]?.question == nil)
+        #expect(harness.core.links[first]?.mapRequest != nil && harness.core.links[second]?.mapRequest == nil)
         try harness.deliverMap(RoutingHarness.map([2], epoch: 2, version: 11), from: first)
         guard case .map(_, after: 11, waits: true)? = harness.takeSent(first).last else {
             Issue.record("it is not asked again")
@@ -160,11 +160,11 @@ import Testing
         #expect(harness.takeSent(second) == [.request(moved, sequence: 1, epoch: 2)])
         harness.lose(first)
         harness.wait(.seconds(2))
-        #expect(harness.core.links[second]?.question != nil)
+        #expect(harness.core.links[second]?.mapRequest != nil)
     }
 
     @Test("An older map does not overwrite newer entries")
-    func olderMap() throws {
+    func olderMapKeepsNewerEntries() throws {
         var (harness, first, second) = try RoutingHarness.connectedToBoth()
         try harness.deliverMap(RoutingHarness.map([2], epoch: 2, version: 11), from: first)
         try harness.deliverMap(RoutingHarness.map([1], epoch: 1, version: 9), from: first)
@@ -189,7 +189,7 @@ import Testing
     }
 
     @Test("Idle connections are closed, and the connection limit is enforced")
-    func bounds() throws {
+    func connectionsAreLimited() throws {
         var settings = RoutingCore.Settings()
         settings.connectionsMax = 2
         var (harness, first, second) = try RoutingHarness.connectedToBoth(settings)
@@ -200,7 +200,7 @@ import Testing
         #expect(harness.takeSent(first) == [.request(id, sequence: 1, epoch: nil)])
         // While the request is slow, the second connection watches the map.
         harness.wait(.seconds(1))
-        #expect(harness.core.links[second]?.question != nil)
+        #expect(harness.core.links[second]?.mapRequest != nil)
         harness.receive(.reply(id: id, .destroyed), from: first)
         for _ in 0..<70 {
             harness.wait(.seconds(1))
@@ -213,7 +213,7 @@ import Testing
     }
 
     @Test("A tick is scheduled only when work is due")
-    func clock() throws {
+    func tickIsScheduledOnlyWhenNeeded() throws {
         var harness = RoutingHarness(["n1:1"])
         #expect(harness.core.nextTick(after: harness.now) == nil)
         harness.connect()

@@ -20,7 +20,7 @@ import Testing
     }
 
     @Test("The client never follows the map or a redirect to a plain-text address")
-    func noDowngrade() throws {
+    func clientNeverDowngrades() throws {
         var harness = RoutingHarness(["https://n1:1"])
         harness.connect()
         let (first, _) = try harness.nextConnection()
@@ -44,7 +44,7 @@ import Testing
     }
 
     @Test("Requests and subscriptions fail with the cause when TLS fails at every seed")
-    func misconfigured() throws {
+    func tlsFailureReportsCause() throws {
         var harness = RoutingHarness(["https://n1:1", "https://n2:1"])
         harness.connect()
         _ = (harness.request(counter("a")), harness.subscribe(counter("a")))
@@ -57,7 +57,7 @@ import Testing
     }
 
     @Test("After a successful connection, a bad certificate is treated as a temporary outage")
-    func outage() throws {
+    func laterTLSFailureIsTemporary() throws {
         var harness = RoutingHarness(["https://n1:1"])
         harness.connect()
         let (first, _) = try harness.nextConnection()

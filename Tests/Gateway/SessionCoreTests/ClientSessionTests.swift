@@ -55,7 +55,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("A61: an older client gets its own protocol version")
-    func olderClient() {
+    func olderClientKeepsItsVersion() {
         var session = ClientSession(limits: .init(), node: "n")
         guard
             case .send(.welcome(version: 1, node: "n")) = session.received(
@@ -76,7 +76,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("A cancelled request is abandoned, and its late reply dropped")
-    func cancellation() {
+    func cancelledRequestIsAbandoned() {
         var session = greeted()
         _ = session.received(.request(id: 1, Self.call))
         session.submitted(id: 1, token: RequestToken(rawValue: 9))
@@ -87,7 +87,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("Reading pauses at the in-flight limit and resumes at half of it")
-    func backPressure() {
+    func readingPausesAtLimit() {
         var limits = SessionLimits()
         limits.inFlightMax = 4
         var session = greeted(limits)
@@ -120,7 +120,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("A42: reaching the frame limit also closes the connection")
-    func manyFrames() {
+    func frameLimitClosesConnection() {
         var session = greeted()
         subscribe(&session, id: 1, as: 1)
         for _ in 0..<1024 {
@@ -131,7 +131,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("A slow reader of changes is paused and resumes after its last position")
-    func slowObserver() {
+    func slowObserverIsPaused() {
         var limits = SessionLimits()
         limits.pendingBytesMax = 100
         var session = greeted(limits)
@@ -147,7 +147,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("The rest of a long history is requested after its first part is read")
-    func parts() {
+    func historyIsRequestedInParts() {
         var session = greeted()
         subscribe(&session, id: 1, to: ClientWire.changes, as: 7)
         let part = Self.event("@changes", at: "1.5", isPartial: true)
@@ -260,7 +260,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("Fragments are joined with control frames between them, up to the limit")
-    func fragments() {
+    func fragmentsAreJoined() {
         var assembler = MessageAssembler(bytesMax: 10, expectsMask: true)
         expect(assembler.received(frame(1, 10)) == .message)
         expect(assembler.received(frame(1, 4, isFinal: false)) == .fragment)

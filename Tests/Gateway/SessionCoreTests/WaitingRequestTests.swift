@@ -25,7 +25,7 @@ import Testing
     }
 
     @Test("Waiting requests do not pause reading, and are rejected above their limit")
-    mutating func limit() {
+    mutating func waitingRequestsAreLimited() {
         let codes = (1...7).map { send($0, Self.wait) }
         #expect(codes == Array(repeating: nil, count: 6) + ["too_many_waiting"])
         let (mayRead, call) = (session.mayRead(), send(8, .get))
@@ -38,7 +38,7 @@ import Testing
     }
 
     @Test("Slow calls stop pausing the connection after the pause limit, while there is room for them")
-    mutating func slowCalls() {
+    mutating func slowCallsStopPausingReads() {
         var reads: [Bool] = []
         for round in 0..<3 as Range<UInt64> {
             for id in 0..<4 as Range<UInt64> { _ = send(round * 4 + id, .call(action: "slow", input: .null)) }

@@ -8,7 +8,7 @@ import Testing
 @Suite("The CLI and configuration pages match the programs' help", .serialized)
 struct CommandPageTests {
     @Test("The reference matches the apus commands")
-    func apusCommands() throws {
+    func referenceMatchesCommands() throws {
         let root = try CommandHelp.of(OperatorCommand.self)
         // `apus status` has no options other than those of every command that contacts a node.
         let common = try #require(root.subcommands?.first { $0.commandName == "status" }).documentedArguments
@@ -20,7 +20,7 @@ struct CommandPageTests {
     }
 
     @Test("The reference matches apus-load")
-    func apusLoad() throws {
+    func referenceMatchesLoadTool() throws {
         let help = try CommandHelp.of(LoadCommand.self)
         let lines =
             [help.abstract ?? "", ""] + help.discussionLines
@@ -29,7 +29,7 @@ struct CommandPageTests {
     }
 
     @Test("The reference matches the node options")
-    func nodeOptions() throws {
+    func referenceMatchesNodeOptions() throws {
         let arguments = try CommandHelp.of(ServeCommand.self).documentedArguments
         var titles = ["General"]
         for title in arguments.compactMap(\.sectionTitle) where !titles.contains(title) {

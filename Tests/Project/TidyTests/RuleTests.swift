@@ -80,7 +80,7 @@ struct RuleTests {
     }
 
     @Test("Markers of unfinished work are reported")
-    func unfinishedWork() {
+    func unfinishedWorkIsReported() {
         for text in ["// TO" + "DO: later", "// FIX" + "ME", "let a = 1 // X" + "XX", "fatalError(\"no\")"] {
             #expect(StyleRules.unfinished(source(text + "\n")).count == 1, "\(text)")
             #expect(StyleRules.unfinished(source(text + "\n", path: "Tests/A/B.swift")).isEmpty)

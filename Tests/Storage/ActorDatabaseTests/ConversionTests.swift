@@ -152,7 +152,7 @@ struct ConversionTests {
     }
 
     @Test("Optionals and stored values keep their storage class")
-    func optionals() throws {
+    func optionalsKeepStorageClass() throws {
         let (none, some, blob): (Int?, String?, SQLValue?) = (nil, "a", .blob([1]))
         #expect(
             try database.rows("SELECT \(none), \(some), \(blob)")[0].values == [

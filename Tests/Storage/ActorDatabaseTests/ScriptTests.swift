@@ -93,7 +93,7 @@ struct ScriptTests {
     }
 
     @Test("A migration may assume that foreign keys are off, and its settings end with it")
-    func settings() throws {
+    func migrationSettingsDoNotPersist() throws {
         database.begin(at: moment)
         try database.migrate([
             Self.schema, "INSERT INTO post VALUES (3); INSERT INTO author VALUES (3, 'c')",
@@ -106,7 +106,7 @@ struct ScriptTests {
     }
 
     @Test("A script returns the rows of every statement, and the columns of an empty result")
-    func results() throws {
+    func scriptReturnsRowsOfEveryStatement() throws {
         let empty = try database.runScript("SELECT name FROM author WHERE 0; -- none")
         #expect(empty.columns == ["name"] && empty.rows == [])
         let result = try database.runScript(

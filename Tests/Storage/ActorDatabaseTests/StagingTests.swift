@@ -105,7 +105,7 @@ struct StagingTests {
     @Test(
         "After a crash at any record, recovery leaves exactly the old or the new pages",
         arguments: [(0, 60), (40, 90), (90, 20)])
-    func crashes(rowsBefore: Int, rowsAfter: Int) throws {
+    func recoveryLeavesOldOrNewPages(rowsBefore: Int, rowsAfter: Int) throws {
         let (old, new) = (
             rowsBefore == 0 ? ItemTable() : try table(rows: rowsBefore), try table(rows: rowsAfter)
         )
@@ -129,7 +129,7 @@ struct StagingTests {
     }
 
     @Test("A migration larger than the memory limit and the turn limit runs through temporary files")
-    func spilling() throws {
+    func largeMigrationUsesTemporaryFiles() throws {
         let table = ItemTable()
         let limits = DatabaseLimits(changedBytesMax: 1 << 20, statementTime: nil, memoryBytesMax: 56 << 20)
         let database = ActorDatabase(source: table, limits: limits)
@@ -152,7 +152,7 @@ struct StagingTests {
     }
 
     @Test("A cancelled or failed bulk transaction changes nothing")
-    func failure() throws {
+    func failedBulkTransactionChangesNothing() throws {
         let database = ActorDatabase(source: try table(rows: 500))
         for options in [BulkOptions(.migration) { true }, BulkOptions(.migration)] {
             database.beginBulk(options, at: moment)

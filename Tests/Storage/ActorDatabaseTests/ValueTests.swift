@@ -98,7 +98,7 @@ struct ValueTests {
     }
 
     @Test("Interpolated values are always bound as parameters")
-    func binding() throws {
+    func interpolatedValuesAreBound() throws {
         try database.execute("CREATE TABLE people (name TEXT)")
         let name = "x'); DROP TABLE people; --"
         try database.execute("INSERT INTO people VALUES (\(name))")
@@ -131,7 +131,7 @@ struct ValueTests {
     }
 
     @Test("Dates are decoded from SQLite's text formats and from Unix time")
-    func dates() throws {
+    func datesDecodeFromTextAndUnixTime() throws {
         let expected = Date(timeIntervalSince1970: 1_700_000_000)
         for text in [
             "2023-11-14 22:13:20", "2023-11-14T22:13:20Z", "2023-11-15 00:13:20.000+02:00",
@@ -153,7 +153,7 @@ struct ValueTests {
     }
 
     @Test("Time and random functions use the transaction's time and seed")
-    func moment() throws {
+    func functionsUseTransactionTimeAndSeed() throws {
         #expect(try database.first(String.self, "SELECT datetime('now')") == "2023-11-14 22:13:20")
         #expect(try database.first(String.self, "SELECT CURRENT_TIMESTAMP") == "2023-11-14 22:13:20")
         #expect(try database.first(String.self, "SELECT strftime('%f', 'now')") == "20.123")

@@ -54,7 +54,7 @@ struct DurableConnectionTests {
     }
 
     @Test("A transaction can read pages that were spilled from its cache")
-    func spilled() throws {
+    func spilledPagesStayReadable() throws {
         let connection = try Connection(durable: path)
         try connection.pragma("cache_size=2")
         try connection.execute("BEGIN")
@@ -68,7 +68,7 @@ struct DurableConnectionTests {
     @Test(
         "Any failed write, including the last, fails its commit",
         arguments: [FaultyDisk.Fault.writeError, .shortWrite, .full], 0..<4)
-    func failing(_ fault: FaultyDisk.Fault, after count: Int) throws {
+    func failedWriteFailsCommit(_ fault: FaultyDisk.Fault, after count: Int) throws {
         let connection = try Connection(durable: path)
         try insert([1], connection)
         disk.fail(fault, after: count)
@@ -77,7 +77,7 @@ struct DurableConnectionTests {
     }
 
     @Test("A file with a corrupt schema is rejected, and its write-ahead log is unchanged")
-    func damaged() throws {
+    func corruptSchemaIsRejected() throws {
         try Connection(durable: path).execute(
             "PRAGMA writable_schema=ON; UPDATE sqlite_schema SET sql = 'CREATE TABLE t('")
         let log = try #require(FileManager.default.contents(atPath: path + "-wal"))

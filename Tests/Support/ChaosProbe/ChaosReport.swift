@@ -6,7 +6,7 @@ package struct ChaosReport: Sendable {
     package let facts: [(name: String, value: String)]
     package let loads: [LoadResults]
     /// The names of the loads that exited without results.
-    package let silentLoads: [String]
+    package let loadsWithoutResults: [String]
     package let faults: [FaultLine]
     package let outages: [Outages]
     package let probes: Int
@@ -17,12 +17,12 @@ package struct ChaosReport: Sendable {
     static let killFaults = ["kill", "kill-in-fsync", "lost-volume"]
 
     package init(
-        facts: [(name: String, value: String)], loads: [LoadResults], silentLoads: [String] = [],
+        facts: [(name: String, value: String)], loads: [LoadResults], loadsWithoutResults: [String] = [],
         faults: [FaultLine], calls: [ProbeCall]
     ) {
         self.facts = facts
         self.loads = loads
-        self.silentLoads = silentLoads
+        self.loadsWithoutResults = loadsWithoutResults
         self.faults = faults
         outages = Outages.all(faults, calls)
         probes = calls.count
@@ -41,7 +41,7 @@ package struct ChaosReport: Sendable {
 
     /// The reasons why the run is inconclusive, including failures to recover.
     package var caveats: [String] {
-        var caveats = silentLoads.map { "the load \($0) ended without figures" }
+        var caveats = loadsWithoutResults.map { "the load \($0) ended without figures" }
         if sum(\.acknowledged) == 0 { caveats.append("no load was acknowledged anything") }
         if probes == 0 { caveats.append("no probe was answered") }
         if sum(\.undecided) > 0 { caveats.append("\(sum(\.undecided)) runs did not come to their end") }

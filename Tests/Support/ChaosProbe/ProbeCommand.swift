@@ -145,7 +145,7 @@ package struct ProbeCommand: AsyncParsableCommand {
                     let parts = fact.split(separator: "=", maxSplits: 1).map(String.init)
                     return (parts.first ?? "", parts.count > 1 ? parts[1] : "")
                 },
-                loads: loads, silentLoads: silent,
+                loads: loads, loadsWithoutResults: silent,
                 faults: try JSONLines.read(FaultLine.self, try text(faults), file: faults),
                 calls: try JSONLines.read(ProbeCall.self, try text(calls), file: calls))
         }

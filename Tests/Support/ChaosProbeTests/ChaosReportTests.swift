@@ -41,7 +41,8 @@ private func report(
     _ loads: [LoadResults] = [load()], silent: [String] = [], faults: [FaultLine] = [],
     calls: [ProbeCall] = healthyCalls
 ) -> ChaosReport {
-    ChaosReport(facts: [("seed", "7")], loads: loads, silentLoads: silent, faults: faults, calls: calls)
+    ChaosReport(
+        facts: [("seed", "7")], loads: loads, loadsWithoutResults: silent, faults: faults, calls: calls)
 }
 
 @Suite("The verdict of a chaos run")
@@ -176,7 +177,8 @@ struct ChaosReportTests {
         let silent = try write("load1.json", "")
         let arguments = ["--faults", faults, "--calls", calls, "--load", silent, "--fact", "seed=7=8"]
         let report = try ProbeCommand.Report.parse(arguments).report()
-        #expect(report.faults.count == 1 && report.probes == 1 && report.silentLoads == ["load1.json"])
+        #expect(
+            report.faults.count == 1 && report.probes == 1 && report.loadsWithoutResults == ["load1.json"])
         #expect(report.facts.map(\.value) == ["7=8"])
         _ = try write("calls", line + "\n{\n")
         #expect(throws: JSONLines.Unreadable(file: calls, line: 2)) {

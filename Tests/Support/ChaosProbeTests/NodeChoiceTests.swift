@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Probe node selection") struct NodeChoiceTests {
     @Test("Retries avoid a silent node, however many other calls start in between", arguments: 0..<6)
-    func silentNode(othersBetween: Int) {
+    func retriesAvoidSilentNode(othersBetween: Int) {
         var choice = NodeChoice(nodes: 3)
         for node in [0, 1, 2, 0, 2] { choice.succeeded(at: node) }
         var visited = [1]
@@ -15,7 +15,8 @@ import Testing
         #expect(visited == [1, 2, 0, 2, 0])
     }
 
-    @Test("First attempts reach every node, and a single node is retried") func rotation() {
+    @Test("First attempts reach every node, and a single node is retried") func firstAttemptsReachEveryNode()
+    {
         var choice = NodeChoice(nodes: 3)
         let firsts = (0..<4).map { _ in choice.first() }
         #expect(firsts == [0, 1, 2, 0])

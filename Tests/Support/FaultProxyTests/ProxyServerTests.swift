@@ -85,7 +85,7 @@ struct ProxyServerTests {
     }
 
     @Test("A cut hides the target's disconnection from the client until the link heals")
-    func halfOpen() async throws {
+    func cutLeavesConnectionHalfOpen() async throws {
         let fixture = try await ProxyFixture(["set t outside cut"])
         let isAnswered = Mutex(false)
         let answer = fixture.sendInBackground(["status"]) { isAnswered.withLock { $0 = true } }

@@ -150,7 +150,7 @@ struct RelayCoreTests {
     }
 
     @Test("The target is not dialed until a cut heals")
-    func cutWhileOpening() throws {
+    func targetIsNotDialedUntilCutHeals() throws {
         var harness = RelayHarness(try Self.fault("cut"))
         harness.handle(.received(.forward, [1]))
         #expect(harness.run(until: .seconds(30)).map(\.effect) == [.read(.forward, true)])
@@ -159,7 +159,7 @@ struct RelayCoreTests {
     }
 
     @Test("A half-open connection discards data, and is reset when the cut heals")
-    func halfOpen() throws {
+    func cutLeavesConnectionHalfOpen() throws {
         var harness = RelayHarness.open(.none, try Self.fault("cut"))
         harness.handle(.broken(.back))
         harness.handle(.received(.forward, [1]))
@@ -195,7 +195,7 @@ struct RelayCoreTests {
     }
 
     @Test("Buffers are bounded and apply backpressure", arguments: ["cut", "cut rate=40000"])
-    func backPressure(fault: String) throws {
+    func buffersApplyBackpressure(fault: String) throws {
         var harness = RelayHarness.open(try Self.fault(fault))
         var sent = 0
         while harness.core.room(.forward) > 0 {
@@ -217,7 +217,7 @@ struct RelayCoreTests {
     }
 
     @Test("A write starts only after the previous write completes")
-    func slowReader() {
+    func writeWaitsForPreviousWrite() {
         var harness = RelayHarness.open()
         for byte in 0..<3 { harness.handle(.received(.forward, [UInt8(byte)])) }
         #expect(harness.effects == [.write(.forward, [0])])
@@ -226,7 +226,7 @@ struct RelayCoreTests {
     }
 
     @Test("Connection attempts and idle connections time out")
-    func deadlines() {
+    func idleConnectionsTimeOut() {
         var harness = RelayHarness()
         _ = harness.run(until: .seconds(4))
         #expect(!harness.core.isClosed)

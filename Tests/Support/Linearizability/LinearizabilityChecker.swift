@@ -65,14 +65,14 @@ private struct LinearizationSearch<Model: SequentialModel> {
             }
             guard stepsLeft > 0 else { return .undecided }
             stepsLeft -= 1
-            let isPlaced = put(event.operation)
+            let isPlaced = tryLinearizing(event.operation)
             place = timeline.place(after: isPlaced ? Timeline.head : place)
         }
         return .linearizable
     }
 
     /// Linearizes the operation next. Returns false if its output differs or the result was already explored.
-    private mutating func put(_ number: Int) -> Bool {
+    private mutating func tryLinearizing(_ number: Int) -> Bool {
         var next = state
         let answer = Model.apply(operations[number].input, to: &next)
         if let observed = operations[number].output {

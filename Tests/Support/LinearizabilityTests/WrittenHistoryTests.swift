@@ -20,7 +20,7 @@ private func unansweredOperation<Model: SequentialModel>(
 @Suite("Linearizable histories")
 struct RightHistoryTests {
     @Test("An empty history is linearizable")
-    func anEmptyHistory() {
+    func emptyHistoryIsLinearizable() {
         #expect(LinearizabilityChecker.check([Operation<Register>]()).isLinearizable)
     }
 
@@ -101,7 +101,7 @@ struct WrongHistoryTests {
     }
 
     @Test("A stale read is detected")
-    func aStaleRead() {
+    func staleReadIsDetected() {
         let history: [Operation<Register>] = [
             op(.write(1), .written, 1...2), op(.write(2), .written, 3...4), op(.read, .value(1), 5...6),
         ]
@@ -117,7 +117,7 @@ struct WrongHistoryTests {
     }
 
     @Test("A lost update is detected")
-    func aLostUpdate() {
+    func lostUpdateIsDetected() {
         let history: [Operation<DedupCounter>] = [
             op(.increment(request: 1), 1, 1...5), op(.increment(request: 2), 1, 2...6),
         ]
@@ -130,7 +130,7 @@ struct WrongHistoryTests {
     }
 
     @Test("A doubled increment is detected")
-    func aDoubledIncrement() {
+    func duplicateIncrementIsDetected() {
         let history: [Operation<DedupCounter>] = [
             unansweredOperation(.increment(request: 1), from: 1), op(.increment(request: 1), 1, 10...20),
             op(.read, 2, 30...40),
@@ -143,7 +143,7 @@ struct WrongHistoryTests {
     }
 
     @Test("A reordered queue is detected")
-    func aReorderedQueue() {
+    func reorderedQueueIsDetected() {
         let history: [Operation<FirstInFirstOut>] = [
             op(.enqueue(1), .enqueued, 1...2), op(.enqueue(2), .enqueued, 3...4),
             op(.dequeue, .dequeued(2), 5...6),

@@ -12,7 +12,7 @@ package struct BrokenRule: Hashable, Sendable {
     /// The enabled host rules. Used only in whole-node simulations.
     var host = HostRules.all
     /// Whether the disks of whole nodes report syncs that they did not perform.
-    var disksLie = false
+    var disksSkipSyncs = false
     /// Whether replicas start without waiting for their process to appear in the partition map. Waiting would
     /// hide the effect of disabling some replication rules.
     var startsEarly = false
@@ -26,7 +26,7 @@ package struct BrokenRule: Hashable, Sendable {
     init(
         _ name: String, replication: ReplicationRules = [], placement: DisabledRules = [],
         consensus: Mutations = [], host: HostRules = [], startsEarly: Bool = false,
-        hasOwnConstants: Bool = false, disksLie: Bool = false, mixesClusters: Bool = false,
+        hasOwnConstants: Bool = false, disksSkipSyncs: Bool = false, mixesClusters: Bool = false,
         followsStaleRedirects: Bool = false
     ) {
         self.name = name
@@ -36,7 +36,7 @@ package struct BrokenRule: Hashable, Sendable {
         self.host = .all.subtracting(host)
         self.startsEarly = startsEarly
         self.hasOwnConstants = hasOwnConstants
-        self.disksLie = disksLie
+        self.disksSkipSyncs = disksSkipSyncs
         self.mixesClusters = mixesClusters
         self.followsStaleRedirects = followsStaleRedirects
     }
@@ -75,7 +75,7 @@ package struct BrokenRule: Hashable, Sendable {
         BrokenRule("raft-changes-unasked", consensus: .changesUnasked),
         BrokenRule("clusters-apart", mixesClusters: true),
         BrokenRule("client-newer-only", followsStaleRedirects: true),
-        BrokenRule("disk-syncs", disksLie: true),
+        BrokenRule("disk-syncs", disksSkipSyncs: true),
         BrokenRule("host-outbox-after-commit", host: .outboxAfterCommit),
         BrokenRule("host-inbox-positions", host: .inboxPositions),
         BrokenRule("host-remembered-requests", host: .rememberedRequests),

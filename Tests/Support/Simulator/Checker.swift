@@ -151,7 +151,7 @@ extension Simulation {
         guard let map = checker.decided else { return }
         checkAcknowledged()
         if let failure = checker.failure { throw Violation(failure) }
-        if whole != nil { return try checkWhole(map) }
+        if whole != nil { return try checkWholeNodeResults(map) }
         for (number, partition) in map.partitions.enumerated() {
             let wanted = clients.reduce(0) { $0 + ($1.increments[PartitionID(number)] ?? 0) }
             for member in partition.inSync {

@@ -36,7 +36,7 @@ extension Simulation {
     }
 
     func operate() {
-        replaceRefused()
+        replaceRejectedDisks()
         cancelExcessDrain()
         guard settings.hasOperator || settings.without != nil,
             let leader = machines.first(where: { $0.process?.server.isLeader == true && appearsHealthy($0) }),
@@ -138,7 +138,7 @@ extension Simulation {
     }
 
     /// Replaces each disk that the cluster rejected with an empty one.
-    private func replaceRefused() {
+    private func replaceRejectedDisks() {
         for machine in machines where machine.refusal != nil && machine.process == nil {
             note("m\(machine.index) was refused (\(machine.refusal ?? "")) and gets an empty disk")
             replaceDisk(machine.index)

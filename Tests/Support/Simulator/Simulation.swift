@@ -61,7 +61,7 @@ package final class Simulation {
             events.plan(.clientTurn(index), at: 1_000_000 + draw(0...100_000))
         }
         events.plan(.operator, at: Self.operatorMicros)
-        for kind in FaultKind.allCases { planFault(kind) }
+        for kind in FaultKind.allCases { scheduleFault(kind) }
         for event in settings.script { events.plan(.scripted(event.kind), at: event.atMicros) }
         events.plan(.heal, at: settings.faultyMicros)
     }
@@ -80,7 +80,7 @@ package final class Simulation {
     }
 
     /// Schedules the next fault of a kind after an exponentially distributed delay.
-    private func planFault(_ kind: FaultKind) {
+    private func scheduleFault(_ kind: FaultKind) {
         let mean = kind.meanMicros(settings.faults)
         guard mean > 0 else { return }
         let share = Double(UInt64.random(in: 1...1_000_000, using: &faultTimes)) / 1_000_000
@@ -100,7 +100,7 @@ package final class Simulation {
             }
             random = others
         }
-        planFault(kind)
+        scheduleFault(kind)
     }
 
     /// Computes the natural logarithm with a series, so that the result is identical on all platforms.
@@ -173,7 +173,7 @@ package final class Simulation {
                 try checkEnd()
                 report.virtualMicros = now
                 report.trace = trace
-                countWhole()
+                addWholeNodeStatistics()
                 dissolve()
                 return report
             }
@@ -227,7 +227,7 @@ package final class Simulation {
         case .apply(let machine, let number): applyTables(machine, number, event)
         case .exitAfterTrap(let machine, let number):
             if let node = running(machine, number, event)?.node { exitAfterTrap(machine, node) }
-        case .world(let call): answerEffect(call)
+        case .world(let call): completeServiceCall(call)
         case .clientTurn(let index): if whole == nil { nextCall(index) } else { nextRequest(index) }
         case .clientConnects(let client, let link, let machine): acceptClientConnection(client, link, machine)
         case .clientLinked(let client, let link, let isOpen): linked(client, link, isOpen: isOpen)

@@ -151,7 +151,7 @@ final class ActorRestoreTests {
     }
 
     @Test("W8: a destroyed actor is restored with the same run", arguments: [nil, "remembered"])
-    func destroyed(key: String?) async throws {
+    func destroyedActorIsRestored(key: String?) async throws {
         let name = try await addLedgerEntry(key: key)
         let image = try await backUp()
         try await performRequest(.destroy)

@@ -55,7 +55,7 @@ final class BackupSafetyTests {
     }
 
     @Test("Access tokens are restored on a single node and in a bootstrapped cluster")
-    func tokens() async throws {
+    func accessTokensAreRestored() async throws {
         var table = AccessTable()
         table.add(
             AccessGrant(
@@ -82,7 +82,7 @@ final class BackupSafetyTests {
     }
 
     @Test("A backup takes over an expired lease, whose holder can then no longer end it")
-    func lease() async throws {
+    func expiredLeaseIsTakenOver() async throws {
         let (node, connection) = try await start("first")
         _ = try await connection.post("/backup/hold", "killed")
         await #expect(throws: OperatorFailure.self) { try await connection.post("/backup/end", "other") }
@@ -110,7 +110,7 @@ final class BackupSafetyTests {
     }
 
     @Test("Retention deletes only the cluster's own backups, and no table of a backup in progress")
-    func retention() async throws {
+    func retentionDeletesOnlyOwnBackups() async throws {
         let names = (1...4).map { "2027-01-0\($0)T00-00-00Z" }
         let files = try zip(names, ["a", "b", "b", "b"]).enumerated().map { index, backup in
             try writeFakeBackup(backup.0, cluster: backup.1, position: UInt64(index))
@@ -146,13 +146,13 @@ final class BackupSafetyTests {
 
     @Test(
         "A URL is not treated as a folder", arguments: ["GS://b", "s3:/b", "file:///b", ""])
-    func urls(path: String) {
+    func urlIsNotTreatedAsFolder(path: String) {
         #expect(throws: (any Error).self) { try BackupCommand.Create.parse(["--to", path]) }
         #expect(throws: (any Error).self) { try BackupCommand.List.parse([path]) }
     }
 
     @Test("A folder name may contain a colon", arguments: ["./s3:/b", "/mnt/a://b", "daily:1"])
-    func folders(path: String) { #expect(LocalStore.validationError(to: path) == nil) }
+    func folderNameMayContainColon(path: String) { #expect(LocalStore.validationError(to: path) == nil) }
 
     @Test("The path of an actor whose key ends in route words reaches that actor")
     func routeWords() throws {

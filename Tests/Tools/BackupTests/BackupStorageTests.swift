@@ -94,7 +94,7 @@ final class BackupStorageTests {
     }
 
     @Test("A backup stores only changed pages, and every backup restores", arguments: Storage.allCases)
-    func incremental(storage: Storage) async throws {
+    func backupStoresOnlyChangedPages(storage: Storage) async throws {
         let (url, options, folder) = try await open(storage, prefix: "backups/flaky")
         let cluster = try await withNode { node, client in
             try await fill(client)
@@ -123,7 +123,7 @@ final class BackupStorageTests {
     }
 
     @Test("A damaged page is found, a missing pack is stored again, and --full repairs both")
-    func damage() async throws {
+    func fullBackupRepairsDamage() async throws {
         let (url, _, folder) = try await open(.folder)
         try await withNode { node, client in
             try await fill(client)
@@ -156,7 +156,7 @@ final class BackupStorageTests {
     @Test(
         "A backup of manifest format 1 restores, and later backups can follow it", arguments: Storage.allCases
     )
-    func format1(storage: Storage) async throws {
+    func firstManifestFormatRestores(storage: Storage) async throws {
         let (url, options, folder) = try await open(storage)
         try await withNode { node, client in
             try await fill(client)
@@ -184,7 +184,7 @@ final class BackupStorageTests {
     }
 
     @Test("A listing continues over several pages, and a range returns its bytes")
-    func listing() async throws {
+    func listingContinuesAcrossPages() async throws {
         let store = try await open(.bucket).folder.store
         let names = (0..<60).map { "file-\($0)" }
         _ = try await names.mapConcurrently { try await store.write([1, 2, 3], to: "parts/" + $0) }
@@ -203,7 +203,7 @@ final class BackupStorageTests {
             ("absent", "test-secret", "create the bucket absent"),
             ("backups/full", "test-secret", "s3:PutObject"),
         ])
-    func rejections(prefix: String, secret: String, advice: String) async throws {
+    func rejectedBackupNamesCause(prefix: String, secret: String, advice: String) async throws {
         let folder = try await open(.bucket, prefix: prefix, secret: secret).folder
         try await withNode { node, client in
             try await client.archivist("a").add(1)

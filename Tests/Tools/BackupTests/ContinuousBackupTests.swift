@@ -141,7 +141,7 @@ struct ContinuousBackupTests {
     private let delete: TurnOperation = .put(.outbox, id: [1, 0, 0, 0, 1] + TurnOperation.itemID(0), [1, 1])
 
     @Test("A new owner ships the remaining records, and an idle node uploads nothing")
-    func takeover() async throws {
+    func newOwnerShipsRemainingRecords() async throws {
         let node = try await ShippingNode()
         try await node.write(0, at: 10)
         node.stop()
@@ -177,7 +177,7 @@ struct ContinuousBackupTests {
     }
 
     @Test("A restore never crosses a gap")
-    func gap() async throws {
+    func restoreNeverCrossesGap() async throws {
         let node = try await ShippingNode()
         try await node.write(0, at: 10)
         try await node.write(1, at: 20)
@@ -194,7 +194,7 @@ struct ContinuousBackupTests {
     }
 
     @Test("Shipping recovers from an unwritable folder and from an emptied folder")
-    func outage() async throws {
+    func shippingRecoversFromOutage() async throws {
         let node = try await ShippingNode()
         let log = try #require(node.backup).timeline.directory + "/log"
         try await node.folder.store.write([], to: log)
@@ -209,7 +209,7 @@ struct ContinuousBackupTests {
     }
 
     @Test("A missing or damaged segment fails the restores that need it", arguments: [true, false])
-    func damage(isMissing: Bool) async throws {
+    func damagedSegmentFailsRestore(isMissing: Bool) async throws {
         let node = try await ShippingNode()
         for (index, second) in [(0, 10), (1, 20), (0, 30)] { try await node.write(index, at: UInt64(second)) }
         let (file, store) = (try node.files(".log")[1], node.folder.store)
@@ -226,7 +226,7 @@ struct ContinuousBackupTests {
     }
 
     @Test("Retention deletes expired files and replaced timelines, and keeps every later time")
-    func retention() async throws {
+    func retentionKeepsLaterTimes() async throws {
         let (node, day) = (try await ShippingNode(), UInt64(86_400))
         try await node.write(1, at: 10)
         node.stop()
@@ -249,7 +249,7 @@ struct ContinuousBackupTests {
     }
 
     @Test("Two copies of a cluster in one folder require a choice")
-    func rivals() async throws {
+    func twoClusterCopiesRequireChoice() async throws {
         let node = try await ShippingNode()
         node.setClock(to: 10)
         try await node.restart(origin: 1)
@@ -278,7 +278,7 @@ struct ContinuousBackupTests {
     }
 
     @Test("An encrypted folder needs its key, and detects exchanged files")
-    func encryption() async throws {
+    func encryptedFolderNeedsItsKey() async throws {
         let plain = LocalStore(location: NSTemporaryDirectory() + "apus-encrypted-\(UUID())")
         defer { try? FileManager.default.removeItem(atPath: plain.location) }
         func store(_ key: String) throws -> EncryptedStore {
@@ -322,7 +322,7 @@ struct ContinuousBackupTests {
             ("2027-01-31 25:00", nil), ("2027-01-31 2:30 pm", nil), ("2027-01-31-14", nil),
             ("1969-01-01", nil),
         ] as [(String, String?)])
-    func times(text: String, expected: String?) {
+    func restoreTimesAreExactOrRejected(text: String, expected: String?) {
         #expect(RestorePoint.time(text).map(Timeline.text) == expected.map { "2027-01-31T" + $0 })
     }
 }

@@ -87,7 +87,7 @@ final class DatabaseFileTests {
     }
 
     @Test("A dump is imported in any Unicode encoding; a damaged one is rejected with the cause")
-    func dumps() async throws {
+    func dumpImportsInAnyUnicodeEncoding() async throws {
         let dump =
             "PRAGMA foreign_keys=OFF;\r\nBEGIN TRANSACTION;\nCREATE TABLE t(a);\n"
             + "INSERT INTO t VALUES('Mü;\n');\n"

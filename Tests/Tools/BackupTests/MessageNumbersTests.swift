@@ -10,7 +10,7 @@ struct MessageNumbersTests {
         "A restored receiver expects the next number of a sender that is older",
         arguments: [(sent: 0, expected: 0), (4, 4), (300, 300), (301, 300)]
             as [(sent: UInt64, expected: UInt64)])
-    func alignment(sent: UInt64, expected: UInt64) throws {
+    func restoredReceiverAlignsWithSender(sent: UInt64, expected: UInt64) throws {
         let directory = NSTemporaryDirectory() + "apus-numbers-\(UUID())"
         try StoreFile.createDirectory(directory)
         defer { try? FileManager.default.removeItem(atPath: directory) }

@@ -53,7 +53,7 @@ struct PackPlanTests {
     }
 
     @Test("Only changed pages are written, and merging adds little to them")
-    func cost() {
+    func onlyChangedPagesAreWritten() {
         var (archive, pages) = (Archive(), Self.pages(0..<640))
         #expect(archive.save(pages) == 640)
         #expect(archive.save(pages.reversed()) == 0)

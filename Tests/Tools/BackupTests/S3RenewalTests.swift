@@ -81,7 +81,7 @@ final class S3RenewalTests: Sendable {
 
     @Test(
         "A key is renewed after a rejection and before it expires", arguments: ["file", "web", "container"])
-    func renewal(source: String) async throws {
+    func keyIsRenewedWhenNeeded(source: String) async throws {
         try await withStore(source) { (store) async throws in
             for key in ["first", "first", "second"] {
                 try rotate(to: key)

@@ -40,7 +40,9 @@ struct S3SettingsTests {
             ("s3://bucket/a", ["AWS_ENDPOINT_URL": "http://[::1]:9000/"], "http://[::1]:9000/bucket/a/f"),
             ("s3://bucket", ["AWS_ENDPOINT_URL_S3": "https://S3.test:443/v1"], "https://s3.test/v1/bucket/f"),
         ] as [(String, [String: String], String)])
-    func urls(location: String, environment: [String: String], expected: String) async throws {
+    func urlsAreDerivedFromSettings(
+        location: String, environment: [String: String], expected: String
+    ) async throws {
         #expect(try await request(location, environment).url == expected)
     }
 

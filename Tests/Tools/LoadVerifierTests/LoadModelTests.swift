@@ -24,7 +24,7 @@ struct LoadModelTests {
     }
 
     @Test("A13: contiguous increments pass in any order of responses")
-    func clean() {
+    func contiguousIncrementsPass() {
         let verdict = verdict(model([(0, 3, 8), (1, 4, 4), (0, 5, 5), (0, 1, 9)]), [0: 9, 1: 4])
         #expect(verdict == LoadFindings())
         #expect(verdict.isClean)
@@ -83,7 +83,7 @@ struct LoadModelTests {
     }
 
     @Test("A10: a response that misses an earlier acknowledged increment is not linearizable")
-    func contradiction() {
+    func missedIncrementIsNotLinearizable() {
         var model = LoadModel()
         func add(_ amount: Int, total: Int, lowerBound: Int) {
             model.note(
@@ -168,7 +168,7 @@ struct LoadModelTests {
     }
 
     @Test("Every counter is used, and its operations are independent of other counters")
-    func sequences() {
+    func countersHaveIndependentOperations() {
         func changes(actors: Int, operations: Int) -> [Int: [LoadOperation]] {
             var settings = LoadSettings()
             settings.actors = actors

@@ -75,7 +75,7 @@ struct TransferModelTests {
     }
 
     @Test("A bank is settled when all debited and acknowledged transfers are credited")
-    func settled() {
+    func bankSettlesWhenTransfersAreCredited() {
         #expect(model(.paid).isSettled(0, accounts([[-30], [30]])))
         #expect(!model(.paid).isSettled(0, accounts([[-30], []])))
         #expect(!model(.paid).isSettled(0, [:]))
@@ -84,7 +84,7 @@ struct TransferModelTests {
     }
 
     @Test("A new bank opens after the transfer limit, and the total balance is constant")
-    func totals() {
+    func totalBalanceIsConstant() {
         var settings = LoadSettings()
         settings.accounts = 3
         settings.transfersPercent = 100
@@ -156,12 +156,12 @@ struct AlarmModelTests {
     }
 
     @Test("A wrong due time is reported")
-    func moved() {
+    func wrongDueTimeIsReported() {
         #expect(judged(firedAt: [3_000_000], dueAt: 3_000_000).verdict.lost == 1)
     }
 
     @Test("Effects are counted by distinct idempotency keys of successful calls")
-    func effects() {
+    func effectsAreCountedByKey() {
         func verdict(_ calls: [EffectModel.Call]) -> LoadFindings {
             var model = EffectModel(calls)
             var verdict = LoadFindings()

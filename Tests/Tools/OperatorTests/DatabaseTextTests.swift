@@ -34,7 +34,7 @@ struct DatabaseTextTests {
     }
 
     @Test("Query results round-trip through JSON exactly")
-    func documents() throws {
+    func queryResultsRoundTrip() throws {
         let bytes = try JSONEncoder().encode(Self.rows)
         let read = try JSONDecoder().decode(DatabaseDocuments.Result.self, from: bytes)
         #expect(read.rows == Self.rows.rows)

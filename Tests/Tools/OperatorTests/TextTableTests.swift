@@ -11,14 +11,14 @@ struct TextTableTests {
     }()
 
     @Test("Lines fit the terminal, and the first column is never truncated", arguments: [60, 80, 100])
-    func narrow(columns: Int) {
+    func linesFitNarrowTerminal(columns: Int) {
         let lines = Self.table.lines(Style(isColoured: false, columns: columns))
         #expect(lines.allSatisfy { $0.count <= columns }, "\(lines)")
         #expect(lines[1].hasPrefix("order/a-very-long-key-of-an-order  "))
     }
 
     @Test("Nothing is truncated in a file or a wide terminal")
-    func wide() {
+    func wideOutputIsNotTruncated() {
         let whole = Self.table.lines(.plain)
         #expect(whole == Self.table.lines(Style(isColoured: false, columns: 200)))
         #expect(whole[1].hasSuffix(#"waits for its payment  {"status":"new"}"#))

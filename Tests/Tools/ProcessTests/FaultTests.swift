@@ -52,7 +52,7 @@ extension ProcessTests {
         }
 
         @Test("W50 W53: the checkout example survives a kill during compensation")
-        func checkout() async throws {
+        func checkoutSurvivesKillInCompensation() async throws {
             try await ProcessFixture.with { fixture in
                 try await fixture.startNode()
                 let path = "/actors/checkout/shop"

@@ -14,7 +14,7 @@ extension ProcessTests {
         private static let last = 2
 
         @Test("D29 D30 R15 R20: a wrong certificate, cluster, version or data directory is rejected")
-        func refused() async throws {
+        func foreignNodesAreRejected() async throws {
             try await ClusterFixture.with { fixture in
                 try await Self.wrongCertificate(fixture)
                 try await Self.wrongCluster(fixture)

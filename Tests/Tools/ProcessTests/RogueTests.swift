@@ -58,7 +58,7 @@ extension ProcessTests {
         }
 
         @Test("A bug does not spread between the nodes of a cluster")
-        func cluster() async throws {
+        func bugDoesNotSpreadBetweenNodes() async throws {
             let cells = Self.isLong ? RogueCell.all : RogueCell.some
             try await Self.withCluster { fixture, harness in
                 try await harness.withHealthyTraffic { try await harness.triggerBugs(cells) }
@@ -99,7 +99,7 @@ extension ProcessTests {
 
         @Test(
             "A node stops on time while user code blocks or loops, and loses no data")
-        func stopped() async throws {
+        func nodeStopsDespiteBlockedCode() async throws {
             let cells = [
                 RogueCell(.body, .endless), RogueCell(.turn, .blocking), RogueCell(.commit, .endless),
                 RogueCell(.effect, .blocking), RogueCell(.onSleep, .blocking), RogueCell(.action, .blocking),

@@ -90,7 +90,7 @@ extension ProcessTests {
         }
 
         @Test("Both clients verify the authority and the host name, and report the cause")
-        func verification() async throws {
+        func clientsVerifyCertificates() async throws {
             let (identity, other) = (try TestCertificate(), try TestCertificate(names: "DNS:localhost"))
             defer { for identity in [identity, other] { identity.end() } }
             let (port, named) = (try await start(identity), try await start(other))

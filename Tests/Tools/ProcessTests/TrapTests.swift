@@ -24,7 +24,7 @@ extension ProcessTests {
 
         /// Without `PATH`, the node finds only `/usr/bin/addr2line`.
         @Test("The log and the actor's record name the function, file and line", arguments: [true, false])
-        func location(hasPath: Bool) async throws {
+        func trapReportNamesSourceLocation(hasPath: Bool) async throws {
             try await ProcessFixture.with(program: "RogueNode") { fixture in
                 let node = try await fixture.startNode(
                     environment: hasPath ? [:] : ["PATH": fixture.directory])
@@ -103,7 +103,7 @@ extension ProcessTests {
         }
 
         @Test("An embedded node keeps the default allocator, and its trap handling can be disabled")
-        func embedded() async throws {
+        func embeddedNodeKeepsDefaultAllocator() async throws {
             try await ProcessFixture.with(program: "RogueNode") { fixture in
                 func hasDefaultAllocator() async throws -> Bool? {
                     try await call("hasDefaultAllocator", on: "a", port: fixture.port()).json["output"]

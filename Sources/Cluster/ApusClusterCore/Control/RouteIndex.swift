@@ -46,7 +46,7 @@ package struct RouteIndex {
     }
 
     /// Returns the routing changes since `version`, or the full map if `version` is nil or too old.
-    package func routes(after version: UInt64?, teller: NodeID) -> RoutingMap? {
+    package func routes(after version: UInt64?, sourceNode: NodeID) -> RoutingMap? {
         guard let map else { return nil }
         let known = version.flatMap { $0 >= firstTrackedVersion.rawValue ? MapVersion(rawValue: $0) : nil }
         var entries: [RoutingMap.Entry] = []
@@ -55,7 +55,7 @@ package struct RouteIndex {
             entries.append(RoutingMap.Entry(partition, PartitionID(index)))
         }
         return RoutingMap(
-            cluster: map.constants.cluster, teller: teller, version: map.version.rawValue,
+            cluster: map.constants.cluster, sourceNode: sourceNode, version: map.version.rawValue,
             ring: map.constants.ring, nodes: nodes, entries: entries)
     }
 

@@ -35,14 +35,17 @@ extension AccessGate {
             let grants = (register.table?.grants ?? []).sorted {
                 ($0.createdAt, $0.id) < ($1.createdAt, $1.id)
             }
-            let revoked = grants.filter { $0.scopes.isEmpty && $0.isGood(at: now) }.map { Self.document($0) }
+            let revoked = grants.filter { $0.scopes.isEmpty && $0.isUnexpired(at: now) }.map {
+                Self.document($0)
+            }
             let tokens = grants.filter { !$0.scopes.isEmpty }.map { Self.document($0) }
             return Payload(
                 encoding: TokenDocument.Page { ($0.tokens, $0.revocations) = (tokens, revoked.nonEmpty) })
         case .create:
             let token = AccessToken.make()
             let grant = try Self.grant(for: token, body, at: now)
-            guard (register.table?.found(by: grant.name) ?? []).allSatisfy({ !$0.isGood(at: now) }) else {
+            guard (register.table?.found(by: grant.name) ?? []).allSatisfy({ !$0.isUnexpired(at: now) })
+            else {
                 throw .validation("token \"\(grant.name)\" already exists; revoke it first", field: "name")
             }
             guard jwtCallers == nil || !grant.name.utf8.starts(with: Claims.namePrefix.utf8) else {

@@ -32,7 +32,7 @@ final class AccessGate: Sendable {
             guard let jwtCallers else { throw .jwtDisabled }
             return try jwtCallers.caller(jwt, table, now: now)
         }
-        guard let grant = table[digest], grant.isGood(at: now) else { throw .tokenUnknown }
+        guard let grant = table[digest], grant.isUnexpired(at: now) else { throw .tokenUnknown }
         return Caller(grant)
     }
 
@@ -150,10 +150,10 @@ struct ClientAuth: Sendable {
     init(from address: SocketAddress?, token: String?) {
         isLocal = address.map(Self.isLocal) ?? false
         self.address = Self.bytes(address)
-        show(token)
+        setToken(token)
     }
 
-    mutating func show(_ token: String?) {
+    mutating func setToken(_ token: String?) {
         guard let token else { return }
         digest = token.utf8.count > AccessToken.charactersMax ? [] : AccessToken.digest(of: token)
         jwt = PresentedJWT(token, digest: digest ?? [])

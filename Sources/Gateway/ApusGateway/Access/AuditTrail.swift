@@ -34,7 +34,7 @@ package final class AuditTrail: Sendable {
     /// The file size in bytes, or `nil` before the first write.
     private let size = Mutex<Int?>(nil)
     /// Limits logged rejections to one per second per address, so that a client cannot flood the log.
-    private let refusals = Mutex(RateTable<String>())
+    private let rejectionLogLimiter = Mutex(RateTable<String>())
 
     package init(path: String, logger: Logger) { (self.path, self.logger) = (path, logger) }
 
@@ -53,7 +53,7 @@ package final class AuditTrail: Sendable {
     func add(_ entry: Entry) {
         if entry.error?.group == "access" {
             let now = Self.now * 1_000
-            guard refusals.withLock({ $0.take(entry.from, rate: 1, now: now) }) else { return }
+            guard rejectionLogLimiter.withLock({ $0.take(entry.from, rate: 1, now: now) }) else { return }
         }
         let document = AuditDocument {
             ($0.at, $0.by, $0.from) = (Self.now.instant, entry.by, entry.from)

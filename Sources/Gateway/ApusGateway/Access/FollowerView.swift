@@ -20,7 +20,7 @@ enum FollowerView {
     }
 
     /// Filters an actor in a search result. Search attributes are derived from the visible state.
-    static func listed(_ actor: Payload) -> Payload {
+    static func filterSearchHit(_ actor: Payload) -> Payload {
         .object(actor.members(actorMembers + ["attributes"]) + ["run": actor["run"]?.members(runMembers)])
     }
 

@@ -40,7 +40,7 @@ final class JWTCallers: Sendable {
 
     func caller(_ jwt: PresentedJWT, _ table: AccessTable, now: Timestamp) throws(ActorError) -> Caller {
         let entry = try verify(jwt, now: now)
-        guard entry.token.grant.isGood(at: now) else {
+        guard entry.token.grant.isUnexpired(at: now) else {
             throw ActorError(.unauthenticated, "the JWT has expired")
         }
         guard verifier.trusts(key: entry.token.key) else {
@@ -48,7 +48,7 @@ final class JWTCallers: Sendable {
         }
         // Allow for clock skew: if the issuer's clock is ahead, a token that was issued before the revocation
         // can have an `iat` after it.
-        if let revocation = table[entry.revocation], revocation.isGood(at: now),
+        if let revocation = table[entry.revocation], revocation.isUnexpired(at: now),
             entry.token.grant.createdAt <= revocation.createdAt + VerifiedJWT.clockSkewMax
         {
             throw ActorError(

@@ -65,7 +65,9 @@ struct SearchAccess {
 
     func page(_ asked: ActorSearch) async throws(ActorError) -> ActorPage {
         var page = try await fullPage(asked)
-        if isFollower { page.actors = page.actors.map { ($0.address, FollowerView.listed($0.description)) } }
+        if isFollower {
+            page.actors = page.actors.map { ($0.address, FollowerView.filterSearchHit($0.description)) }
+        }
         return page
     }
 
@@ -100,7 +102,7 @@ struct SearchAccess {
         let page = try await service.list(
             kind: filter.kinds.first, after: search.after?.address,
             limit: filter.leavesOut ? ActorFilter.lookedAtMax : limit)
-        return try filter.pick(from: page, limit: limit, now: search.now)
+        return try filter.selectMatches(from: page, limit: limit, now: search.now)
     }
 
     /// The search attributes of the kinds that the caller may list.

@@ -46,7 +46,7 @@ package struct AccessGrant: Hashable, Sendable {
             && kinds.allSatisfy { $0.utf8.count <= ActorKind.bytesMax }
     }
 
-    package func isGood(at now: Timestamp) -> Bool { expiresAt.map { now < $0 } ?? true }
+    package func isUnexpired(at now: Timestamp) -> Bool { expiresAt.map { now < $0 } ?? true }
 
     /// Whether the grant's kinds and keys include the actor.
     func covers(_ actor: ActorAddress) -> Bool {

@@ -13,12 +13,13 @@ package struct AccessTable: Hashable, Sendable {
 
     /// Returns the grant of the token with this digest.
     package subscript(digest: [UInt8]) -> AccessGrant? {
-        let place = place(of: digest)
-        return place < grants.count && grants[place].digest == digest ? grants[place] : nil
+        let insertionIndex = insertionIndex(of: digest)
+        return insertionIndex < grants.count && grants[insertionIndex].digest == digest
+            ? grants[insertionIndex] : nil
     }
 
     /// Returns the index of the first grant whose digest is not less than `digest`.
-    private func place(of digest: [UInt8]) -> Int {
+    private func insertionIndex(of digest: [UInt8]) -> Int {
         var range = 0..<grants.count
         while !range.isEmpty {
             let middle = range.lowerBound + range.count / 2
@@ -32,21 +33,21 @@ package struct AccessTable: Hashable, Sendable {
     /// - Returns: `false` if the table is full.
     @discardableResult
     package mutating func add(_ grant: AccessGrant) -> Bool {
-        let place = place(of: grant.digest)
-        if place < grants.count, grants[place].digest == grant.digest {
-            grants[place] = grant
+        let insertionIndex = insertionIndex(of: grant.digest)
+        if insertionIndex < grants.count, grants[insertionIndex].digest == grant.digest {
+            grants[insertionIndex] = grant
             return true
         }
         guard grants.count < Self.grantsMax else { return false }
-        grants.insert(grant, at: place)
+        grants.insert(grant, at: insertionIndex)
         return true
     }
 
     @discardableResult
     package mutating func remove(_ digest: [UInt8]) -> Bool {
-        let place = place(of: digest)
-        guard place < grants.count, grants[place].digest == digest else { return false }
-        grants.remove(at: place)
+        let insertionIndex = insertionIndex(of: digest)
+        guard insertionIndex < grants.count, grants[insertionIndex].digest == digest else { return false }
+        grants.remove(at: insertionIndex)
         return true
     }
 
@@ -57,7 +58,7 @@ package struct AccessTable: Hashable, Sendable {
     }
 
     /// Returns the grants that have expired by `now`.
-    package func expired(at now: Timestamp) -> [AccessGrant] { grants.filter { !$0.isGood(at: now) } }
+    package func expired(at now: Timestamp) -> [AccessGrant] { grants.filter { !$0.isUnexpired(at: now) } }
 }
 
 extension AccessTable {

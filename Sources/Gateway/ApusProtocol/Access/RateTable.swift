@@ -9,11 +9,11 @@ package struct RateTable<Key: Hashable & Sendable>: Sendable {
     /// second, all limits are reset.
     let entriesMax: Int
     /// The theoretical arrival time of each key's next request, in nanoseconds.
-    private var expected: [Key: UInt64] = [:]
+    private var nextArrivalTimes: [Key: UInt64] = [:]
 
     package init(entriesMax: Int = 100_000) { self.entriesMax = entriesMax }
 
-    var count: Int { expected.count }
+    var count: Int { nextArrivalTimes.count }
 
     /// Counts a request, or returns `false` if it exceeds the limit.
     /// - Parameters:
@@ -22,11 +22,11 @@ package struct RateTable<Key: Hashable & Sendable>: Sendable {
     ///   - now: The current time in nanoseconds since any fixed instant.
     package mutating func take(_ key: Key, rate: Int, now: UInt64) -> Bool {
         guard let next = next(key, rate: rate, now: now) else { return false }
-        if expected.count >= entriesMax, expected[key] == nil {
-            expected = expected.filter { $0.value > now }
-            if expected.count >= entriesMax { expected = [:] }
+        if nextArrivalTimes.count >= entriesMax, nextArrivalTimes[key] == nil {
+            nextArrivalTimes = nextArrivalTimes.filter { $0.value > now }
+            if nextArrivalTimes.count >= entriesMax { nextArrivalTimes = [:] }
         }
-        expected[key] = next
+        nextArrivalTimes[key] = next
         return true
     }
 
@@ -34,7 +34,7 @@ package struct RateTable<Key: Hashable & Sendable>: Sendable {
     package func allows(_ key: Key, rate: Int, now: UInt64) -> Bool { next(key, rate: rate, now: now) != nil }
 
     private func next(_ key: Key, rate: Int, now: UInt64) -> UInt64? {
-        let next = max(expected[key] ?? 0, now) + Self.second / UInt64(max(1, rate))
+        let next = max(nextArrivalTimes[key] ?? 0, now) + Self.second / UInt64(max(1, rate))
         return next <= now + Self.second ? next : nil
     }
 }

@@ -9,7 +9,7 @@ package final class ReplyChannel: ReplyStream {
         var start: StreamStart
         var progress = StreamProgress.none
         /// Credit that is held back so that the producer gets a few large grants.
-        var ungranted = 0
+        var pendingCredit = 0
         var signal: (@Sendable (StreamSignal) -> Void)?
         var isClosed = false
     }
@@ -55,10 +55,10 @@ package final class ReplyChannel: ReplyStream {
     /// Gives credit back to the producer for parts that the consumer no longer buffers.
     package func consumed(_ cost: Int) {
         let credit = state.withLock { state in
-            state.ungranted += cost
-            guard state.ungranted >= StreamStart.windowBytes / 2 else { return 0 }
-            defer { state.ungranted = 0 }
-            return state.ungranted
+            state.pendingCredit += cost
+            guard state.pendingCredit >= StreamStart.windowBytes / 2 else { return 0 }
+            defer { state.pendingCredit = 0 }
+            return state.pendingCredit
         }
         if credit > 0 { grant(credit) }
     }

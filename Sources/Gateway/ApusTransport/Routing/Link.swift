@@ -29,7 +29,7 @@ struct Link {
     /// Whether the node provides the routing map.
     var providesMap = false
     /// The ID of the pending map request.
-    var question: UInt64?
+    var mapRequest: UInt64?
     /// The earliest time for the next map request.
     var nextMapRequestAt: Duration?
     /// The time until which the node is avoided, after it reported that it cannot serve.

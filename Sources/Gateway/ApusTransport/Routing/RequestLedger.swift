@@ -24,7 +24,7 @@ package struct RequestLedger {
         /// The number of delayed retries.
         var pauses = 0
         /// The number of times that the connection was lost while the request was in flight.
-        var losses = 0
+        var connectionLosses = 0
         /// The connection that last rejected the request. The next attempt prefers another one.
         var rejectedBy: ClientLinkID?
         /// The callback for streamed values, or `nil` if the caller expects a single reply.
@@ -62,8 +62,8 @@ package struct RequestLedger {
     package private(set) var acknowledged: UInt64 = 0
     /// The sequenced requests in order. Completed entries are compacted when they outnumber the pending ones,
     /// so one slow request cannot make the list grow without bound.
-    private(set) var inOrder: [(id: UInt64, sequence: UInt64)] = []
-    /// The index of the first pending entry in `inOrder`.
+    private(set) var sequencedRequests: [(id: UInt64, sequence: UInt64)] = []
+    /// The index of the first pending entry in `sequencedRequests`.
     private var first = 0
     package var pending: [UInt64: Pending] = [:]
     var subscriptions: [UInt64: Subscription] = [:]
@@ -85,7 +85,7 @@ package struct RequestLedger {
         // Reads are safe to repeat, so they need no sequence number and the node stores no reply.
         if !operation.isReadOnly {
             frame.sequence = nextSequence
-            inOrder.append((id, nextSequence))
+            sequencedRequests.append((id, nextSequence))
             nextSequence += 1
         }
         pending[id] = Pending(frame: frame, reply: reply, deadline: deadline)
@@ -114,11 +114,14 @@ package struct RequestLedger {
     }
 
     private mutating func acknowledge() {
-        while first < inOrder.count, pending[inOrder[first].id]?.frame.sequence == nil { first += 1 }
-        acknowledged = (first < inOrder.count ? inOrder[first].sequence : nextSequence) - 1
-        guard inOrder.count > 2 * pending.count + 64 else { return }
-        inOrder.removeFirst(first)
-        inOrder.removeAll { pending[$0.id]?.frame.sequence == nil }
+        while first < sequencedRequests.count, pending[sequencedRequests[first].id]?.frame.sequence == nil {
+            first += 1
+        }
+        acknowledged =
+            (first < sequencedRequests.count ? sequencedRequests[first].sequence : nextSequence) - 1
+        guard sequencedRequests.count > 2 * pending.count + 64 else { return }
+        sequencedRequests.removeFirst(first)
+        sequencedRequests.removeAll { pending[$0.id]?.frame.sequence == nil }
         first = 0
     }
 
@@ -136,8 +139,8 @@ package struct RequestLedger {
     /// Counts a lost connection against its requests, and returns those that have reached `limit`.
     mutating func noteLoss(of link: ClientLinkID, limit: Int) -> [UInt64] {
         let lost = pending.filter { $0.value.link == link && $0.value.frame.operation.mayCrashNode }.keys
-        for id in lost { pending[id]?.losses += 1 }
-        return lost.filter { pending[$0]?.losses ?? 0 >= limit }.sorted()
+        for id in lost { pending[id]?.connectionLosses += 1 }
+        return lost.filter { pending[$0]?.connectionLosses ?? 0 >= limit }.sorted()
     }
 
     /// Returns the subscriptions and then the requests on a connection, each in their original order.
@@ -148,12 +151,12 @@ package struct RequestLedger {
 }
 
 extension ActorError {
-    static func outcomeUnknown(after losses: Int) -> ActorError {
+    static func outcomeUnknown(after connectionLosses: Int) -> ActorError {
         ActorError(
             .outcomeUnknown,
             """
-            the connection was lost \(losses) times before a response arrived; the request may have been \
-            executed
+            the connection was lost \
+            \(connectionLosses) times before a response arrived; the request may have been executed
             """)
     }
 }

@@ -27,7 +27,7 @@ package struct RouteTable {
     }
 
     /// Whether the map belongs to the same cluster.
-    func fits(_ map: RoutingMap) -> Bool { map.cluster == cluster && map.ring == ring }
+    func isSameCluster(_ map: RoutingMap) -> Bool { map.cluster == cluster && map.ring == ring }
 
     /// Merges a map from a node, keeping the newer entry for each partition.
     mutating func take(_ map: RoutingMap) {
@@ -38,7 +38,7 @@ package struct RouteTable {
         version = map.version
         members = Set(map.nodes.map(\.node))
         addresses = [:]
-        for node in map.nodes { addresses[node.node] = usable(node.address) }
+        for node in map.nodes { addresses[node.node] = usableAddress(node.address) }
     }
 
     /// Merges the entry from a redirect.
@@ -50,11 +50,11 @@ package struct RouteTable {
         else { return false }
         entries[Int(entry.partition.rawValue)] = entry
         if let owner = entry.owner { members.insert(owner) }
-        if let owner = entry.owner, addresses[owner] == nil { addresses[owner] = usable(address) }
+        if let owner = entry.owner, addresses[owner] == nil { addresses[owner] = usableAddress(address) }
         return true
     }
 
-    private func usable(_ address: String) -> NodeAddress? {
+    private func usableAddress(_ address: String) -> NodeAddress? {
         NodeAddress(address).flatMap { $0.isSecure || !requiresTLS ? $0 : nil }
     }
 

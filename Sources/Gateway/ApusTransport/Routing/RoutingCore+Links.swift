@@ -12,18 +12,18 @@ extension RoutingCore {
         switch frame {
         case .welcome(let version, _): handleWelcome(id, version, now, &effects)
         case .reply(let number, let reply):
-            guard number == link.question else { return replied(number, reply, by: id, &effects) }
-            links[id]?.question = nil
+            guard number == link.mapRequest else { return replied(number, reply, by: id, &effects) }
+            links[id]?.mapRequest = nil
             guard case .document(let document) = reply, let map = try? RoutingMap.decode(document) else {
                 // Disconnect from a node whose map this release cannot decode.
                 return drop(id, retryAt: now + settings.backoff.maximum, now, &effects)
             }
             receiveMap(map, by: id, now, &effects)
         case .error(let number, let error):
-            guard number == link.question else {
+            guard number == link.mapRequest else {
                 return refused(number, error, by: id, now: now, &effects)
             }
-            links[id]?.question = nil
+            links[id]?.mapRequest = nil
             mapRequestFailed(id, error, now, &effects)
         case .event(let number, let name, let payload, let position):
             guard let subscription = ledger.subscriptions[number], subscription.link == id else { return }
@@ -48,7 +48,7 @@ extension RoutingCore {
         links[id]?.phase = .open
         addressStates[link.address]?.attempts = 0
         addressStates[link.address]?.tlsProblem = nil
-        wasWelcomed = true
+        hasEverConnected = true
         let isSeed = seeds.contains(link.address)
         guard version >= ClientWire.versionOfMaps else {
             // An old node cannot report its cluster, so trust it only if the user configured it.
@@ -56,7 +56,7 @@ extension RoutingCore {
             return drop(id, retryAt: now + settings.backoff.maximum, now, &effects)
         }
         links[id]?.providesMap = true
-        question(id, waits: false, now, &effects)
+        mapRequest(id, waits: false, now, &effects)
         // Trust the first seed immediately. Other nodes must report their cluster first, because an
         // advertised address can lead to a different cluster from this network.
         if table == nil && isSeed { trust(id, now, &effects) }
@@ -73,17 +73,17 @@ extension RoutingCore {
         _ map: RoutingMap, by id: ClientLinkID, _ now: Duration, _ effects: inout [Effect]
     ) {
         guard let link = links[id] else { return }
-        if let table, !table.fits(map) {
+        if let table, !table.isSameCluster(map) {
             guard shouldSwitchCluster(by: link, now) else { return dropForeignLink(id, now, &effects) }
             self.table = nil
             linkOfNode = [:]
         }
-        if let other = linkOfNode[map.teller], other != id, links[other]?.phase == .open {
+        if let other = linkOfNode[map.sourceNode], other != id, links[other]?.phase == .open {
             // The client is already connected to this node under another address.
             if !link.isTrusted { return drop(id, retryAt: now + settings.backoff.maximum, now, &effects) }
         } else {
-            links[id]?.node = map.teller
-            linkOfNode[map.teller] = id
+            links[id]?.node = map.sourceNode
+            linkOfNode[map.sourceNode] = id
         }
         let before = table?.version
         if table == nil {
@@ -137,20 +137,20 @@ extension RoutingCore {
     mutating func pollMap(_ now: Duration, _ effects: inout [Effect]) {
         guard table != nil else { return }
         let mapProviders = links.filter { $0.value.providesMap && $0.value.isUsable(at: now) }
-        let asked = mapProviders.count { $0.value.question != nil && !isDown($0.key) }
-        let missing = (hasSlowRequest ? settings.watchersMax : 1) - asked
+        let pollCount = mapProviders.count { $0.value.mapRequest != nil && !isDown($0.key) }
+        let missing = (hasSlowRequest ? settings.watchersMax : 1) - pollCount
         guard missing > 0 else { return }
         let free = mapProviders.filter {
-            $0.value.question == nil && $0.value.nextMapRequestAt.map { $0 <= now } ?? true
+            $0.value.mapRequest == nil && $0.value.nextMapRequestAt.map { $0 <= now } ?? true
         }
-        for id in free.keys.sorted().prefix(missing) { question(id, waits: true, now, &effects) }
+        for id in free.keys.sorted().prefix(missing) { mapRequest(id, waits: true, now, &effects) }
     }
 
-    private mutating func question(
+    private mutating func mapRequest(
         _ id: ClientLinkID, waits: Bool, _ now: Duration, _ effects: inout [Effect]
     ) {
         let number = ledger.takeID()
-        links[id]?.question = number
+        links[id]?.mapRequest = number
         links[id]?.nextMapRequestAt = nil
         let wait = waits ? settings.mapWait.wholeMilliseconds : 0
         effects.append(.send(id, .map(id: number, after: table?.version, waitMillis: wait)))
@@ -184,10 +184,10 @@ extension RoutingCore {
             effects.append(.close(id))
             closed(id, now: now, &effects)
         case .open, .leaving:
-            if link.phase == .open, !link.isTrusted, link.question == nil, link.providesMap,
+            if link.phase == .open, !link.isTrusted, link.mapRequest == nil, link.providesMap,
                 link.nextMapRequestAt.map({ $0 <= now }) ?? true
             {
-                question(id, waits: false, now, &effects)
+                mapRequest(id, waits: false, now, &effects)
             }
             let limit = pingInterval(link)
             if now - link.lastContactAt >= limit {
@@ -199,7 +199,7 @@ extension RoutingCore {
                 effects.append(.close(id))
                 return closed(id, now: now, &effects)
             }
-            if isSpare(id, link), now - link.usedAt >= settings.idle {
+            if canClose(id, link), now - link.usedAt >= settings.idle {
                 drop(id, retryAt: nil, now, &effects)
             }
         }
@@ -212,11 +212,11 @@ extension RoutingCore {
     }
 
     /// Whether the connection can be closed, because it is idle and not needed for polling the map.
-    private func isSpare(_ id: ClientLinkID, _ link: Link) -> Bool {
+    private func canClose(_ id: ClientLinkID, _ link: Link) -> Bool {
         guard link.isIdle, links.count > 1 else { return false }
-        if link.question == nil { return true }
+        if link.mapRequest == nil { return true }
         return !hasSlowRequest
-            && links.contains { $0.key < id && $0.value.question != nil && !isDown($0.key) }
+            && links.contains { $0.key < id && $0.value.mapRequest != nil && !isDown($0.key) }
     }
 
     /// The time of the next `tick`, or `nil` if no timer is needed.
@@ -226,17 +226,18 @@ extension RoutingCore {
         if !delayed.isEmpty { return now + settings.retryBackoff.minimum }
         if !ledger.pending.isEmpty { return now + .milliseconds(100) }
         var due: [Duration] = []
-        let isAsked = links.values.contains { $0.question != nil && $0.isUsable(at: now) }
+        let isPollingMap = links.values.contains { $0.mapRequest != nil && $0.isUsable(at: now) }
         for (id, link) in links {
             switch link.phase {
             case .connecting, .greeting: due.append(link.since + settings.connectTimeout)
             case .open, .leaving:
                 due.append((link.pingedAt ?? link.lastContactAt) + pingInterval(link))
-                if isSpare(id, link) { due.append(link.usedAt + settings.idle) }
+                if canClose(id, link) { due.append(link.usedAt + settings.idle) }
                 if let avoidUntil = link.avoidUntil, avoidUntil > now { due.append(avoidUntil) }
-                guard link.phase == .open, let nextMapRequestAt = link.nextMapRequestAt, link.question == nil
+                guard link.phase == .open, let nextMapRequestAt = link.nextMapRequestAt,
+                    link.mapRequest == nil
                 else { continue }
-                if !link.isTrusted || !isAsked && link.isUsable(at: now) { due.append(nextMapRequestAt) }
+                if !link.isTrusted || !isPollingMap && link.isUsable(at: now) { due.append(nextMapRequestAt) }
             }
         }
         if let seekAt = nextConnectTime(after: now) { due.append(seekAt) }

@@ -63,7 +63,7 @@ extension RoutingCore {
             // After too many redirects, omit the epoch so that the node forwards the request.
             let follows = request.redirects < settings.redirectsMax
             let (target, avoided) = (request.frame.target, request.rejectedBy)
-            guard let (link, epoch) = choose(target, follows: follows, avoiding: avoided, now, &effects)
+            guard let (link, epoch) = selectLink(target, follows: follows, avoiding: avoided, now, &effects)
             else {
                 waiting.insert(id)
                 return ensureConnection(now, &effects)
@@ -74,7 +74,7 @@ extension RoutingCore {
             links[link]?.usedAt = now
             effects.append(.send(link, ledger.frame(id, request, epoch: epoch, now: now)))
         } else if let subscription = ledger.subscriptions[id], subscription.link == nil {
-            guard let (link, _) = choose(subscription.actor, follows: true, avoiding: nil, now, &effects)
+            guard let (link, _) = selectLink(subscription.actor, follows: true, avoiding: nil, now, &effects)
             else {
                 waiting.insert(id)
                 return ensureConnection(now, &effects)
@@ -92,7 +92,7 @@ extension RoutingCore {
 
     /// Returns the connection to the actor's owner and its epoch. If there is none, starts connecting to the
     /// owner and returns another connection, whose node forwards the request.
-    private mutating func choose(
+    private mutating func selectLink(
         _ actor: ActorAddress, follows: Bool, avoiding avoided: ClientLinkID?, _ now: Duration,
         _ effects: inout [Effect]
     ) -> (ClientLinkID, Epoch?)? {

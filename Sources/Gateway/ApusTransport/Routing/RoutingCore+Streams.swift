@@ -42,7 +42,7 @@ extension RoutingCore {
         if case .value(let value, let position) = part {
             request.frame.credit = request.frame.credit.map { $0 - min($0, 1) }
             request.frame.after = position
-            request.losses = 0
+            request.connectionLosses = 0
             effects.append(.value(receive, value, position: position))
         }
         ledger.pending[id] = request

@@ -84,7 +84,7 @@ package struct RoutingCore {
     /// Whether a request had waited for `slowAfter` at the last tick.
     var hasSlowRequest = false
     /// Whether any node has ever accepted this client.
-    var wasWelcomed = false
+    var hasEverConnected = false
     private var nextLink: UInt64 = 1
     /// Whether stale redirects are ignored (A60). Only the simulator disables this, to show that it is
     /// needed.
@@ -250,7 +250,7 @@ package struct RoutingCore {
         if addressStates[address]?.tlsProblem != problem { effects.append(.note(message)) }
         addressStates[address]?.tlsProblem = problem
         closed(link, now: now, &effects)
-        guard !wasWelcomed, seeds.allSatisfy({ addressStates[$0]?.tlsProblem != nil }) else { return }
+        guard !hasEverConnected, seeds.allSatisfy({ addressStates[$0]?.tlsProblem != nil }) else { return }
         let error = ClientError.actor(ActorError(.tlsFailed, message))
         for id in waiting.sorted() {
             giveUp(id, error, now: now, &effects)

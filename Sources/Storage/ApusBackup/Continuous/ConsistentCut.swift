@@ -6,7 +6,7 @@ import ApusStorage
 /// Clocks differ and nodes upload at different moments, so the time alone does not give a consistent cut. A
 /// record is accepted only after the records of other partitions that it depends on (`MessageCount`).
 struct ConsistentCut {
-    typealias Run = [(record: SealedRecord, counts: [MessageCount])]
+    typealias RecordBatch = [(record: SealedRecord, counts: [MessageCount])]
 
     struct Log {
         /// The position of the last record that has arrived together with all of its predecessors.
@@ -22,11 +22,11 @@ struct ConsistentCut {
         /// Whether later records are ignored.
         var isClosed: Bool = false
         /// Batches of records whose preceding records have not arrived yet.
-        var early: [Run] = []
+        var outOfOrderBatches: [RecordBatch] = []
         /// Records that depend on a record of another partition that has not been accepted yet.
-        var blocked: Run.SubSequence = []
+        var blocked: RecordBatch.SubSequence = []
 
-        var hasMissingRecords: Bool { !isClosed && (position < expected || !early.isEmpty) }
+        var hasMissingRecords: Bool { !isClosed && (position < expected || !outOfOrderBatches.isEmpty) }
     }
 
     /// Bounds the memory for records whose dependencies were never shipped.
@@ -59,16 +59,18 @@ struct ConsistentCut {
 
     /// Adds a batch of consecutive records of one partition. Batches can overlap, and can arrive in any
     /// order.
-    mutating func add(_ run: Run) {
+    mutating func add(_ run: RecordBatch) {
         guard let first = run.first?.record, first.time <= time else { return }
         let partition = Int(first.partition.rawValue)
         guard logs[partition]?.isClosed == false, var log = logs.removeValue(forKey: partition) else {
             return
         }
-        log.early.append(run)
-        while let index = log.early.firstIndex(where: { $0[0].record.position.rawValue &- 1 <= log.position })
-        {
-            for entry in log.early.remove(at: index) where entry.record.position.rawValue > log.position {
+        log.outOfOrderBatches.append(run)
+        while let index = log.outOfOrderBatches.firstIndex(where: {
+            $0[0].record.position.rawValue &- 1 <= log.position
+        }) {
+            for entry in log.outOfOrderBatches.remove(at: index)
+            where entry.record.position.rawValue > log.position {
                 if entry.record.time > time { log.isClosed = true }
                 guard !log.isClosed, entry.record.previousHash == log.hash else {
                     log.expected = max(log.expected, entry.record.position.rawValue)

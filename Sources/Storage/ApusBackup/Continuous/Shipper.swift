@@ -192,12 +192,14 @@ struct Shipper {
         let interval = UInt64(backup.settings.baseInterval.wholeMicroseconds)
         func age(_ entry: Generation.Entry) -> UInt64 { now - min(now, entry.base?.time ?? now) }
         // Start base backups early after many records, because a restore must replay all of them.
-        let isLong =
+        let hasManyRecordsToReplay =
             bytesSinceBases > max(1 << 30, entries.values.reduce(0) { $0 + ($1.base?.part?.bytes ?? 0) })
         let isDue = entries.values.contains { $0.position > $0.base?.position ?? 0 && age($0) >= interval }
-        let selected = entries.filter { $1.base == nil || isLong || isDue && age($1) >= interval / 2 }
+        let selected = entries.filter {
+            $1.base == nil || hasManyRecordsToReplay || isDue && age($1) >= interval / 2
+        }
         guard !selected.isEmpty else { return }
-        if isLong || isDue { bytesSinceBases = 0 }
+        if hasManyRecordsToReplay || isDue { bytesSinceBases = 0 }
         let round = BaseBackups(backup)
         (bases, basesDue) = (round, .now + .seconds(60))
         tasks.addTask { await round.run(selected) }

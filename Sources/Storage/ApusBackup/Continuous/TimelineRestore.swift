@@ -122,13 +122,13 @@ package struct TimelineRestore: Sendable {
     /// Returns the records that belong to the chains, and the positions that the chains must reach.
     private func download(
         _ name: Segment.Name, for chains: [Int: Catalog.Chain]
-    ) async throws -> (ends: [Int: UInt64], runs: [ConsistentCut.Run]) {
+    ) async throws -> (ends: [Int: UInt64], runs: [ConsistentCut.RecordBatch]) {
         func isWanted(_ partition: Int) -> Bool { chains[partition]?.starts[name.generation] != nil }
         let file = catalog.timeline.file(name)
         let bytes = try await catalog.timeline.readUnlessDamaged(file)
         do {
             let segment = try Segment.decode(bytes ?? [])
-            let runs: [ConsistentCut.Run] = try segment.runs.filter {
+            let runs: [ConsistentCut.RecordBatch] = try segment.runs.filter {
                 isWanted(Int($0[0].partition.rawValue))
             }
             .map { try $0.map { ($0, try MessageCount.all(in: $0)) } }

@@ -32,11 +32,11 @@ package struct FileCalls: Sendable {
 
     /// Works around a bug in optimized Swift 6.3 builds: a global `Mutex` of closures is initialized
     /// statically and ends up empty.
-    private final class InUse: Sendable {
+    private final class CurrentCalls: Sendable {
         let calls = Mutex(FileCalls.system)
     }
 
-    private static let inUse = InUse()
+    private static let inUse = CurrentCalls()
 
     private static var system: FileCalls {
         FileCalls(

@@ -158,7 +158,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
     }
 
     @Test("Runs are found by status, step and error, and bulk commands take the same filter")
-    func runs() async throws {
+    func runsAreFoundByStatusStepAndError() async throws {
         try await withNode(Billing()) { client, node in
             for key in ["bad-1", "bad-2", "good-1", "good-2"] { try await client.payment(key).create() }
             #expect(try await eventually { try await keys("status=waiting&step=approve", node).count == 2 })
@@ -187,7 +187,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
     }
 
     @Test("A resumed run that only waits is stored as waiting before it hibernates")
-    func resumed() async throws {
+    func resumedRunIsStoredAsWaiting() async throws {
         try await withNode(Billing()) { (client, node) async throws in
             try await client.payment("good").create()
             let isWaiting = try await eventually { try await keys("status=waiting", node) == ["good"] }
@@ -203,7 +203,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
     }
 
     @Test("A filter that the node cannot apply is rejected with its cause")
-    func rejections() async throws {
+    func invalidFilterNamesCause() async throws {
         let cases = [
             ("?state.status=open", "unknown parameter \"state.status\""), ("?stauts=failed", "expected"),
             ("?attr.custmer=a", "did you mean \"customer\""), ("?attr.total=many", "has type integer"),
@@ -226,7 +226,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
     }
 
     @Test("New attributes are backfilled without waking actors, also after a release that lacked them")
-    func backfill() async throws {
+    func backfillWakesNoActors() async throws {
         try await withNode(Before()) { client, _ in
             for key in ["a", "b", "c"] { try await client.invoice(key).set(Account(customer: "ada")) }
         }
@@ -289,7 +289,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
     }
 
     @Test("Below format version 3, turns succeed and their attributes are indexed after the upgrade")
-    func upgrade() async throws {
+    func attributesAreIndexedAfterUpgrade() async throws {
         try await withNode(Billing(), version: .v2) { client, node in
             try await client.invoice("a").set(Account(customer: "ada"))
             #expect(try await keys("prefix=a&status=completed,running", node) == ["a"])
@@ -301,7 +301,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
     }
 
     @Test("A token lists, counts and commands only its own kinds and keys")
-    func tokens() async throws {
+    func tokenSearchesOnlyItsOwnActors() async throws {
         try await withNode(Billing(), needsTokens: true) { client, node in
             for organization in ["org-1", "org-10"] {
                 try await client.invoice(organization, "i").set(Account(customer: "ada"))

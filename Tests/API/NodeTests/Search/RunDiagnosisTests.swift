@@ -80,7 +80,7 @@ private struct Jobs: Registry { let job = Job() }
     }
 
     @Test("A resumed run that awaits another run is waiting", arguments: [false, true])
-    func resumed(hibernates: Bool) async throws {
+    func resumedRunAwaitingAnotherIsWaiting(hibernates: Bool) async throws {
         let node = try await started("parent")
         let parent = node.client.job("parent")
         try await parent.steer(.pause(reason: ""))

@@ -24,7 +24,7 @@ struct BlobRouteTests {
     init() throws { deployment = try Deployment(nodes: 1, idleTimeout: .seconds(600)) }
 
     @Test("Ranges, content types, access checks, retries and restores behave as documented")
-    func routes() async {
+    func blobRoutesBehaveAsDocumented() async {
         deployment.registry = Albums()
         do {
             try await deployment.bootstrap()

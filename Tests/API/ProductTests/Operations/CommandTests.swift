@@ -77,7 +77,7 @@ struct CommandTests {
     }
 
     @Test("The audit log has each committed decision once, with its caller")
-    func decisions() async throws {
+    func eachDecisionIsAuditedOnce() async throws {
         try await withWorld { world in
             let token = try await world.createToken(#"{"may":"call","name":"ann"}"#).secret
             for (route, body) in [

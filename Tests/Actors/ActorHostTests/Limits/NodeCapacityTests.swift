@@ -127,7 +127,7 @@ import WorkflowTrials
     }
 
     @Test("A message that creates an actor waits for room in the backlog")
-    func creatingMessage() async throws {
+    func creatingMessageWaitsForBacklog() async throws {
         try await live(oneCall) { node in
             try await saturate(node, queueing: ["b", "c", "d", "f"])
             _ = try await node.call("lab", "b", "tell", "1")
@@ -143,7 +143,7 @@ import WorkflowTrials
     }
 
     @Test("The branches of a fan-out enter a full backlog one at a time", arguments: [false, true])
-    func fanOut(hibernates: Bool) async throws {
+    func branchesEnterBacklogOneByOne(hibernates: Bool) async throws {
         try await live { workflow, log in
             try await workflow.forEach("all", over: Array(0..<12)) { branch, item in
                 try await branch.step("call", limit: .concurrency(item < 11 ? "api" : "free", 1)) {

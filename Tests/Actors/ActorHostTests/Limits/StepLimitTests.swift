@@ -364,7 +364,7 @@ import WorkflowTrials
         arguments: [
             nil, StepLimit.concurrency("api", 5), .concurrency("other", 1), .rate("api", 9, per: .days(300)),
         ], [FormatVersion.v3, .current])
-    func changedLimit(limit: StepLimit?, version: FormatVersion) async throws {
+    func deployAppliesChangedLimit(limit: StepLimit?, version: FormatVersion) async throws {
         @Sendable func script(_ limit: StepLimit?) -> LabActor.Script {
             { workflow, _ in try await workflow.step("call", limit: limit) {} }
         }
@@ -386,7 +386,7 @@ import WorkflowTrials
     }
 
     @Test("A full queue does not delay limits")
-    func fullQueue() async throws {
+    func fullQueueDoesNotDelayLimits() async throws {
         try await live { workflow, _ in
             guard workflow.key.parts == ["a"] else { return try await workflow.sleep("nap", for: .days(9)) }
             try await workflow.turn("fill") {
@@ -401,7 +401,7 @@ import WorkflowTrials
     }
 
     @Test("A repeated command with an idempotency key does not undo a later reset")
-    func repeatedCommand() async throws {
+    func retriedCommandDoesNotUndoReset() async throws {
         try await live(oneCall) { node in
             func set(_ count: Int) async throws -> String? {
                 let body = Payload(#"{"concurrency":\#(count)}"#)

@@ -27,7 +27,7 @@ struct RunComponentTests {
     }
 
     @Test("W2 W4: a step returns after its record is committed, and a replay skips its effect")
-    func steps() throws {
+    func stepReturnsAfterCommit() throws {
         let host = try FakeRunHost { workflow, log in
             try await workflow.step("one") { log.note("one") }
             try await workflow.step("two") { log.note("two") }
@@ -59,7 +59,7 @@ struct RunComponentTests {
     }
 
     @Test("A heartbeat restarts the timeout of its own attempt only")
-    func heartbeats() throws {
+    func heartbeatRestartsTimeout() throws {
         let effect = Effect()
         let host = try FakeRunHost { workflow, _ in
             let retry = RetryPolicy(retries: 1, retryOnTimeout: true)
@@ -111,7 +111,7 @@ struct RunComponentTests {
     }
 
     @Test("W51: a later activation compensates the steps of a failed run in reverse order")
-    func compensations() throws {
+    func compensationsRunInReverse() throws {
         let first = try FakeRunHost(Self.saga)
         first.settle()
         let host = try first.reactivated()
@@ -121,7 +121,7 @@ struct RunComponentTests {
     }
 
     @Test("A closed run does not keep its actor in memory through its compensations")
-    func release() throws {
+    func closedRunDoesNotRetainActor() throws {
         weak var released: FakeRunHost?
         do {
             let host = try FakeRunHost(Self.saga)
@@ -156,7 +156,7 @@ struct RunComponentTests {
     }
 
     @Test("Commands pause, rewind and cancel a run, and respond after their commit")
-    func commands() throws {
+    func commandsRespondAfterCommit() throws {
         let host = try FakeRunHost(Self.saga)
         host.settle()
         #expect(try host.command { try $0.pause() } == "the run was paused")
@@ -171,7 +171,7 @@ struct RunComponentTests {
     }
 
     @Test("W60: a child is started when the outbox has room, and is cancelled when its parent ends")
-    func children() throws {
+    func childIsStartedAndCancelled() throws {
         let host = try FakeRunHost { workflow, _ in
             _ = try await workflow.next("wait", from: \.jobs)
             try await workflow.start("child", \Lab.lab, "b", endOfParent: .cancels)

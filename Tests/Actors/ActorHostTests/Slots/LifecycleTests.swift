@@ -21,7 +21,7 @@ struct LifecycleTests {
     }
 
     @Test("No sequence of transitions moves backward or leaves a final stage")
-    func onlyForward() {
+    func stagesNeverMoveBackward() {
         var reached: [Lifecycle] = [.active(.enabled), .active(.commandOnly(.moved))]
         var index = 0
         while index < reached.count {
@@ -38,7 +38,7 @@ struct LifecycleTests {
     }
 
     @Test("An actor is unloaded once, and only after it has started to leave")
-    func unloadsOnce() {
+    func actorUnloadsOnce() {
         var lifecycle = Lifecycle.active(.enabled)
         var results = [lifecycle.beginUnloading()]
         lifecycle.leave()
@@ -60,7 +60,7 @@ struct LifecycleTests {
     }
 
     @Test("Blocked code stays blocked through every stage")
-    func blockedCode() {
+    func blockedCodeStaysBlocked() {
         var lifecycle = Lifecycle.active(.enabled)
         lifecycle.blockCode(.moved)
         lifecycle.leave()

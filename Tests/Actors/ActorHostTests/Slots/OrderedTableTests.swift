@@ -43,7 +43,7 @@ import Testing
     }
 
     @Test("A removal uses a constant number of keys at any size", arguments: [500, 5_000])
-    func removalCost(size: Int) {
+    func removalCostIsConstant(size: Int) {
         let counter = Counter()
         var table = OrderedTable<Key, Int>()
         for number in 0..<size { table.append(number, forKey: Key(number: number, counter: counter)) }

@@ -45,7 +45,7 @@ final class WaitQueueTests: @unchecked Sendable {
     }
 
     @Test("Blocked requests restart ahead of later arrivals, and only one drain starts")
-    func order() throws {
+    func blockedRequestsRestartFirst() throws {
         queue.block(try request(1))
         queue.block(try request(2))
         #expect(queue.append(.request(try request(3))))
@@ -66,7 +66,7 @@ final class WaitQueueTests: @unchecked Sendable {
     }
 
     @Test("Cancellation does not affect a running request")
-    func cancelRunning() throws {
+    func cancellationSkipsRunningRequest() throws {
         let running = try request(1)
         queue.cancel(running)
         #expect(!running.isAnswered)
@@ -84,7 +84,7 @@ final class WaitQueueTests: @unchecked Sendable {
     }
 
     @Test("The next activation inherits requests but not deferred work", arguments: Reason.allCases)
-    func inheritance(reason: Reason) throws {
+    func nextActivationInheritsRequests(reason: Reason) throws {
         add(try request(1), for: reason)
         queue.afterTurn.append {}
         let next = WaitQueue()
@@ -95,7 +95,7 @@ final class WaitQueueTests: @unchecked Sendable {
     }
 
     @Test("A response can add another request")
-    func reentrancy() throws {
+    func responseCanAddRequest() throws {
         let later = try request(2)
         onResponse = { [self] in queue.block(later) }
         queue.block(try request(1))
@@ -105,7 +105,7 @@ final class WaitQueueTests: @unchecked Sendable {
     }
 
     @Test("The next timeout is the earliest one of the remaining senders")
-    func timeouts() throws {
+    func earliestTimeoutIsNext() throws {
         for (number, timeout) in [(1, 30), (2, 10), (3, nil)] as [(UInt64, UInt64?)] {
             queue.add(WaitQueue.Sender(request: try request(number), message: number, timeout: timeout))
         }
@@ -115,7 +115,7 @@ final class WaitQueueTests: @unchecked Sendable {
     }
 
     @Test("A sender leaves once, by its reply, its timeout or its cancellation")
-    func senders() throws {
+    func senderIsRemovedOnce() throws {
         let requests = try (0..<5).map { try request($0) }
         for (request, (message, timeout)) in zip(
             requests, [(7, 30), (7, nil), (8, 10), (9, 20), (9, 40)] as [(UInt64, UInt64?)])
@@ -134,7 +134,7 @@ final class WaitQueueTests: @unchecked Sendable {
     @Test(
         "A later deadline still applies after an expiry and in the next activation",
         arguments: [Reason.busyActor, .partition, .runEnd])
-    func laterDeadline(reason: Reason) throws {
+    func laterDeadlineStillApplies(reason: Reason) throws {
         add(try request(1, deadline: 100), for: reason)
         add(try request(2, deadline: 200), for: reason)
         queue.expire(at: 150)

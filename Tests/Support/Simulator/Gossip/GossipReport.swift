@@ -12,7 +12,7 @@ package struct GossipReport: Hashable, Sendable {
     /// The number of distinct verdicts that a healthy node is unreachable.
     package internal(set) var falsePositives = 0
     /// The number of distinct verdicts that a paused node is unreachable.
-    package internal(set) var stillCalledUnreachable = 0
+    package internal(set) var pausedNodeVerdicts = 0
     package internal(set) var virtualSeconds = 0.0
     /// The mean send rate per node.
     package internal(set) var messagesPerSecond = 0.0
@@ -20,11 +20,11 @@ package struct GossipReport: Hashable, Sendable {
     package internal(set) var bytesPerSecond = 0.0
     /// The number of messages that failed to decode.
     package internal(set) var damaged = 0
-    /// Whether the node behind a one-way cut detected its isolation. `othersLonely` counts the other nodes
-    /// that consider themselves isolated. `isHealed` is true if all nodes are seen as alive after the cut is
-    /// healed.
-    package internal(set) var isCutOffLonely = false
-    package internal(set) var othersLonely = 0
+    /// Whether the node behind a one-way cut detected its isolation. `otherIsolatedCount` counts the other
+    /// nodes that consider themselves isolated. `isHealed` is true if all nodes are seen as alive after the
+    /// cut is healed.
+    package internal(set) var didDetectIsolation = false
+    package internal(set) var otherIsolatedCount = 0
     package internal(set) var isHealed = false
 
     /// Counts suspicions and verdicts. `healthy` is the range of healthy nodes.
@@ -36,7 +36,7 @@ package struct GossipReport: Hashable, Sendable {
         let claims = Set(changes.map { Claim(node: $0.node, status: $0.status) })
         suspicions += claims.count { healthy.contains($0.node) && $0.status.state == .suspect }
         falsePositives += claims.count { healthy.contains($0.node) && $0.status.state == .unreachable }
-        stillCalledUnreachable += claims.count {
+        pausedNodeVerdicts += claims.count {
             !healthy.contains($0.node) && $0.status.state == .unreachable
         }
     }

@@ -130,8 +130,8 @@ package struct GossipScenario: Hashable, Sendable {
             if known.count == nodes - 1 { report.all.append(elapsed) }
         }
         report.count(changes.filter { $0.observer != 0 && $0.node != 0 }, healthy: 1..<nodes)
-        report.isCutOffLonely = cluster.isolatedNodes.contains(0)
-        report.othersLonely = cluster.isolatedNodes.subtracting([0]).count
+        report.didDetectIsolation = cluster.isolatedNodes.contains(0)
+        report.otherIsolatedCount = cluster.isolatedNodes.subtracting([0]).count
         (cluster.mute, cluster.deaf) = ([], [])
         // A suspect is probed before its suspicion timeout, which is longer in large clusters.
         cluster.run(for: .seconds(nodes > 500 ? 120 : 60))

@@ -43,13 +43,13 @@ package enum GossipTable {
         }
         var remark = ""
         if scenario.condition == .mute || scenario.condition == .deaf {
-            remark = report.isCutOffLonely ? "it is lonely" : "it is not lonely"
-            if report.othersLonely > 0 { remark += ", and \(report.othersLonely) others" }
+            remark = report.didDetectIsolation ? "it is lonely" : "it is not lonely"
+            if report.otherIsolatedCount > 0 { remark += ", and \(report.otherIsolatedCount) others" }
             remark += report.isHealed ? "; all alive after it" : "; NOT all alive after it"
         }
         return row(
             ["\(scenario.nodes)", scenario.name] + times(report.first) + times(report.all) + [
-                "\(report.suspicions)", "\(report.falsePositives)", "\(report.stillCalledUnreachable)",
+                "\(report.suspicions)", "\(report.falsePositives)", "\(report.pausedNodeVerdicts)",
                 "\(Int(report.virtualSeconds))", rounded(report.messagesPerSecond),
                 "\(Int(report.bytesPerSecond.rounded()))", remark,
             ])

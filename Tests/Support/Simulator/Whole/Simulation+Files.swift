@@ -10,7 +10,7 @@ extension Simulation {
     /// Creates the files of a new disk, if the plan uses real files.
     func emptyFiles() -> MachineFiles? {
         guard settings.whole?.hasFiles ?? false else { return nil }
-        return MachineFiles(isLying: settings.without?.disksLie ?? false)
+        return MachineFiles(isLying: settings.without?.disksSkipSyncs ?? false)
     }
 
     /// Opens the store of a starting process. Returns false on failure.
@@ -80,7 +80,7 @@ extension Simulation {
             files.disk.crash(seed: draw(0...UInt64(UInt32.max)))
         }
         files.disk.heal()
-        files.disk.setLying(settings.without?.disksLie ?? false)
+        files.disk.setLying(settings.without?.disksSkipSyncs ?? false)
     }
 
     /// Writes the queued journal batches, and returns how many are now durable.

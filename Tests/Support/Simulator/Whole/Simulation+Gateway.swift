@@ -140,7 +140,7 @@ extension Simulation {
             guard process.gateway.sessions[mapPoll.end]?.mapReplied(id: mapPoll.id) ?? false else {
                 continue
             }
-            if let map = routeIndex.routes(after: mapPoll.after, teller: Self.node(index)) {
+            if let map = routeIndex.routes(after: mapPoll.after, sourceNode: Self.node(index)) {
                 sendFrame(.reply(id: mapPoll.id, .document(map.encoded())), mapPoll.end, index)
             } else {
                 sendFrame(.error(id: mapPoll.id, .startingInCluster), mapPoll.end, index)

@@ -29,7 +29,7 @@ extension Simulation {
         var effects: [RoutingCore.Effect] = []
         whole?.callers[client].decide { body(&$0, elapsed, &effects) }
         for effect in effects { perform(effect, client) }
-        planTick(client, after: elapsed)
+        scheduleTick(client, after: elapsed)
         for answer in whole?.callers[client].answers.take() ?? [] { receiveResult(client, answer) }
     }
 
@@ -56,7 +56,7 @@ extension Simulation {
         }
     }
 
-    private func planTick(_ client: Int, after elapsed: Duration) {
+    private func scheduleTick(_ client: Int, after elapsed: Duration) {
         guard let caller = whole?.callers[client], let next = caller.router.nextTick(after: elapsed) else {
             return
         }

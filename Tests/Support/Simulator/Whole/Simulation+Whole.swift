@@ -69,7 +69,7 @@ extension Simulation {
             whole?.committed.commit(record, of: partition, now: time.rawValue)
         }
         if let failure = whole?.committed.failure { checker.fail(failure) }
-        planApply(index, process, node, isUrgent: false)
+        scheduleApply(index, process, node, isUrgent: false)
     }
 
     /// Delivers a round's partition events to the host.
@@ -82,16 +82,16 @@ extension Simulation {
 
     // MARK: State store
 
-    private func planApply(_ index: Int, _ process: SimulatedProcess, _ node: WholeNode, isUrgent: Bool) {
-        guard !node.isApplyPlanned, let plan = whole?.plan else { return }
-        node.isApplyPlanned = true
+    private func scheduleApply(_ index: Int, _ process: SimulatedProcess, _ node: WholeNode, isUrgent: Bool) {
+        guard !node.isApplyScheduled, let plan = whole?.plan else { return }
+        node.isApplyScheduled = true
         let delay = draw(50...(isUrgent ? 500 : plan.applyMicrosMax))
         events.plan(.apply(machine: index, process: process.number), at: now + delay)
     }
 
     func applyTables(_ index: Int, _ number: Int, _ event: EventQueue.Event) {
         guard let process = running(index, number, event), let node = process.node else { return }
-        node.isApplyPlanned = false
+        node.isApplyScheduled = false
         node.store.wantsApply = false
         if let store = machines[index].files?.store { while store.stepTables(isRound: true) {} }
         var marks: [DurableMark] = []
@@ -117,8 +117,8 @@ extension Simulation {
         }
         let round = EventQueue.Event.hostRound(machine: index, process: process.number)
         if node.hasWork {
-            guard !node.isRoundPlanned else { return }
-            node.isRoundPlanned = true
+            guard !node.isRoundScheduled else { return }
+            node.isRoundScheduled = true
             events.plan(round, at: now + draw(1...60))
         } else if let due = node.dueAt {
             let at = max(now + 1, due)
@@ -132,7 +132,7 @@ extension Simulation {
     func hostRound(_ index: Int, _ number: Int, _ event: EventQueue.Event) {
         guard let process = running(index, number, event), let node = process.node, let plan = whole?.plan
         else { return }
-        node.isRoundPlanned = false
+        node.isRoundScheduled = false
         if node.wakeAt <= now { node.wakeAt = .max }
         var shards = Array(0..<node.host.shardCount)
         if happens(50) { shards.reverse() }
@@ -152,7 +152,7 @@ extension Simulation {
         takeRecords(index, process, node)
         if node.store.wantsApply {
             node.store.wantsApply = false
-            planApply(index, process, node, isUrgent: true)
+            scheduleApply(index, process, node, isUrgent: true)
         }
     }
 

@@ -56,7 +56,7 @@ extension Simulation {
     }
 
     /// Completes a call, or drops the response so that the step times out.
-    func answerEffect(_ id: Int) {
+    func completeServiceCall(_ id: Int) {
         guard let plan = whole?.plan, let call = whole?.world.open[id] else { return }
         if isFaulty, happens(plan.unansweredPercent) { return }
         whole?.world.open[id] = nil
@@ -69,7 +69,7 @@ extension Simulation {
     }
 
     /// I6, I12, I15, I20: at the end, all replicas agree and reflect exactly the clients' operations.
-    func checkWhole(_ map: ClusterMap) throws {
+    func checkWholeNodeResults(_ map: ClusterMap) throws {
         guard let whole else { return }
         for (number, partition) in map.partitions.enumerated() {
             let wanted = whole.committed.partitions[number]
@@ -88,7 +88,7 @@ extension Simulation {
     }
 
     /// Adds the whole-node statistics to the report.
-    func countWhole() {
+    func addWholeNodeStatistics() {
         guard let whole else { return }
         report.effects = whole.world.callCount
         report.lateEffects = whole.world.lateCallCount

@@ -17,11 +17,11 @@ final class WholeNode {
     var strikesBefore = 0
     let replies = ReplyBox()
     /// Whether an immediate round is scheduled.
-    var isRoundPlanned = false
+    var isRoundScheduled = false
     var wakeAt = UInt64.max
     /// The host's next deadline, updated after each round.
     var dueAt: UInt64?
-    var isApplyPlanned = false
+    var isApplyScheduled = false
     /// The events to deliver to the host after the round.
     var events: [PartitionEvent] = []
     /// The callbacks of pending read confirmations.

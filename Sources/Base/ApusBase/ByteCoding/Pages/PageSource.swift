@@ -32,12 +32,12 @@ extension DatabaseChange {
 extension PageSource {
     /// Returns a copy of the page, or nil if it does not exist.
     package func page(_ page: UInt32) throws -> [UInt8]? {
-        var isThere = false
+        var pageExists = false
         let bytes = try [UInt8](unsafeUninitializedCapacity: PageDelta.pageBytes) { buffer, count in
             buffer.initialize(repeating: 0)
-            isThere = try readPage(page, into: UnsafeMutableRawBufferPointer(buffer))
+            pageExists = try readPage(page, into: UnsafeMutableRawBufferPointer(buffer))
             count = PageDelta.pageBytes
         }
-        return isThere ? bytes : nil
+        return pageExists ? bytes : nil
     }
 }

@@ -11,7 +11,7 @@ package struct ValueEdit: Hashable, Sendable {
     /// An in-place overwrite of up to this many bytes is detected without a block lookup.
     private static let overwrittenBytesMax = 16
     /// The maximum ratio of skipped old bytes to the length of the match that follows them.
-    private static let skipMax = 4
+    private static let skipRatioMax = 4
 
     /// Returns nil if the edit would be larger than half of the new value.
     package init?(from old: [UInt8], to new: [UInt8]) {
@@ -154,7 +154,7 @@ extension ValueEdit {
                 old[found - before - 1] == new[place - before - 1]
             { before += 1 }
             // Reject a short, distant match. It may be a coincidence, and would skip reusable bytes.
-            guard found - oldEnd - distance <= skipMax * (before + count) else {
+            guard found - oldEnd - distance <= skipRatioMax * (before + count) else {
                 place += 1
                 continue
             }
