@@ -133,6 +133,7 @@ struct FuzzTests {
         "ApusBackup/Continuous/Generation": "BackupDocuments",
         "ApusBackup/BackupManifest": "BackupDocuments",
         "ApusStorage/PartitionStore/Formats/Witness": "Witness",
+        "Apus/Evolution/EvolvingValue": "JSONObject",
         // These read only rows and records that have already been verified.
         "ApusBackup/Continuous/MessageCount": "JournalRecord",
         "ApusRuntime/MemoryStore/MemoryStore": "JournalRecord",
