@@ -77,8 +77,7 @@ export class ActorSession {
     this.ready = new Promise((resolve, reject) => { this.#settle = { resolve, reject } })
     // The error is also in `state`, so nobody has to await this promise.
     this.ready.catch(() => {})
-    // The capture phase runs before the client closes its sockets.
-    globalThis.addEventListener?.("pagehide", this.#pageHidden, true)
+    globalThis.addEventListener?.("pagehide", this.#pageHidden)
     if (this.state !== connecting) this.#update(connecting)
     void this.#run(this.#controller.signal)
     return this
@@ -203,7 +202,7 @@ export class ActorSession {
     this.#controller?.abort()
     this.#controller = undefined
     this.#host.open.delete(this)
-    globalThis.removeEventListener?.("pagehide", this.#pageHidden, true)
+    globalThis.removeEventListener?.("pagehide", this.#pageHidden)
     this.#settle.reject(error ?? clientError("closed", "the connection was closed"))
     this.#update({ status: "closed", presence: new Map(), error })
   }

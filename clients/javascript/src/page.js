@@ -7,11 +7,12 @@
 export function watchPage(connections) {
   const refresh = () => connections.refresh()
   const look = () => { if (document.visibilityState === "visible") refresh() }
-  /** @type {[any, string, () => void][]} */
+  /** @type {[any, string, (event: PageTransitionEvent) => void][]} */
   const watches = [
     [globalThis, "online", refresh],
     [globalThis, "offline", refresh],
-    [globalThis, "pagehide", () => connections.suspend()],
+    // A page that is unloaded needs its sockets to disconnect from its actors. The browser then closes them.
+    [globalThis, "pagehide", event => { if (event.persisted) connections.suspend() }],
     [globalThis, "pageshow", () => connections.resume()],
     [globalThis.document, "visibilitychange", look],
     [globalThis.document, "resume", refresh],

@@ -68,9 +68,8 @@ test("a reply in flight, attachments and presence survive the loss of the ticket
   assert.match(replies[0].text, /We will refund the payment/)
   assert.match(await downloadAttachment(), /Ridge 2 tent/)
   await page.shows("Jonas Weber is also viewing")
-  await colleague.evaluate(`document.querySelector(".row:not([aria-current=true])").click()`)
-  await until("the colleague has left", async () => !(await page.text).includes("also viewing"))
   await colleague.close()
+  await until("the colleague has left", async () => !(await page.text).includes("also viewing"))
   await assert.rejects(
     requestAs("jonas", `${ticket}/actions/approve`, { text: "Hi", lastMail: 1 }), /new message/)
 })

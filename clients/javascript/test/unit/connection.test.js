@@ -300,6 +300,8 @@ test("a page that is put aside has no connection, and has it again when it is ba
     await settle()
     world.last.welcome()
     page.dispatchEvent(new Event("pagehide"))
+    assert.equal(client.status, "connected")
+    page.dispatchEvent(Object.assign(new Event("pagehide"), { persisted: true }))
     assert.deepEqual([world.last.isClosed, client.status], [true, "disconnected"])
     await world.clock.pass(50_000)
     assert.equal(world.sockets.length, 1)
