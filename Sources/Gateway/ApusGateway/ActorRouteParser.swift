@@ -96,7 +96,7 @@ struct ActorRouteParser {
             if known.selector != nil || byMethod[known.method] == nil { byMethod[known.method] = definition }
         }
         if byMethod.isEmpty, Self.definitions[word] == nil {
-            var notFound = HTTPRoute.nothing
+            var notFound = HTTPRoute.notFoundRefusal
             notFound.error.message += "; separate the parts of a key with commas"
             throw notFound
         }
