@@ -211,9 +211,24 @@ struct BlobTests {
 
     @Test("A rejected event leaves no blobs, and a repeated event does not revive its actor")
     func rejectedAndLateEvents() async throws {
-        var drive = Drive()
-        drive.folder.options.creation = .explicit
-        let node = try await TestNode(drive, timeout: .seconds(60))
+        struct Intake: DurableActor {
+            struct Queues: Declarations { let files = Queue<Blob>() }
+            let options: ActorOptions = ActorOptions(creation: .explicit)
+            var webhooks: [Webhook<Self>] {
+                [
+                    Webhook("file", to: \.files, signature: .github(secrets: ["secret"])) { request in
+                        WebhookMessage(key: ["a"], eventID: "1") { $0.store(request.body) }
+                    }
+                ]
+            }
+        }
+        struct Intakes: Registry { let intake: Intake = Intake() }
+        // A new event creates its actor even if the kind requires explicit creation.
+        let explicit = try await TestNode(Intakes(), timeout: .seconds(60))
+        try await explicit.sendWebhook("file", of: \.intake, body: "abc")
+        #expect(try await explicit.client.intake("a").blobs.list().map(\.size) == [3])
+
+        let node = try await TestNode(Drive(), timeout: .seconds(60))
         #expect(await failure { try await mail("1", files: 9, to: node) } == .tooLarge)
         try await node.settle()
         #expect(try storedBytes(node) == 0)
