@@ -123,7 +123,11 @@ struct CompilerMessageTests {
             let messages = output.split(separator: "\n").filter { $0.contains("Mistakes.swift:\(line):") }
             // A mistake that compiles has only warnings.
             let first: String = messages.first { $0.contains("error:") }.map(String.init) ?? messages.joined()
-            #expect(first.contains(mistake.message), "\(mistake.members)")
+            // For some mistakes, the compiler's message varies between runs. The page's row lists each form.
+            let row = page.split(separator: "\n").first { !mistake.isClear && $0.contains(mistake.message) }
+            let alternatives: [String] = row?.matches(of: /, or `([^`]+)`/).map { String($0.1) } ?? []
+            let isExpected: Bool = ([mistake.message] + alternatives).contains { first.contains($0) }
+            #expect(isExpected, "\(first) for \(mistake.members)")
             let isListed: Bool = page.contains(mistake.message)
             #expect(mistake.isClear || isListed, "the page does not list \(mistake.message)")
         }
