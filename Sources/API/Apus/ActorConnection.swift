@@ -19,15 +19,16 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
 
     init(_ record: ConnectionRecord) { stored = record }
 
-    /// The client's session, which is also `RequestContext.connection` in its requests.
+    /// The identifier of the client's session. The client's requests carry it as `RequestContext.connection`.
     public var id: ConnectionID { stored.id }
 
     /// The time at which the actor accepted the connection.
     public var since: Timestamp { stored.since }
 
-    /// The user, up to 256 bytes. Connections with the same user count as one in presence.
+    /// The identifier of the user, up to 256 bytes. Presence lists all connections of a user as one entry.
     ///
-    /// It starts as the subject of the caller's JWT, the name of its token, or else the connection's ID.
+    /// The initial value is the subject of the caller's JWT or the name of the caller's token. If neither
+    /// exists, it is the connection's ID.
     public var user: String {
         get { stored.user }
         set { stored.user = newValue }
@@ -64,7 +65,7 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
         try? PayloadCoding.decode(Value.self, from: bytes)
     }
 
-    /// The stored form, including the changes.
+    /// Returns the record to store, including any changes to `state` and `presence`.
     func record() throws -> ConnectionRecord {
         var record = stored
         if let changedState {

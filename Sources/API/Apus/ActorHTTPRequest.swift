@@ -7,7 +7,7 @@ public struct ActorHTTPRequest: Sendable {
     public var head: HTTPRequest
     /// The body, exactly as the client sent it.
     public var body: [UInt8]
-    /// Whether the body follows a provider's conventions instead of those of Apus.
+    /// Whether the request is a webhook delivery. If so, `decode` also accepts forms and Unix times.
     var isWebhook: Bool = false
 
     /// Creates a request from its head and body.
@@ -44,7 +44,7 @@ public struct ActorHTTPRequest: Sendable {
     /// The decoded value of the first field with this name, in a body that is a URL-encoded form.
     public func form(_ name: String) -> String? { Self.fields(of: body).first { $0.name == name }?.value }
 
-    /// Splits a query or a form. A value with an invalid escape is `nil`.
+    /// Splits a query string or a URL-encoded form into fields. A value with an invalid escape is `nil`.
     private static func fields(of text: [UInt8]) -> [(name: String, value: String?)] {
         func decoded(_ text: ArraySlice<UInt8>) -> String? {
             String(decoding: text.map { $0 == UInt8(ascii: "+") ? 0x20 : $0 }, as: UTF8.self)[...]
@@ -56,10 +56,11 @@ public struct ActorHTTPRequest: Sendable {
         }
     }
 
-    /// The body as JSON. A webhook's form becomes its only field `payload`, or else an object of strings.
+    /// Returns the body as JSON. A webhook's form is converted to an object of strings, unless its only field
+    /// is `payload`, in which case the value of that field is returned.
     private func json() throws -> [UInt8] {
         let text = TypedText.utf8(body)
-        // curl declares every body as a form unless it is given another type.
+        // Check the content as well as the header, because curl labels every body as a form by default.
         guard isWebhook,
             headers[.contentType]?.lowercased().hasPrefix("application/x-www-form-urlencoded") == true,
             text.contains(UInt8(ascii: "=")), let first = text.first(where: { $0 > 0x20 }),
@@ -78,7 +79,7 @@ public struct ActorHTTPRequest: Sendable {
         let json = try json()
         do throws(JSONError) {
             _ = try JSONScanner.validate(json.span)
-            // A provider's event can contain any member names that its users have chosen.
+            // Webhooks skip the duplicate check, because a provider's users can choose any member names.
             if !isWebhook, let duplicate = DuplicateMembers.first(in: json.span) { throw duplicate }
         } catch {
             throw ActorError.validation("the body is \(TypedText.explain(error, in: json))", field: "body")

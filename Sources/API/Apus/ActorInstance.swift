@@ -9,7 +9,8 @@ import Synchronization
 package protocol ActorInstance: AnyObject, Sendable {
     /// Runs `onCreate` and rethrows its error.
     func create(input: [UInt8]?, now: Timestamp, caller: RequestContext?) throws -> TurnEffects
-    /// Decodes the stored state. If it migrates the state or erases a property, `encodedState` differs.
+    /// Decodes the stored state. If decoding migrates the state or erases a property, `encodedState` then
+    /// differs from `state`.
     func restore(state: [UInt8]?) throws
     /// The stored properties that the state type does not read.
     var unreadPaths: [String] { get }
@@ -44,13 +45,13 @@ package protocol ActorKindDefinition: Sendable {
     var name: String { get }
     var names: StoredNames { get }
     var stateCoding: StateCoding { get }
-    /// The stored types that `declaration` omits, by their purpose.
+    /// The stored types that `declaration` omits, keyed by their purpose.
     var otherStoredTypes: [String: any (Codable & Sendable).Type] { get }
     /// Throws if the kind's renames or state migrations are inconsistent.
     func checkEvolution() throws
     var options: ActorOptions { get }
     var retention: RetentionPolicy { get }
-    /// The shortest period of `retention`; nil if the kind keeps its actors.
+    /// The shortest period in `retention`, or nil if the kind's actors never expire.
     var shortestRetention: Duration? { get }
     var actions: [String] { get }
     var asyncActions: Set<String> { get }
@@ -93,7 +94,7 @@ package protocol ActorKindDefinition: Sendable {
     /// Warnings about declarations and hooks that would be silently ignored.
     var diagnostics: [String] { get }
     /// Describes the kind's JSON types.
-    /// - Parameter look: Infers a type's JSON shape, which runs the type's decoding code.
+    /// - Parameter inferShape: Infers a type's JSON shape by running the type's decoding code.
     func declaration(_ inferShape: (any (Codable & Sendable).Type) -> TypeShape) -> DeclaredKind
 }
 
@@ -291,7 +292,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     let blobs: any BlobSource
     let queues: any QueueSource
     let connections: (any ConnectionSource)?
-    /// Protected by a lock, because user code can read `workflow.state` on any thread.
+    /// The mutable state. It needs a lock because user code can read `workflow.state` on any thread.
     private let live: Mutex<LiveState>
 
     init(

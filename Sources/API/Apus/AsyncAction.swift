@@ -89,7 +89,7 @@ extension ActorAsyncAction where Output == NoOutput {
     }
 }
 
-/// An asynchronous action's access to its actor.
+/// The context through which an asynchronous action reads and changes its actor.
 public struct ActionContext<Definition: DurableActor>: Sendable {
     let instance: TypedInstance<Definition>
     let driver: any ActionDriver
@@ -200,7 +200,7 @@ package protocol ActionDriver: AnyObject, Sendable {
     var caller: RequestContext? { get }
     /// The position after which a stream action resumes.
     var streamPosition: String? { get }
-    /// Sends a part of a streamed reply. Suspends until the reader has credit.
+    /// Sends a part of a streamed reply. Suspends until the reader has granted flow-control credit.
     @concurrent func yield(_ part: ReplyPart) async throws
     /// Returns when everything that the actor has done so far is committed.
     @concurrent func settle() async throws

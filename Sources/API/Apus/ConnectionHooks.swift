@@ -26,7 +26,7 @@ package struct ConnectionRules: Sendable {
     }
 }
 
-/// The turns that open and end connections.
+/// Runs the `onConnect` and `onDisconnect` hooks of an actor, each in its own turn.
 package protocol ConnectionHooks: Sendable {
     /// Runs `onConnect`, and throws its error.
     func connect(

@@ -20,7 +20,7 @@ extension Declared {
     package var access: ActionAccess { .public }
 }
 
-/// The callers of an action or a query.
+/// Specifies which callers may invoke an action or a query.
 public enum ActionAccess: Sendable {
     /// Clients, schedules and other actors can call the action.
     case `public`

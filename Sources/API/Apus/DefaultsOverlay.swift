@@ -25,7 +25,7 @@ struct TracedDecoding<Value: Decodable>: Decodable {
     let trace: DecodingTrace = DecodingTrace()
 
     init(from decoder: any Decoder) {
-        // After a failure, more members count as unread, which errs on the side of keeping them.
+        // Ignore errors: the members that were not reached count as unread, and are therefore preserved.
         _ = try? Overlay.decode(Value.self, from: decoder, inherited: [], trace: trace)
     }
 }
@@ -34,7 +34,7 @@ private enum Overlay {
     static func decode<Value: Decodable>(
         _ type: Value.Type, from stored: any Decoder, inherited: [Defaults], trace: DecodingTrace?
     ) throws -> Value {
-        // An absent dictionary entry is not a missing field.
+        // Dictionaries inherit no defaults, because an absent entry is not a missing field.
         let inherited = type is any AnyDictionary.Type ? [] : inherited
         let own = (type as? any Defaulted.Type).flatMap { Defaults(of: $0.init()) }
         let defaults = (own.map { [$0] } ?? []) + inherited
@@ -67,7 +67,7 @@ private struct Defaults {
     private let json: [UInt8]
     private let members: [String: JSONSlice]
 
-    /// Returns nil unless the JSON is an object.
+    /// Parses a JSON object. Returns nil for any other value.
     init?(json: [UInt8]) {
         guard let members = try? JSONSlice.members(of: json.span) else { return nil }
         self.json = json

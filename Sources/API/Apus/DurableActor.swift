@@ -262,7 +262,8 @@ public protocol Defaulted: Codable, Sendable { init() }
 
 /// The state of an actor: a `Codable` struct in which every property has a default value.
 ///
-/// A stored property that the type does not read is kept, so a rollback finds it again.
+/// Stored properties that the type does not declare are preserved, so their values are still available if you
+/// roll back a deploy.
 public protocol DurableState: Defaulted {
     init()
     /// The renamed and removed properties, at any depth.

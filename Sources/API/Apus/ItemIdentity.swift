@@ -19,8 +19,8 @@ enum ItemIdentity {
         }
     }
 
-    /// Encodes a value, using reflection if it is not `Encodable`. Closures, pointers and class instances
-    /// differ between processes, so they all look alike.
+    /// Encodes a value, using reflection if it is not `Encodable`. Closures, pointers and class instances are
+    /// encoded as `null`, because they differ between processes.
     private static func json(of value: Any, depth: Int) -> [UInt8] {
         if let value = value as? any Encodable, let json = try? PayloadCoding.encode(value) { return json }
         if let text = value as? any LosslessStringConvertible { return json(of: text.description, depth: 0) }

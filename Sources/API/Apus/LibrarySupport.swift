@@ -2,7 +2,8 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 
-/// A queue declaration through which a library cleans up, whichever hooks the actor itself implements.
+/// A queue declaration that gives a library its own lifecycle hooks, which run regardless of the hooks that
+/// the actor implements.
 package protocol CleanupHook: Sendable {
     /// Runs in the turn of `onCancel`.
     func cleanUp<Definition>(_ turn: inout Turn<Definition>) throws
@@ -28,7 +29,7 @@ extension TypedInstance: ApprovalSource {
 
 /// The handling of a workflow turn or commit that exceeds the size limit of the state or of a record.
 package enum OversizedTurn {
-    /// Whether such a turn of the current task fails. By default, it stalls the run.
+    /// Whether an oversized turn in the current task throws an error. By default, it stalls the run.
     @TaskLocal package static var fails: Bool = false
 }
 

@@ -8,6 +8,6 @@
 /// }
 /// ```
 public protocol MCPDescribed {
-    /// The descriptions, by the name of an action or a queue, or by `run`.
+    /// The tool descriptions, keyed by action or queue name. The key `run` describes the workflow.
     var toolDescriptions: [String: String] { get }
 }

@@ -35,7 +35,7 @@ public struct ActionsOf<Definition: DurableActor>: Sendable {
     }
 }
 
-/// An action of another actor, without its input.
+/// A reference to an action of another actor. Call it with an input to create an `ActionCall`.
 public struct ActionOfOther<Input: Codable & Sendable, Output: Codable & Sendable>: Sendable {
     /// The action's name, or an error if it is declared as a computed property.
     let name: Result<String, any Error>

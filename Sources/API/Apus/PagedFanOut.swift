@@ -8,7 +8,8 @@ struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: C
         var count: Int
     }
 
-    /// The number of items in one join, which bounds the history of a large page. Stored paths depend on it.
+    /// The maximum number of items in one join, which bounds the history of a large page. Do not change it,
+    /// because recorded history paths depend on it.
     private static var sliceSize: Int { 1_000 }
 
     let limit: Int?
@@ -26,7 +27,7 @@ struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: C
                 .runByPosition([cursor], load)[0]
             if !page.items.isEmpty { try await process(page.items, firstNumber: position.count, in: &loop) }
             position.count += page.items.count
-            // If `Cursor` is optional itself, Swift wraps a nil cursor instead of passing nil.
+            // If `Cursor` is itself optional, a nil cursor arrives as `.some(nil)`, so check its JSON too.
             guard let next = page.next, try PayloadCoding.encode(next) != RecordedValue.nothing.bytes else {
                 return .done(position.count)
             }

@@ -120,8 +120,8 @@ extension PayloadCoding {
 }
 
 extension ActorError {
-    /// Whether an error of `PayloadCoding.decodeInput` indicates that another type encoded the value. It is
-    /// false if a custom decoder rejected the value, which no deploy would change.
+    /// Whether this error from `PayloadCoding.decodeInput` means that the value was encoded from a different
+    /// type. It is false if a custom decoder rejected the value, because a deploy would not fix that.
     package var isTypeMismatch: Bool {
         guard typedCode == .validationFailed else { return false }
         // Swift reports an unknown enumeration case as corrupted data.

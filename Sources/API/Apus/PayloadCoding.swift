@@ -47,7 +47,8 @@ package enum PayloadCoding {
         return ValueEdit.isEqual(bytes, before) ? nil : bytes
     }
 
-    /// The fallback for `JSONOutput`, and the reference for its tests.
+    /// Encodes a value with `JSONEncoder`. It is the fallback for `JSONOutput`, whose tests compare against
+    /// it.
     package static func encodeWithFoundation(
         _ value: some Encodable, checkingUnless before: [UInt8] = []
     ) throws -> [UInt8] {

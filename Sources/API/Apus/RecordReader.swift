@@ -28,7 +28,7 @@ struct RecordReader: Sendable {
         try read(type) { try PayloadCoding.decodeWithPaths(type, from: bytes) }
     }
 
-    /// Stalls the run if `decode` throws.
+    /// Returns the result of `decode`. If decoding fails, stalls the run and throws.
     func read<Value, Result>(_ type: Value.Type, _ decode: () throws -> Result) throws -> Result {
         do { return try decode() } catch {
             let place = HistoryPath(path.components + [.name(name)])

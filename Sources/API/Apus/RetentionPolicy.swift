@@ -27,7 +27,8 @@ public struct RetentionPolicy: Hashable, Sendable {
     /// The period for all other actors that have no pending work: actors without a workflow, runs that wait
     /// only for a message without a timeout, and finished runs whose outcome has no period of its own.
     public var idle: Duration?
-    /// The start of `completed`, `failed` and `cancelled`. The `idle` period always starts at the last use.
+    /// The time from which the `completed`, `failed` and `cancelled` periods count. The `idle` period always
+    /// counts from the last use.
     public var start: Start
     /// Whether `idle` also deletes a chat in which a tool call awaits approval.
     public var deletesAwaitingApproval: Bool

@@ -28,7 +28,8 @@ package protocol RunDriver: AnyObject, Sendable {
     ) async throws
     /// Adds bytes to the input digest of the scope's branch, and returns the previous digest.
     @concurrent func digest(_ bytes: [UInt8], in scope: WorkflowCore.Node) async throws -> InputDigest
-    /// Reverts `digest`, unless the branch has taken a message since.
+    /// Restores the input digest that preceded a call of `digest(_:in:)`, unless the branch has taken a
+    /// message since.
     @concurrent func revertDigest(
         _ bytes: [UInt8], to outer: InputDigest, in scope: WorkflowCore.Node
     ) async throws
@@ -116,6 +117,7 @@ package struct RecordedValue: Sendable {
     /// The recorded form of `Void`.
     static let nothing = RecordedValue(bytes: Array("null".utf8), value: ())
 
+    /// Encodes a result for the history.
     /// - Throws: `Unretryable` if the result is too large, or an `EncodingError`.
     init<Value: Codable & Sendable>(encoding value: Value) throws {
         let bytes: [UInt8]
@@ -225,7 +227,8 @@ package struct ForkRequest: Sendable {
         package var name: String
         /// Runs the branch's code in the given scope.
         package var body: @Sendable (WorkflowCore.Node) async throws -> RecordedValue
-        /// A branch runs in a task of its own, which does not inherit task-local values.
+        /// Whether an oversized turn fails instead of stalling the run. The value is captured here because
+        /// the branch's task does not inherit task-local values.
         package let failsIfOversized: Bool = OversizedTurn.fails
     }
 
@@ -256,16 +259,17 @@ package struct NextRequest: Sendable {
     package var within: Duration?
     /// Selects the messages to take. It applies only when waiting on a single queue.
     package var filter: MessageFilter?
-    /// How long the oldest message of a single queue may wait until there are `limit` messages.
+    /// The maximum time that the oldest message waits for the batch to reach `limit`. It applies only when
+    /// waiting on a single queue.
     package var window: Duration?
 }
 
 /// Selects the message that a wait takes. Other messages stay in their queue.
 package struct MessageFilter: Sendable {
-    /// Runs user code on a message's body; nil accepts every message.
+    /// The user's predicate on the encoded message body. If nil, every message matches.
     package var matches: (@Sendable ([UInt8]) -> Bool)?
-    /// Set if the wait is the first branch of a stoppable fork. Matching messages up to this number are
-    /// discarded.
+    /// The sequence number up to which matching stop messages are discarded. It is nil unless the wait is the
+    /// first branch of a stoppable fork.
     package var stopsAfter: UInt64?
 
     init<Body: Decodable & Sendable>(_ predicate: (@Sendable (Body) -> Bool)?, stopsAfter: UInt64? = nil) {

@@ -18,7 +18,8 @@ public struct ActorSearchAttribute<Definition: DurableActor>: Sendable, Declared
     let isList: Bool
     let version: Int
     let isClamped: Bool
-    /// Returns nil for a value that cannot be indexed, such as NaN, which must not count as no value.
+    /// Derives the attribute's values from a state. An empty array means that there is no value, and nil
+    /// means that the value cannot be indexed, such as NaN.
     let values: @Sendable (Definition.State) -> [AttributeValue]?
 
     /// Declares an attribute with one value. An actor for which the closure returns `nil` has no value.

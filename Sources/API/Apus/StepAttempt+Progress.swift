@@ -35,11 +35,11 @@ extension StepAttempt {
     /// A heartbeat is not stored, and is cheap enough to send for each token of a stream.
     public func heartbeat() { control?.heartbeat(attempt: number) }
 
-    /// Asks for more than the usual five seconds to finish when the actor is moved or its node stops
-    /// gracefully.
+    /// Extends the time that this attempt has to finish when the actor moves or its node stops gracefully.
+    /// The default is five seconds.
     ///
-    /// Use this for attempts that are expensive to repeat. While the node waits, it starts no other steps in
-    /// the same partition, but actions and messages continue.
+    /// Use this method for attempts that are expensive to repeat. While the node waits, it starts no other
+    /// steps in the same partition, but actions and messages continue.
     /// - Parameter limit: The time from the start of the handover, up to ``handoverDelayMax``.
     public func delayHandover(upTo limit: Duration) {
         let limit = min(max(limit, .zero), Self.handoverDelayMax)

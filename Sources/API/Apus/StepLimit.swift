@@ -14,7 +14,7 @@ public struct StepLimit: Hashable, Sendable {
     /// The name of the limit: 1 to 128 bytes of UTF-8.
     public let key: String
     private var demand: LimitDemand = LimitDemand()
-    /// The limits that `and` has added, which have no others themselves.
+    /// The limits that `and(_:)` has added. The list is flat: each element's own `others` is empty.
     private var others: [StepLimit] = []
     package var group: LimitDemand.Group = LimitDemand.Group()
     private var invalidValue: String?
@@ -115,7 +115,8 @@ public struct StepLimit: Hashable, Sendable {
 
     package var keys: [String] { others.isEmpty ? [key] : requests.map(\.key) }
 
-    /// Describes the part of the limit that earlier format versions cannot enforce.
+    /// A description of the feature of this limit that requires format version 4, or nil if it uses no such
+    /// feature.
     package var featureOfVersion4: String? {
         if !others.isEmpty { return "a step with several limits" }
         return demand.costs.count > 1 ? "a limit with several rates" : nil

@@ -1,5 +1,5 @@
-// The released signatures, which take keys as strings. The compiler selects them only for an argument that
-// needs `String` as its contextual type, such as `.init(number)`.
+// Overloads that take keys as strings, for source compatibility. The compiler selects them only for an
+// argument that needs `String` as its contextual type, such as `.init(number)`.
 
 extension ActionContext {
     @_disfavoredOverload @_documentation(visibility: internal) @discardableResult

@@ -113,7 +113,7 @@ public struct WebhookMessage<Body: Codable & Sendable>: Sendable {
     }
 
     fileprivate func erased() throws -> WebhookRoute.Message {
-        // Events without an ID would all count as duplicates of the first.
+        // Reject an empty ID, because all such events would be dropped as duplicates of the first one.
         guard !eventID.isEmpty else { throw ActorError.validation("the event ID is empty", field: "eventID") }
         let actorKey: ActorKey
         do { actorKey = try ActorKey(key) } catch { throw ActorError.validation("\(error)", field: "key") }
@@ -186,7 +186,8 @@ public struct WebhookSignature: Sendable {
         Self(scheme: .init(.header(name: header, prefix: prefix), secrets: secrets))
     }
 
-    /// Your own check, which returns whether the request is authentic. It receives requests from anyone.
+    /// Verifies requests with a closure that returns whether a request is authentic. The closure receives
+    /// unauthenticated requests, so treat their content as untrusted.
     public static func custom(_ check: @escaping @Sendable (ActorHTTPRequest) async throws -> Bool) -> Self {
         Self(check: check)
     }

@@ -41,7 +41,7 @@ extension Workflow {
         try await loop(name, state: state, keepsIterations: true, body)
     }
 
-    /// - Parameter keepsIterations: whether the history keeps the kind's `retainedIterations`, or none.
+    /// Runs a loop. Unless `keepsIterations` is true, the history keeps no finished iterations.
     mutating func loop<LoopState: Codable & Sendable, Result: Codable & Sendable>(
         _ name: String, state: LoopState, keepsIterations: Bool,
         _ body: (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<Result>

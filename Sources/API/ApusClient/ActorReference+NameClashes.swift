@@ -4,40 +4,41 @@ import ApusProtocol
 /// Swift prefers a built-in method, such as `destroy`, to an action of the same name. These members select
 /// either one explicitly.
 extension ActorReference {
-    /// Selects an action whose name a built-in method has too: `try await draft[action: \.destroy]()`.
+    /// Selects an action that has the same name as a built-in method: `try await draft[action: \.destroy]()`.
     public subscript<Input, Output>(
         action path: KeyPath<Definition.Actions, ActorAction<Definition, Input, Output>>
     ) -> BoundAction<Input, Output> { self[dynamicMember: path] }
 
-    /// Selects an asynchronous action whose name a built-in method has too.
+    /// Selects an asynchronous action that has the same name as a built-in method.
     public subscript<Input, Output>(
         action path: KeyPath<Definition.Actions, ActorAsyncAction<Definition, Input, Output>>
     ) -> BoundAction<Input, Output> { self[dynamicMember: path] }
 
-    /// Selects a query whose name a built-in method has too.
+    /// Selects a query that has the same name as a built-in method.
     public subscript<Output>(action path: KeyPath<Definition.Actions, ActorQuery<Definition, Output>>)
         -> BoundAction<NoInput, Output>
     { self[dynamicMember: path] }
 
-    /// Selects a query with an input whose name a built-in method has too.
+    /// Selects a query that takes an input and has the same name as a built-in method.
     public subscript<Input, Output>(
         action path: KeyPath<Definition.Actions, ActorQueryWithInput<Definition, Input, Output>>
     ) -> BoundAction<Input, Output> { self[dynamicMember: path] }
 
-    /// Selects a stream action whose name a built-in method has too.
+    /// Selects a stream action that has the same name as a built-in method.
     public subscript<Input, Value>(
         action path: KeyPath<Definition.Actions, ActorStreamAction<Definition, Input, Value>>
     ) -> BoundStreamAction<Input, Value> { self[dynamicMember: path] }
 
-    /// A reference whose built-in methods, such as `destroy`, apply even if actions have their names.
+    /// A reference on which you can call a built-in method, such as `destroy`, even if an action has the same
+    /// name.
     public var builtIn: Self {
         var reference = self
         reference.prefersBuiltIns = true
         return reference
     }
 
-    /// Rejects a built-in read that would silently skip the effect of an action with its name. A query needs
-    /// no such check, because code that uses its result does not compile with the built-in method.
+    /// Throws if a read-only built-in method shadows an action, whose effect would be silently skipped. A
+    /// shadowed query needs no check, because code that uses its result does not compile.
     func requireUnambiguous(read name: String) throws(ActorError) {
         if Self.action(named: name) is any ChangingAction {
             try requireUnambiguous(name, input: NoInput.self)
@@ -48,7 +49,7 @@ extension ActorReference {
         Mirror(reflecting: DeclarationTable<Definition.Actions>.shared.group).descendant(name)
     }
 
-    /// Rejects a call of a built-in method whose name and argument also fit an action.
+    /// Throws if the kind has an action with the same name and input type as the called built-in method.
     func requireUnambiguous(_ name: String, input: Any.Type) throws(ActorError) {
         guard !prefersBuiltIns else { return }
         guard let action = Self.action(named: name) as? any InputTaking, action.inputType == input else {

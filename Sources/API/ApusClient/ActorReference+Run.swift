@@ -29,7 +29,7 @@ extension ActorReference {
                 guard case .actor(let error) = error else { throw error }
                 switch error.typedCode {
                 case .runCancelled:
-                    // Only a caller that may describe the actor learns who cancelled the run.
+                    // Fetch the cancellation details, which requires permission to describe the actor.
                     let failure = try? await connection.describe(address)["run"]?["failure"]
                     let message = failure?["message"]?.string ?? error.message
                     throw RunFailure(
@@ -37,7 +37,7 @@ extension ActorReference {
                         wasCancelled: true)
                 case .runFailed: throw RunFailure(error) ?? error
                 case .actorDestroyed: throw ActorError.notFound(address)
-                // An early release lacks the operation, and a token may be able to follow but not to call.
+                // Fall back to a subscription if the node is too old, or if the token lacks the call scope.
                 case .actionNotFound, .upgradePending: return try await observeEnd()
                 case .forbidden where error.message.hasSuffix("scope: call"): return try await observeEnd()
                 case _ where error.isTransient: try await Task.sleep(for: .milliseconds(250))

@@ -95,7 +95,7 @@ extension ApusConnection {
         try await perform(.read(ListFirings()), on: actor, timeout: timeout)
     }
 
-    /// Performs an operation that travels as a reserved action, and returns its JSON output.
+    /// Sends an operation as a call of its reserved action name, and returns the JSON output.
     package func perform(
         _ operation: ActorRequest.Operation, on actor: ActorAddress, timeout: Duration? = nil
     ) async throws(ClientError) -> Payload {

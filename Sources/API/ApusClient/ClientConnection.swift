@@ -51,7 +51,7 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
         follower.inbox.values(of: .gap).map { _ in }
     }
 
-    /// Returns the events of one name, starting with those that arrived before this call.
+    /// Returns the values of an event, starting with those that arrived before this call.
     ///
     /// The sequence throws `ClientError.slowConsumer` if more than `bufferedEventsMax` events are unread.
     public func events<Value>(
@@ -61,7 +61,8 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
             .map { try PayloadCoding.decode(Value.self, from: $0.payload.bytes) }
     }
 
-    /// Returns the signals of one name. Signals that cannot be decoded as `Value` are skipped.
+    /// Returns the values of a signal with their senders. Values that cannot be decoded as `Value` are
+    /// skipped.
     public func signals<Value>(
         _ signal: KeyPath<Definition.Events, Signal<Value>>
     ) -> some AsyncSequence<ReceivedSignal<Value>, any Error> & Sendable {

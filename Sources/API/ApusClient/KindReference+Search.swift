@@ -23,11 +23,12 @@ public struct SearchPage<State: Decodable & Sendable>: Sendable {
     public var unindexed: Int
 }
 
-/// The number of actors that match a filter, and its largest groups.
+/// The number of actors that match a filter, in total and for each of the largest groups.
 public struct ActorCounts: Sendable {
     /// The actors that have the same value for each grouping.
     public struct Group: Sendable {
-        /// The values as text that a filter accepts. A grouping is absent if the actors have no value for it.
+        /// The group's value for each grouping, as text that you can use in a filter. A grouping is absent if
+        /// the actors have no value for it.
         public var values: [ActorGrouping: String]
         /// The number of actors in the group.
         public var count: Int

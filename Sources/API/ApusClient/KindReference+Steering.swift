@@ -11,7 +11,8 @@ public struct SteeringReport: Sendable {
     public var changed: Int = 0
     /// The number of actors that needed no change.
     public var unchanged: Int = 0
-    /// The unchanged actors that were restarted, replaced or no longer matched when the command reached them.
+    /// The actors that were skipped because they had been restarted or replaced, or no longer matched the
+    /// filter. They are included in `unchanged`.
     public var skipped: [ActorKey] = []
     /// The errors of the actors that rejected the command.
     public var refused: [ActorKey: ActorError] = [:]
@@ -88,7 +89,8 @@ extension KindReference {
 }
 
 extension ApusConnection {
-    /// Tries each node in turn until one succeeds, an error is permanent, or the request timeout expires.
+    /// Sends a GET request to each node in turn, until one succeeds, an error is permanent, or the request
+    /// timeout expires.
     func get(_ path: String) async throws -> [UInt8] {
         let deadline = ContinuousClock.now + configuration.timeout
         var tries = 0

@@ -14,7 +14,8 @@ final class LinkToken: Sendable {
 
     /// The frame ID of renewals. The IDs of requests start at 1.
     private static let frameID: UInt64 = 0
-    /// A token is renewed at half of its remaining lifetime, but no earlier than this before it expires.
+    /// The maximum time by which a renewal precedes the token's expiry. Short-lived tokens are renewed after
+    /// half of their remaining lifetime.
     private static let leadMax = Duration.seconds(120)
     private static let remainingMin = Duration.milliseconds(500)
 

@@ -16,7 +16,7 @@ actor SearchPoller {
     func nextChange(at path: String) async throws -> [UInt8]? {
         while (try? await Task.sleep(for: pause)) != nil {
             let start = ContinuousClock.now
-            // Watchers slow down with the node, so that they cannot keep it overloaded.
+            // Poll less often if the node responds slowly, so that polling cannot keep it overloaded.
             defer { pause = max(interval, min(start.duration(to: .now) * 4, .seconds(5))) }
             do {
                 let document = try await connection.get(path)

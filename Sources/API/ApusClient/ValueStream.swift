@@ -97,7 +97,7 @@ final class StreamReader: Sendable {
     private let connection: ApusConnection
     private let id: UInt64
     private let buffer = StreamBuffer()
-    /// The number of values that were read since the last grant.
+    /// The number of values that were read since flow-control credit was last granted to the node.
     private let ungranted = Atomic<UInt64>(0)
 
     init(

@@ -8,14 +8,14 @@ import CApusZlib
 final class ContentDecoder {
     private static let pieceBytesMax: Int = 64 << 10
 
-    /// zlib requires a stable address.
+    /// The zlib state. It is allocated on the heap because zlib requires a stable address.
     private let stream: UnsafeMutablePointer<z_stream> = .allocate(capacity: 1)
     private let allowsRaw: Bool
     private var input: ArraySlice<UInt8> = []
     private var isInsideMember: Bool = false
     private var hasEndedMember: Bool = false
 
-    /// Returns `nil` for any other content coding.
+    /// Creates a decoder for `gzip`, `x-gzip` or `deflate`. Returns `nil` for any other content coding.
     init?(coding: String) {
         stream.initialize(to: z_stream())
         allowsRaw = coding == "deflate"
@@ -27,7 +27,7 @@ final class ContentDecoder {
         stream.deallocate()
     }
 
-    /// Whether the body may end after the input so far.
+    /// Whether the input so far is a complete compressed body.
     var isComplete: Bool { !isInsideMember && (input.isEmpty || hasEndedMember) }
 
     func append(_ bytes: [UInt8]) { input = (Array(input) + bytes)[...] }
@@ -64,12 +64,14 @@ final class ContentDecoder {
         let header = input.prefix(2).reduce(0) { $0 << 8 | Int($1) }
         let (isGzip, isZlib) = (header == 0x1F8B, header & 0x0F00 == 0x0800 && header % 31 == 0)
         guard isGzip || !hasEndedMember else {
-            // Browsers also ignore padding after the compressed data. The header marks the rest as padding.
+            // Ignore trailing data, as browsers do. Keep its first two bytes, so that later input is ignored
+            // too.
             input = input.prefix(2)
             return false
         }
         inflateEnd(stream)
-        // If this fails, so does `inflate`. Adding 32 to the window size accepts both kinds of header.
+        // `inflate` reports a failure of this call. Adding 32 to the window size accepts both gzip and zlib
+        // headers.
         _ = apus_inflate_init(stream, allowsRaw && !isGzip && !isZlib ? -15 : 15 + 32)
         isInsideMember = true
         return true

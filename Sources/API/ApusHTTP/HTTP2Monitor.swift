@@ -42,7 +42,8 @@ final class HTTP2Monitor: ChannelDuplexHandler {
         switch unwrapOutboundIn(data).payload {
         case .headers: aliveUntil = .distantPast
         case .rstStream where aliveUntil < .now():
-            // After a GOAWAY, the pool opens a new connection, and closes this one with its last stream.
+            // Simulate a GOAWAY, so that the pool opens a new connection and closes this one after its last
+            // stream.
             let payload = HTTP2Frame.FramePayload.goAway(
                 lastStreamID: .maxID, errorCode: .noError, opaqueData: nil)
             context.fireChannelRead(wrapInboundOut(HTTP2Frame(streamID: .rootStream, payload: payload)))

@@ -73,7 +73,8 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
         }
     }
 
-    /// Returns the buffered part of the body, or `nil` at its end. A failure follows all received bytes.
+    /// Returns the buffered part of the body, or `nil` at its end. If the exchange failed, throws only after
+    /// all received bytes have been returned.
     func read() async throws -> [UInt8]? {
         await wait { !$0.buffer.isEmpty }
         try Task.checkCancellation()
@@ -110,7 +111,7 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
 
     func cancel() { finish(.failure(CancellationError())) }
 
-    /// Gives the response a second to end, so that its connection can be reused.
+    /// Cancels the exchange after one second. If the response ends sooner, its connection can be reused.
     func cancelSoon() {
         state.withLock { $0.deadline = .now() + .seconds(1) }
         checkTimeouts()

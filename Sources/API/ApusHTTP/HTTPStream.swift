@@ -22,7 +22,8 @@ public final class HTTPStream: Sendable {
     private let exchange: HTTPExchange
     private let bytesMax: Int
     private let decoder: Mutex<ContentDecoder?>
-    /// Whether the response states its length, so that the end of its body cannot be a lost connection.
+    /// Whether the response has a length or chunked framing. If not, a lost connection is indistinguishable
+    /// from the end of the body.
     private let hasLength: Bool
     private let isDiscarded = Atomic(false)
 
@@ -31,7 +32,7 @@ public final class HTTPStream: Sendable {
         (self.exchange, bytesMax) = (exchange, call.answerBytesMax)
         var fields = head.headers
         hasLength = fields.contains(name: "Content-Length") || fields.contains(name: "Transfer-Encoding")
-        // A range of compressed data cannot be decompressed by itself.
+        // Partial content is not decompressed, because that requires the whole compressed body.
         let hasWholeBody = call.method != "HEAD" && ![204, 206, 304].contains(head.status.code)
         let coding = fields["Content-Encoding"].joined(separator: ",").lowercased()
         let decoder = hasWholeBody && !coding.isEmpty ? ContentDecoder(coding: coding) : nil
@@ -79,7 +80,8 @@ public final class HTTPStream: Sendable {
         var answer = HTTPAnswer(status: status, headers: headers)
         while true {
             let chunk: [UInt8]?
-            // A failure's status decides whether a step retries, even if its body is cut off or damaged.
+            // For an error response, ignore a truncated or damaged body, because the status alone determines
+            // whether the step retries.
             do { chunk = try await read() } catch  where status >= 400 && !(error is CancellationError) {
                 break
             }
@@ -92,7 +94,8 @@ public final class HTTPStream: Sendable {
         return answer
     }
 
-    /// Stops reading a body that is about to end, and keeps the connection for reuse if it does end.
+    /// Discards the rest of the body. If the body ends within one second, the connection is reused; otherwise
+    /// it is closed.
     public func discardRemainder() {
         isDiscarded.store(true, ordering: .relaxed)
         exchange.cancelSoon()

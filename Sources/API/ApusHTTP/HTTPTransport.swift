@@ -122,7 +122,7 @@ package final class HTTPTransport: Sendable {
         clients.withLock { clients in
             if let client = clients[key] { return client }
             var configuration = settings.configuration(proxy: key.proxy)
-            // The library's own spans would record URLs, which can contain secrets.
+            // Disable async-http-client's own spans, because they record URLs, which can contain secrets.
             configuration.tracing.tracer = nil
             configuration.http1_1ConnectionDebugInitializer = { key.check.verify($0) }
             configuration.http2ConnectionDebugInitializer = { channel in
@@ -131,8 +131,9 @@ package final class HTTPTransport: Sendable {
             if case .replacing = key.check {
                 configuration.tlsConfiguration?.certificateVerification = .noHostnameVerification
             }
-            // With several event loops, the body is written after a thread hop. An error response that
-            // arrives during the hop, such as an early 401, is then reported as `bodyLengthMismatch`.
+            // Use a single event loop. With several, the body is written after a thread hop, and an error
+            // response that arrives during the hop, such as an early 401, is reported as
+            // `bodyLengthMismatch`.
             let client = HTTPClient(
                 eventLoopGroup: MultiThreadedEventLoopGroup.singleton.next(),
                 configuration: configuration)
@@ -152,7 +153,8 @@ extension HTTPCall {
         guard !method.isEmpty, method.utf8.allSatisfy({ 0x21...0x7E ~= $0 }) else {
             throw Unretryable("\(method.debugDescription) is not a valid HTTP method")
         }
-        // Lengths and ranges must refer to the uncompressed content.
+        // Disable compression for HEAD and range requests, whose lengths and offsets must refer to the
+        // uncompressed content.
         let codings = method == "HEAD" || self[header: "Range"] != nil ? "identity" : "deflate, gzip"
         var fields: HTTPHeaders = ["User-Agent": "apus", "Accept-Encoding": codings]
         for (name, value) in headers.sorted(by: { $0.key < $1.key }) {
@@ -166,8 +168,10 @@ extension HTTPCall {
         } catch { throw Unretryable("\"\(redactedURL)\" is not a valid URL") }
     }
 
-    /// After an early response such as 413, async-http-client closes the connection, and reports the failed
-    /// write before the end of the response. Delaying that error allows the response to complete.
+    /// Returns a request body that reports write errors with a short delay.
+    ///
+    /// After an early response such as 413, async-http-client closes the connection and reports the failed
+    /// write before the response has ended. The delay allows the response to complete.
     private static func upload(_ buffer: ByteBuffer) -> HTTPClient.Body {
         .stream(contentLength: Int64(buffer.readableBytes)) { writer in
             writer.write(.byteBuffer(buffer)).flatMapErrorWithEventLoop { error, loop in

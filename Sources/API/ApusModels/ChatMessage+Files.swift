@@ -2,7 +2,8 @@ import Apus
 import ApusBase
 
 extension MessagePart {
-    /// A file is an opaque part, so that existing switches over the parts remain exhaustive.
+    /// The provider name that marks an opaque part as a file. Files have no case of their own, so that
+    /// existing switches over `MessagePart` remain exhaustive.
     private static let fileProvider: String = "apus-file"
 
     /// Returns a part that refers to an image or another file.

@@ -47,7 +47,8 @@ public enum ModelDelta: Hashable, Sendable {
     case toolCallStart(id: String, name: String)
     /// More of the JSON arguments of a tool call that has started.
     case toolCallArguments(id: String, text: String)
-    /// The running total for this call. Keep the latest value to count an attempt that fails.
+    /// The cumulative token usage of this call. Keep the latest value, so that you can account for the usage
+    /// even if the call fails.
     case usage(TokenUsage)
     /// The provider sent data without visible content, so the call is still making progress.
     case keepAlive

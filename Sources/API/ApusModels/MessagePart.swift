@@ -12,7 +12,7 @@ public enum MessagePart: Hashable, Sendable {
 
 /// JSON from a provider that must be sent back byte for byte, such as a thought signature.
 public struct ProviderFields: Hashable, Sendable, Codable {
-    /// The name of the wire protocol. Providers that use another protocol omit the fields.
+    /// The name of the wire protocol that produced the fields. Requests in other protocols omit them.
     public var provider: String
     /// A JSON object.
     public var json: RawJSON

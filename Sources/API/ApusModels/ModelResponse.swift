@@ -22,7 +22,8 @@ public struct ModelResponse: Hashable, Sendable, Codable {
     public var finishReason: FinishReason
     /// The tokens of this call, or zero if the provider reported none.
     public var usage: TokenUsage
-    /// Whether the provider paused its own tools, and continues when it receives this message back.
+    /// Whether the provider paused while running its server-side tools. To continue, send this message back
+    /// in another request.
     public var isPaused: Bool?
 
     /// Creates a response that contains the generated message.
@@ -41,7 +42,8 @@ public struct ModelResponse: Hashable, Sendable, Codable {
         }
     }
 
-    /// Begins the message of an error that the model can correct.
+    /// The prefix that identifies the error message of a schema mismatch, which the model can correct in a
+    /// retry.
     package static let mismatchPrefix: String = "the output is not a valid"
 
     /// The error for a response that did not end normally.

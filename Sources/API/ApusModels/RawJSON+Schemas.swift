@@ -47,8 +47,10 @@ extension RawJSON {
         return parts.allSatisfy { $0.isEnforceable(allowsOptionalFields: allowsOptionalFields) }
     }
 
-    /// Returns a violation of this schema that decoding would overlook or explain badly.
-    /// - Parameter isDecodable: Whether decoding has succeeded, so that only overlooked violations count.
+    /// Describes how `value` violates this schema, for violations that `Decodable` ignores or reports
+    /// unclearly. Returns nil if there is no such violation.
+    /// - Parameter isDecodable: Whether `value` was decoded successfully. If so, only the violations that
+    ///   decoding ignores are reported.
     func violation(by value: RawJSON, at path: [String] = [], root: RawJSON, isDecodable: Bool) -> String? {
         func check(_ schema: RawJSON?, _ value: RawJSON, _ name: String...) -> String? {
             let target = schema?["$ref"]?.string?.split(separator: "/").last.flatMap {

@@ -14,13 +14,14 @@ public struct RawJSON: Hashable, Sendable, CustomStringConvertible {
 
     private init(trusted bytes: [UInt8]) { self.bytes = bytes }
 
-    /// Returns `nil` unless the bytes are exactly one JSON value, nested at most 64 levels deep.
+    /// Parses UTF-8 JSON. Returns `nil` unless the bytes are exactly one JSON value, nested at most 64 levels
+    /// deep.
     public init?(bytes: [UInt8]) {
         guard let place = try? JSONScanner.validate(bytes.span) else { return nil }
         self.bytes = place.count == bytes.count ? bytes : Array(bytes[place])
     }
 
-    /// Returns `nil` unless the text is exactly one JSON value.
+    /// Parses JSON text. Returns `nil` unless the text is exactly one JSON value.
     public init?(parsing text: String) { self.init(bytes: Array(text.utf8)) }
 
     /// The JSON text.

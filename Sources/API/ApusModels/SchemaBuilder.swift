@@ -16,10 +16,11 @@ final class SchemaBuilder {
     private var enclosing: [ObjectIdentifier] = []
     private var recursiveNames: [ObjectIdentifier: String] = [:]
     private var values: [ObjectIdentifier: Any] = [:]
-    /// Bounds the work for decoders that never finish.
+    /// The number of `decode` calls that are still allowed. The limit stops a custom decoder that never
+    /// terminates.
     var remainingCalls: Int = 100_000
 
-    /// Returns a type's schema and a value, which the enclosing type needs to continue decoding.
+    /// Returns a type's schema and a sample value. The enclosing type needs the sample to continue decoding.
     func build<Value: Decodable>(_ type: Value.Type) -> (schema: RawJSON, value: Value?) {
         let id = ObjectIdentifier(type)
         if let known = builtIn(type) { return (known.schema, known.value as? Value) }

@@ -1,4 +1,4 @@
-/// A type that adds to the schema that a model receives. Every requirement is optional.
+/// A type that customizes the JSON Schema that a model receives. All requirements have defaults.
 ///
 /// ```swift
 /// struct Refund: Codable, SchemaDescribed {

@@ -6,7 +6,8 @@ import Apus
 public struct TypedSchema<Value: Codable>: Sendable {
     /// The schema to send to the model.
     public let json: RawJSON
-    /// Explains which declaration is missing if the schema lacks fields; otherwise `nil`.
+    /// A message that explains why the schema is incomplete and how to fix it, or `nil` if the schema is
+    /// complete.
     public let problem: String?
     private let isWrapped: Bool
 
@@ -43,7 +44,8 @@ public struct TypedSchema<Value: Codable>: Sendable {
         }
     }
 
-    /// Returns the JSON of the value, without and with its wrapper. A model may omit the wrapper.
+    /// Parses a model's output, and returns both the bare value and the form that the schema describes. The
+    /// output may omit the `value` wrapper.
     private func parse(_ text: String) throws(SchemaMismatch) -> (value: RawJSON, whole: RawJSON) {
         guard let parsed = RawJSON(parsing: text) ?? RawJSON(parsing: Self.unfenced(text)) else {
             throw SchemaMismatch("the text is not valid JSON")

@@ -22,7 +22,7 @@ extension AccessPolicy {
         #if JWT
         var call = HTTPCall("GET", url)
         (call.timeout, call.answerBytesMax) = (.seconds(5), 256 << 10)
-        // The client never follows a redirect from https to http.
+        // Following redirects is safe, because the client never follows one from HTTPS to HTTP.
         call.followsRedirects = true
         let answer = try await HTTP.send(call)
         guard answer.status == 200 else { throw InvalidJWTIssuer("the response has status \(answer.status)") }

@@ -1,6 +1,6 @@
 import ArgumentParser
 
-/// The flags that concern the data directory's disk.
+/// The flags that set how much disk space the node keeps free.
 struct DiskOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(

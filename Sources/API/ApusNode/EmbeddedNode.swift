@@ -20,11 +20,12 @@ extension ApusNode {
         public var tls: (certificate: String, key: String)?
         /// Overrides each kind's idle time before hibernation.
         public var idle: Duration?
-        /// Web pages that may call the node, such as `https://shop.example`.
+        /// The origins of the web pages that may call the node, such as `https://shop.example`.
         public var allowedOrigins: [String] = []
-        /// Enables authentication. This token has all permissions and must have at least 16 characters.
+        /// A token of at least 16 characters that has all permissions. Setting it enables authentication.
         public var operatorToken: String?
-        /// The issuers whose JSON Web Tokens the node accepts. They require `operatorToken`.
+        /// The issuers whose JSON Web Tokens the node accepts. If you add an issuer, you must also set
+        /// `operatorToken`.
         public var jwtIssuers: [JWTIssuer] = []
         /// Domain names under which the node may be called when authentication is disabled.
         public var allowedHosts: [String] = []

@@ -101,7 +101,8 @@ struct JWTOptions: ParsableArguments {
         ServeCommand.environment(name).map { [$0] } ?? []
     }
 
-    /// Pairs key sets with issuers, so that one provider cannot sign in the name of another.
+    /// One issuer for each pair of key set URL and issuer name. The pairing prevents one provider from
+    /// signing tokens in the name of another.
     private var keySets: [JWTIssuer] {
         get throws {
             if jwksURL.count <= 1 || jwtIssuer.count <= 1 {

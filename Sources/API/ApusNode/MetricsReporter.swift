@@ -19,7 +19,7 @@ final class MetricsReporter: Sendable {
     private let timers = Mutex<[String: [String: CoreMetrics.Timer]]>([:])
     private let polled = Mutex(Polled())
 
-    /// Returns `nil` if no backend is installed.
+    /// Creates a reporter, or returns `nil` if no metrics backend is installed.
     init?(dimensions: [String: String]) {
         factory = MetricsSystem.factory
         guard !(factory is NOOPMetricsHandler) else { return nil }
@@ -74,7 +74,7 @@ final class MetricsReporter: Sendable {
                 case .histogram: break
                 }
             }
-            // A series that has disappeared, such as the runs with some status, must not keep its last value.
+            // Destroy the gauges that are no longer reported, so that they do not keep a stale value.
             for gauge in previous.values { gauge.destroy() }
         }
     }

@@ -19,7 +19,7 @@ package final class ServerCertificate: ListenerCertificate {
         var start: Double
         var expiry: Double
         var stamps: [FileStamp?]
-        /// The time at which rejected files become valid.
+        /// The time at which to reload a certificate that was rejected because it was not valid yet.
         var retryAt: Double = .infinity
     }
 
@@ -84,7 +84,8 @@ package final class ServerCertificate: ListenerCertificate {
             configuration.cipherSuites = "ECDHE+AESGCM:ECDHE+CHACHA20"
             // A client that never confirms the shutdown must not keep its connection or delay a stop.
             configuration.shutdownTimeout = .milliseconds(250)
-            // Clients need the leaf's issuer. They often replace the rest of the chain with their own roots.
+            // Only the leaf and its issuer determine the expiry, because clients often replace the rest of
+            // the chain with their own roots.
             let expiry = certificates.prefix(2).map(\.notValidAfter).min() ?? leaf.notValidAfter
             return Loaded(
                 context: try NIOSSLContext(configuration: configuration), start: Double(leaf.notValidBefore),

@@ -18,7 +18,8 @@ public struct OpenAIModel: ProviderModel {
 
     /// The settings that all providers support, such as the model's name.
     public var settings: ProviderSettings
-    /// Defaults to `max_completion_tokens` for OpenAI and Azure, and to `max_tokens` for other servers.
+    /// The request member that carries the output limit. The default is `max_completion_tokens` for OpenAI
+    /// and Azure, and `max_tokens` for other servers.
     public var outputLimitName: OutputLimitName
     /// Whether to request strict mode for the schemas that allow it. Defaults to `true` for OpenAI and Azure.
     public var usesStrictSchemas: Bool

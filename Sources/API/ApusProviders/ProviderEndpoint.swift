@@ -31,7 +31,7 @@ struct ProviderEndpoint: Sendable {
         self.apiKey = trimmed(apiKey) ?? trimmed(environmentKey)
         let base = trimmed(baseURL) ?? trimmed(environment[variables + "_BASE_URL"]) ?? defaultURL
         guard var components = URLComponents(string: base), components.host != nil else {
-            // The first call reports the invalid URL.
+            // Keep the invalid URL, so that the first request reports it.
             url = base
             return
         }
@@ -52,7 +52,7 @@ struct ProviderEndpoint: Sendable {
         for (name, value) in settings.headers { call.headers[name.lowercased()] = value }
         call.headers["Content-Type"] = "application/json"
         call.headers["Accept"] = "text/event-stream"
-        // A compressing proxy holds tokens back until it has a full block.
+        // Disable compression, because a compressing proxy buffers tokens until it has a full block.
         call.headers["Accept-Encoding"] = "identity"
         call.idleTimeout = settings.idleTimeout
         call.answerBytesMax = 16 << 20

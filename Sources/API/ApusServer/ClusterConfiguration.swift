@@ -11,13 +11,14 @@ package struct ClusterConfiguration: Sendable {
     package var dialFrom: String?
     /// The client port's address as clients and other nodes see it, if it differs from the bound address.
     package var advertisedClients: MeshAddress?
-    /// Whether the advertised client address uses TLS. The default is true only without a plain-text port.
+    /// Whether the advertised client address uses TLS. If nil, it uses TLS only if the node has no plain-text
+    /// port.
     package var advertisesTLS: Bool?
     /// A PEM file with the certificate authorities to trust when joining through an `https` address.
     package var caFile: String?
     /// The failure domain. Replicas of a partition are placed in different zones.
     package var zone: String
-    /// Share of the partitions relative to other nodes; 0 to hold none.
+    /// The node's share of the partitions relative to other nodes. A node with weight 0 holds no partitions.
     package var weight: Int
     /// Overrides how much journal is retained for offline nodes. A node that falls further behind receives
     /// full snapshots.

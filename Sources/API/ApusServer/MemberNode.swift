@@ -176,7 +176,8 @@ package final class MemberNode: Sendable {
         member.formats = membership.constants.formats
         member.automaticFormatVersion = settings.configuration.formatVersion
         let settings = settings
-        // A restore creates a new authority key, and a renewal keeps the key.
+        // The CA's key identifies the backup's origin: it changes with a restore, but not with a certificate
+        // renewal.
         let backup = settings.configuration.continuousBackup(
             of: store, origin: membership.credentials.authorities.first?.publicKeyDigest ?? [],
             logger: settings.logger)
@@ -221,7 +222,8 @@ package final class MemberNode: Sendable {
     /// Stops gracefully: hands over its partitions, drains pending requests, stops all actors and leaves the
     /// mesh.
     package func stop() async {
-        // If all nodes are stopping, the next owners may have no time to ship this node's records.
+        // Flush the backup first: if all nodes are stopping, the next owners may have no time to upload this
+        // node's records.
         await backup?.flush(within: settings.configuration.backupTimeout)
         let end = ContinuousClock.now + settings.configuration.stopTimeout
         gateway.beginDeparture()

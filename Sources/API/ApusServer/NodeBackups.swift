@@ -16,9 +16,9 @@ import Synchronization
 final class NodeBackups: BackupSource {
     /// The longest pause of message delivery, in case the client never resumes it.
     private static let holdMax = Duration.seconds(20)
-    /// The inactivity after which a backup is considered abandoned and its snapshots are released.
+    /// The idle time after which a backup is considered abandoned and its snapshots are released.
     private static let idleTimeout = Duration.seconds(120)
-    /// The time without a renewal after which another backup may take over.
+    /// The duration of a backup's lease. If the client does not renew it, another backup may take over.
     private static let leaseTime: Duration = .seconds(5)
 
     private struct State {

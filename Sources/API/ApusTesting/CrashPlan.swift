@@ -1,6 +1,6 @@
 import Synchronization
 
-/// The number of records after which a test's nodes crash for the first time.
+/// A crash point for one execution of a test: each node crashes once, after it has written `records` records.
 final class CrashPlan: Sendable {
     /// The plan for the current test.
     @TaskLocal static var current: CrashPlan?

@@ -17,7 +17,7 @@ public struct ReplayingTrait: TestTrait, SuiteTrait, TestScoping {
     ) async throws {
         let (findings, sink) = AsyncStream<String>.makeStream(bufferingPolicy: .bufferingOldest(100))
         try await withThrowingDiscardingTaskGroup { group in
-            // A node's threads do not belong to the test, so they cannot record its issues.
+            // Record the issues in a child task, because a node's threads are not associated with the test.
             group.addTask { for await finding in findings { Issue.record("\(finding)") } }
             defer { sink.finish() }
             try await ReplayAuditSink.$report.withValue({ sink.yield($0) }) { try await function() }

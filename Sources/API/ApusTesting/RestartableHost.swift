@@ -19,7 +19,8 @@ final class RestartableHost: ActorService {
         var reply: @Sendable (Result<ActorReply, ActorError>) -> Void
         /// The request's token at the current host.
         var token: RequestToken?
-        /// The incarnation that last received the call. A crash during `submit` must not cause a second send.
+        /// The incarnation that last received the call. It prevents a duplicate send if the host crashes
+        /// during `submit`.
         var incarnation: Int?
         let fence = StreamFence()
     }
@@ -84,7 +85,7 @@ final class RestartableHost: ActorService {
     /// Crashes this incarnation when its store reaches the planned crash point.
     private func watch(_ instance: HostInstance) {
         instance.store.onCrash { [weak self] in
-            // Leave the writing thread, which belongs to the host that is about to be abandoned.
+            // Crash in a new task, because this thread belongs to the host that is about to be abandoned.
             Task.detached { self?.crash(instance.number) }
         }
     }
@@ -162,7 +163,8 @@ final class RestartableHost: ActorService {
     func recordRunningAttempts() async {
         let instance = instance
         instance.host.recordRunningAttempts()
-        // The first round trip follows the records, and the second follows the write of their batch.
+        // Wait for two round trips to the host: one until the records exist, and one until their batch is
+        // written.
         for _ in 0..<2 { _ = await activity(of: instance) }
     }
 

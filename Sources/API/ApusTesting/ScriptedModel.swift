@@ -24,7 +24,8 @@ public final class ScriptedModel: ChatModel {
             Reply(parts: [.reasoning(Reasoning(text: text))])
         }
 
-        /// A tool call. Pass `["value": …]` to a tool whose input is not a struct.
+        /// Returns a reply that calls a tool. If the tool's input is not a struct, pass `["value": …]` as the
+        /// arguments.
         public static func call(_ tool: String, _ arguments: RawJSON = [:]) -> Reply {
             Reply(parts: [.toolCall(ToolCall(id: "", name: tool, arguments: arguments.description))])
         }
@@ -59,7 +60,7 @@ public final class ScriptedModel: ChatModel {
     /// All requests that the model has received, including those that failed.
     public var requests: [ModelRequest] { state.withLock { $0.requests } }
 
-    /// Makes the next attempts throw after they have streamed some words.
+    /// Makes each of the next `times` attempts stream `words` words and then throw `error`.
     public func fail(with error: any Error, afterWords words: Int = 0, times: Int = 1) {
         state.withLock { $0.faults += Array(repeating: Fault(words: words, error: error), count: times) }
     }
@@ -67,8 +68,8 @@ public final class ScriptedModel: ChatModel {
     /// Makes the next attempt stream some words and then wait until it is cancelled, for example by a stop.
     public func stall(afterWords words: Int) { state.withLock { $0.faults.append(Fault(words: words)) } }
 
-    /// Streams the scripted reply, and reports one token for each message of the input and word of the
-    /// output.
+    /// Streams the scripted reply. The reported usage counts one token per input message and one per output
+    /// word.
     public func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
         let fault = state.withLock { state in
             state.requests.append(request)

@@ -217,7 +217,7 @@ final class SharedHosts: ActorService {
 
     private func handleResult(_ number: UInt64, _ result: Result<ActorReply, ActorError>, _ attempt: Int) {
         if case .failure(let error) = result, error.group == "node" {
-            // The actor has moved, or is about to.
+            // The actor has moved or is about to move, so resend the call to its new owner.
             Task.detached { [weak self] in
                 await Task.yield()
                 self?.send(number, replacing: attempt)

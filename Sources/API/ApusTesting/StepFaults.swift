@@ -55,7 +55,8 @@ final class StepFaults: Sendable {
         for sleeper in due { sleeper.wake.resume() }
     }
 
-    /// Called in the attempt of a step, before its effect.
+    /// Applies the delay and the failure that the test has injected for the current step. The host calls this
+    /// method before each attempt runs its closure.
     func beforeEffect(in incarnation: Int, at now: Timestamp) async throws {
         guard let path = StepAttempt.current?.step else { return }
         let name = path.split(separator: "/").last.map(String.init) ?? path

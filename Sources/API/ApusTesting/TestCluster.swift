@@ -71,7 +71,8 @@ public final class TestCluster<R: Registry>: Sendable {
         hosts.end()
     }
 
-    /// Stops the nodes immediately. Otherwise they stop when the test releases the cluster.
+    /// Stops the nodes immediately. If you do not call this method, they stop when the cluster is
+    /// deallocated.
     public func stop() async { await Self.end(client, gateway, hosts) }
 
     /// The current virtual time.
@@ -92,7 +93,8 @@ public final class TestCluster<R: Registry>: Sendable {
         hosts.owner(of: actor.address)
     }
 
-    /// Kills a node, whose actors move to the others. The last node cannot be killed.
+    /// Simulates a crash of a node, and moves its actors to the other nodes. Does nothing if it is the last
+    /// running node.
     public func kill(_ node: Int) { hosts.kill(node) }
 
     /// Restarts a killed node, which takes over a share of the actors.

@@ -82,7 +82,7 @@ public final class TestNode<R: Registry>: Sendable {
     /// The node's base URL, for tests that send HTTP requests.
     public var url: String { "http://127.0.0.1:\(gateway.port)" }
 
-    /// Stops the node immediately. Otherwise it stops when the test releases it.
+    /// Stops the node immediately. If you do not call this method, the node stops when it is deallocated.
     public func stop() async { await lifetime.end() }
 
     // MARK: Time
@@ -171,7 +171,8 @@ public final class TestNode<R: Registry>: Sendable {
     }
 }
 
-/// Stops a node and its clients when the test has released the `TestNode` of every deployed registry.
+/// Stops a node and its clients when the last `TestNode` that refers to the node is deallocated. Each
+/// `deploy(switchingTo:)` creates another `TestNode` for the same node.
 private final class NodeLifetime: Sendable {
     private let cleanups: Mutex<[@Sendable () async -> Void]>
 

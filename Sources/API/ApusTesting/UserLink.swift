@@ -71,7 +71,7 @@ final class UserLink: ActorService {
         if !isCurrent { cancel(attempt) }
     }
 
-    /// A channel that can be closed without closing the client's stream.
+    /// Returns a channel that forwards to `stream`. Closing the channel leaves the client's stream open.
     private static func relay(to stream: any ReplyStream) -> ReplyChannel {
         let channel = ReplyChannel(StreamStart(credit: 0, position: stream.attach { _ in }.position)) {
             stream.yield($0)

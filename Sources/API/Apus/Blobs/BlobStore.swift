@@ -16,7 +16,7 @@ public struct BlobStore: Sendable {
     /// Performs a request at an actor. A nil address selects the store's own actor.
     package typealias Transport = @Sendable (BlobRequest, ActorAddress?) async throws -> Payload
 
-    /// Whether the transport carries bytes, instead of only JSON.
+    /// Whether the transport supports binary payloads. If not, content is sent as Base64 in JSON.
     let isBinary: Bool
     let send: Transport
 
@@ -43,7 +43,8 @@ public struct BlobStore: Sendable {
             try await body(&writer)
             return try await writer.finish()
         } catch {
-            // A new task can abort even if this task is cancelled. If aborting fails, the upload expires.
+            // The abort runs in a new task, because this one may be cancelled. If it fails, the upload
+            // expires.
             if writer.part.end > 0 { Task { [send] in _ = try? await send(.abort(id: id), nil) } }
             throw error
         }
@@ -105,7 +106,7 @@ public struct BlobWriter: ~Copyable, Sendable {
         if store.isBinary { self.part.fingerprint = 0 }
     }
 
-    /// Appends bytes, and suspends while the actor stores the earlier ones.
+    /// Appends bytes to the blob. When the buffer is full, suspends until the actor has stored its content.
     public mutating func write(_ bytes: some Collection<UInt8>) async throws {
         let capacity = store.isBinary ? BlobWrite.binaryBytes : BlobWrite.textBytes
         var rest = bytes[...]

@@ -80,7 +80,8 @@ extension ActorHTTPRequest {
         throw invalid("ends before its closing boundary")
     }
 
-    /// Returns the offset after the next delimiter. One pass suffices, because only its first byte is a CR.
+    /// Returns the offset after the next delimiter. The search never backtracks, because a CR occurs only as
+    /// the first byte of the delimiter.
     private func end(of delimiter: [UInt8], from start: Int) -> Int? {
         var (offset, matched) = (start, 0)
         let (count, length) = (body.count, delimiter.count)

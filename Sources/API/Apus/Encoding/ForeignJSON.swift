@@ -29,8 +29,8 @@ package enum ForeignJSON {
     }()
 
     private static func date(unixTime number: Double) -> Date? {
-        // As seconds, 1e11 is in the year 5138; as milliseconds, it is in 1973. 31 December 9999 is a common
-        // stand-in for "never".
+        // Treat values below 1e11 as seconds: 1e11 seconds is in the year 5138, and 1e11 milliseconds is in
+        // 1973. Also accept 31 December 9999 in seconds, which services often use to mean "never".
         if abs(number) < 1e11 || (253_402_214_400...253_402_300_799).contains(number) {
             return Date(timeIntervalSince1970: number)
         }

@@ -16,11 +16,11 @@ struct ElementMatching {
 
         let (before, after) = (old.map(JSONContainer.init), new.map(JSONContainer.init))
         pairEqual({ before[$0]?["id"] }, { after[$0]?["id"] })
-        // An element whose identifier is gone was removed, however similar another element is.
+        // An old element whose `id` has no match was removed, so exclude it from the weaker rules.
         unmatchedOld = unmatchedOld.filter { before[$0]?["id"] == nil }
         let names = Set(before.flatMap { $0?.names ?? [] }).intersection(after.flatMap { $0?.names ?? [] })
             .sorted()
-        // The encoding of a new release may differ only by its added properties.
+        // Compare only the shared properties, because a new release may have added others.
         let shared = { (element: JSONContainer?) -> [UInt8]? in
             element?.names == nil ? nil : names.flatMap { (element?[$0] ?? []) + [0] }
         }

@@ -6,7 +6,7 @@ struct JSONContainer {
     private(set) var names: [String]?
     var values: [[UInt8]]
 
-    /// Returns nil for a scalar.
+    /// Parses the top level of a JSON object or array. Returns nil for any other value.
     init?(_ json: [UInt8]) {
         switch json.first {
         case UInt8(ascii: "{"):
@@ -20,7 +20,8 @@ struct JSONContainer {
         }
     }
 
-    /// A member of an object. Assigning to an array has no effect.
+    /// Accesses a member of an object. If the container is an array, reading returns nil and writing has no
+    /// effect.
     subscript(name: String) -> [UInt8]? {
         get { names?.firstIndex(of: name).map { values[$0] } }
         set {

@@ -7,7 +7,7 @@ package final class StateCoding: Sendable {
     /// A decoded state.
     struct Loaded<State> {
         var state: State
-        /// The type's own encoding of `state`; empty if it cannot be encoded.
+        /// The plain `Codable` encoding of `state`, or an empty array if encoding failed.
         var plain: [UInt8]
         var collections: EncodedCollections?
         var unread: UnreadValues?
@@ -120,7 +120,7 @@ package final class StateCoding: Sendable {
         var loaded = Loaded(state: try PayloadCoding.decodeWithPaths(State.self, from: json), plain: json)
         loaded.collections = EncodedCollections()
         do {
-            // Usually the type writes exactly the stored bytes, so nothing can be unread.
+            // If the re-encoded state equals the stored bytes, which is the usual case, no values are unread.
             guard let plain = try PayloadCoding.encode(loaded.state, unless: json, &loaded.collections) else {
                 return loaded
             }
@@ -145,8 +145,8 @@ package final class StateCoding: Sendable {
         return Int(String(decoding: digits, as: UTF8.self)) ?? .max
     }
 
-    // An undeclared rename leaves values under both names. Swapping the two members keeps the second value
-    // as an unread one.
+    // Converts stored JSON to the current property names. An undeclared rename can leave values under both
+    // names, so the members are swapped, which preserves the second value as an unread member.
     func withCurrentNames(_ stored: [UInt8]) -> [UInt8] {
         var json = stored
         if Self.version(of: stored) > 0 {
@@ -198,7 +198,8 @@ package final class StateCoding: Sendable {
 
     // MARK: Reporting
 
-    /// Returns true once for each unread path or other problem, so that the log mentions it once.
+    /// Returns whether this is the first report of an unread path or another problem, so that each is logged
+    /// only once.
     package func isFirstReport(of path: String) -> Bool {
         reportedPaths.withLock { $0.count < Self.reportedPathsMax && $0.insert(path).inserted }
     }

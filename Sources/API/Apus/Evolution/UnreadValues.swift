@@ -86,7 +86,8 @@ struct UnreadValues: Sendable {
         }
     }
 
-    /// Returns an object's identity, including its member names, because types can share an identifier.
+    /// Returns a key made of an object's `id` and its member names. The names distinguish objects of
+    /// different types that have the same `id`.
     private static func identity(of object: JSONContainer?) -> [UInt8]? {
         object?["id"].map { $0 + [0] + (object?.names ?? []).joined(separator: ",").utf8 }
     }

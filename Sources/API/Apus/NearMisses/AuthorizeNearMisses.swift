@@ -10,7 +10,7 @@ public protocol _AuthorizeNearMisses {
     associatedtype _AuthorizeExtra = NoAuthorization
     associatedtype _MutatingAuthorizeOutput = NoAuthorization
 
-    /// Warnings about the guards of protocols that refine ``DurableActor``.
+    /// Warnings about wrongly declared access checks in protocols that refine ``DurableActor``.
     var _ignoredGuards: [String] { get }
 
     /// Detects a `mutating` variant. A correct `authorize` also satisfies this requirement.

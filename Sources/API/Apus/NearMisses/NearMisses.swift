@@ -32,7 +32,8 @@ package enum NearMisses {
 
     // MARK: Hooks
 
-    /// A requirement whose default implementation hides a wrong signature.
+    /// A lifecycle hook of `DurableActor`. Because it has a default implementation, a method with the wrong
+    /// signature compiles but is never called.
     private struct Hook {
         var name: String
         /// The beginning of the `TypeMember.shape` of a correct implementation.
@@ -122,7 +123,8 @@ package enum NearMisses {
         return found
     }
 
-    /// Reports state changes that have another name, or that are declared on the kind instead of its state.
+    /// Reports `propertyChanges` and `stateMigrations` declarations that are misnamed, or that are declared
+    /// on the kind instead of its state.
     private static func stateSettings(of state: any DurableState.Type, _ members: [TypeMember]) -> [String] {
         let own = TypeMember.declared(in: String(reflecting: state))
         return [

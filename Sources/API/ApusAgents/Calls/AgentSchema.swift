@@ -12,7 +12,8 @@ enum AgentSchema: String {
     case repairs = "agent_repairs"
     /// The tasks that this actor has given to other actors, or received from them.
     case links = "agent_links"
-    /// The approvers and files of tool calls. Release 0.3 cannot write to `agent_calls` with more columns.
+    /// The approvers and files of tool calls. They have their own table, because release 0.3 could not write
+    /// to `agent_calls` if it had more columns.
     case details = "agent_details"
 
     /// A statement that returns one row if the tables exist.

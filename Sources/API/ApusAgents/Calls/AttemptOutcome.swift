@@ -22,6 +22,7 @@ struct AttemptCost: Codable, Sendable {
     var isFinal = false
 }
 
+/// The recorded cause of a failed model attempt, which determines whether and how the call is retried.
 struct AttemptFailureReason: Codable, Sendable {
     var code: ModelError.Code
     var message: String
@@ -34,10 +35,10 @@ struct AttemptFailureReason: Codable, Sendable {
     var isInterruption = false
     /// Whether another model is configured after the one that failed. It is recorded for the replay.
     var hasFallback: Bool?
-    /// Whether the status indicates that the provider objects to the content of the request.
+    /// Whether the HTTP status indicates that the provider rejected the content of the request.
     var blamesContent: Bool?
 
-    /// Whether the provider no longer accepts reasoning that it signed, usually after its prefix changed.
+    /// Whether the provider rejected its own signed reasoning, usually because earlier messages have changed.
     var blamesReasoning: Bool {
         blamesContent == true
             && ["signature", "thinking", "reasoning", "encrypted"].contains {
@@ -64,7 +65,7 @@ extension AttemptFailureReason {
     }
 }
 
-/// The failed attempts of one model call.
+/// Tracks the failed attempts of one model call, and selects the model and the delay for the next attempt.
 struct RetryState: Codable, Sendable {
     /// The maximum number of interrupted attempts. It limits the cost of a call that always crashes the
     /// process.
@@ -73,13 +74,16 @@ struct RetryState: Codable, Sendable {
     private var failures = 0
     private var interruptions = 0
 
-    /// The attempts that were followed by a changed request, which do not use up a retry.
+    /// The number of failed attempts after which the request or the model was changed. They do not count as
+    /// retries.
     private var redirections: Int?
     /// The index of the fallback model for the next attempt, or `nil` for the first model.
     private(set) var fallback: Int?
-    /// The failure of an earlier model in this round that a retry can overcome.
+    /// The last retryable failure among the models tried in this round. It allows a retry even if the last
+    /// fallback model fails permanently.
     private var transient: AttemptFailureReason?
-    /// The reason why the last output was invalid, which the next request tells the model.
+    /// The reason why the last output was invalid. The next request includes it, so that the model can
+    /// correct its output.
     private(set) var correction: String?
     /// Whether requests omit signed reasoning, because the provider has rejected it.
     var omitsReasoning: Bool?

@@ -134,8 +134,8 @@ private final class CancellationFlag: Sendable {
 extension Workflow {
     private static var modelStep: String { "model" }
 
-    /// Waits for the limit before the turn that counts an attempt, because hibernation after that turn would
-    /// lose the request.
+    /// Waits for capacity under the step limit. Call it before the turn that counts an attempt, because
+    /// hibernating after that turn would lose the in-memory request.
     func reserveModelCall(_ options: ModelOptions, before turn: String) async throws {
         try await reserve(options.limit, forStep: Self.modelStep, after: turn)
     }

@@ -6,7 +6,8 @@ extension ModelRequest {
     static let fileBytesMax: Int = 20 << 20
     static let filesMax: Int = 100
 
-    /// Loads the newest files that fit into one request. A provider replaces each other file with a note.
+    /// Loads as many files as fit into one request, newest first. The model receives a placeholder note for
+    /// each remaining file.
     mutating func loadFiles(in step: StepAttempt) async throws {
         let files = messages.flatMap(\.files)
         var occurrences = Dictionary(files.map { ($0.id, 1) }, uniquingKeysWith: +)
@@ -27,6 +28,6 @@ extension ModelRequest {
 }
 
 extension Blob {
-    /// The size of a text that costs about as many tokens. An image costs roughly 1,600 tokens.
+    /// The file's estimated token cost, expressed as bytes of text. An image costs roughly 1,600 tokens.
     var textEquivalentBytes: Int { min(max(0, size), contentType.hasPrefix("text/") ? 1 << 20 : 6_400) }
 }

@@ -117,7 +117,7 @@ struct UsageLedger {
         return .granted(budget: granted)
     }
 
-    /// Replaces a grant with the usage of its holder. Does nothing if the grant is already settled.
+    /// Releases a grant and charges the actual usage instead. Does nothing if the grant is already settled.
     func settle(grant id: String, _ usage: Usage) throws {
         guard try grant(id) != nil else { return }
         try charge(usage, to: Self.scope(ofGrant: id))
@@ -156,8 +156,8 @@ struct UsageLedger {
 
     /// Counts an attempt that is about to be sent, unless a budget is exhausted.
     ///
-    /// If the caller `runsTools`, the last step that the budgets allow asks for an answer instead of a call.
-    /// A budget of one step is exempt, because its tools could otherwise never run.
+    /// If `runsTools` is true, tools are disabled for the last step that the budgets allow, so that the model
+    /// must answer. A budget of one step is exempt, because its tools could otherwise never run.
     func admit(
         _ request: inout ModelRequest, in scope: String, isRetry: Bool, runsTools: Bool
     ) throws -> Admission {

@@ -43,7 +43,7 @@ extension Workflow {
         let schema = TypedSchema(output)
         try await reject(schema.problem, unlessRecorded: "\(name)-budget")
         let loop = ToolLoop(model: model, tools: tools, budget: budget, options: options) {
-            // A replay decodes recorded responses too, so the loop checks the finish reason.
+            // Ignore the finish reason, because replays also run this closure. The loop checks it.
             try ModelResponse(message: $0.message, finishReason: .stop).output(schema)
         }
         let request = ModelRequest(system: system, messages: messages, outputSchema: schema.json)
@@ -80,7 +80,7 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
             ) { response in
                 if response.isPaused == true { return response }
                 let hasCalls = !response.message.toolCalls.isEmpty
-                // Partial text is returned with its finish reason.
+                // Incomplete plain text is not an error; the caller receives it with its finish reason.
                 if let failure = response.failure,
                     hasCalls ? response.finishReason != .length : isTyped || response.message.text.isEmpty
                 {

@@ -32,7 +32,7 @@ extension Workflow {
         }
     }
 
-    /// Throws for an incomplete schema, unless earlier code has already passed this point.
+    /// Throws if there is a schema `problem`, unless the history already contains the operation `name`.
     func reject(_ problem: String?, unlessRecorded name: String) async throws {
         guard let problem, try await remainingOperations()[name] == nil else { return }
         throw InvalidTools(description: problem)

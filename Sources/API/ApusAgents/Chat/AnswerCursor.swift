@@ -62,7 +62,7 @@ struct AnswerCursor {
         }
     }
 
-    /// Returns the events that turn the shown parts into the stored parts.
+    /// Returns the events that bring the reader from the parts already sent to the stored parts.
     mutating func reconcile(with stored: [Exchange.Part]) -> [AnswerEvent] {
         var events = isPrefix(of: stored) ? [] : reset()
         if !stored.isEmpty { events += start() }

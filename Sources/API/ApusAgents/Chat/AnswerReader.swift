@@ -53,7 +53,7 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
         try await output([.start(id: exchange.id)])
         var hasStreamEnded = false
         while true {
-            // A regenerated answer has the same ID, but another number.
+            // Look the exchange up by number, because a regenerated answer reuses the ID.
             let current = try await exchanges(ExchangeRow.query(where: "number = \(exchange.number)")).first
             guard var row = current, row.promptID == exchange.promptID else {
                 throw ActorError("unknown_message", "the chat has no prompt \"\(exchange.id)\"")

@@ -88,8 +88,9 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
         }
     }
 
-    /// Makes one attempt and runs the resulting calls.
-    /// - Returns: `.done` with the calls if they include a workflow tool, or without calls at the end.
+    /// Makes one model attempt and runs the resulting tool calls.
+    /// - Returns: `.again` to continue, `.done([])` if the answer is finished, or `.done` with the pending
+    ///   calls if they include a workflow tool, in which case the caller runs them.
     private func step(
         _ toolbox: Toolbox<Definition>, _ progress: inout CallProgress, _ workflow: inout Workflow<Definition>
     ) async throws -> LoopStep<[PendingCall]> {
@@ -123,7 +124,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                     progress.rejectedTokens = tokens
                     return .again
                 }
-                // A fallback model's objection is no reason to remove messages that the first model accepts.
+                // Do not remove messages that only a fallback model rejects.
                 if reason.blamesContent == true || reason.code == .contextTooLong, !reason.isRetryable,
                     progress.retries.fallback == nil || reason.blamesReasoning && repair == nil
                 {
@@ -153,13 +154,13 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             observer: { try await writer.write($0, in: $1) },
             accept: { response in
                 let response = toolbox.screened(response)
-                // After tool results, a model may have nothing to add.
+                // Only the first response must have content. After tool results, an empty response is valid.
                 if key.position == 1, response.finishReason.isNormal, response.message.toolCalls.isEmpty,
                     response.message.text.allSatisfy(\.isWhitespace)
                 {
                     throw ModelError(.invalidResponse, "the response is empty")
                 }
-                // Calls that the output limit cut get error results, so that the model can try again.
+                // Calls truncated by the output limit get error results, so that the model can try again.
                 let continues = response.finishReason.isNormal || response.finishReason == .length
                 let treatments = response.message.toolCalls.prefix(continues ? Self.callsMax : 0).map {
                     Reply.Treatment(
@@ -220,7 +221,8 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 return text
             },
             commit: { [self] turn, text in
-                // The summary may describe a message that the user has deleted in the meantime.
+                // Discard the summary if a message was deleted in the meantime, because it may describe that
+                // message.
                 guard try Transcript(db: turn.db).deletedCount() == deletedAtPlan.withLock({ $0 }) else {
                     return
                 }

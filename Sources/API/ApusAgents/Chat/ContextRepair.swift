@@ -3,10 +3,12 @@ import ApusModels
 
 /// A reduction of a conversation that the provider has rejected. It is stored once the provider accepts it.
 struct ContextRepair: Codable, Sendable {
-    /// With `position`, the step that was rejected. Earlier messages lose their provider-specific data.
+    /// The exchange of the rejected step, which `position` identifies within it. Provider-specific data is
+    /// removed from all messages before that step.
     var exchange: Int
     var position: Int
-    /// The first of the messages before `exchange` that are omitted. Exchange 0 also omits the summary.
+    /// The first message to omit. All messages from there until the start of `exchange` are omitted. If it is
+    /// in exchange 0, the summary is omitted too.
     var omitsFrom: MessageKey
 
     /// Returns the reductions to try after a rejection, from the smallest to the largest.
@@ -20,8 +22,9 @@ struct ContextRepair: Codable, Sendable {
         let lastAnswer =
             try db.first(ExchangeRow.self, ExchangeRow.query(where: condition))?.step ?? .start(of: 0)
         let accepted = lastAnswer.exchange
-        // After the first step, the provider has accepted the history. A conversation that is merely too long
-        // loses its history only after the user has seen that error.
+        // Earlier exchanges can be the cause only in the first step, because later steps imply that the
+        // provider accepted them. If the context is only too long, omit them only after the user has seen
+        // that error once.
         let suspectsHistory =
             step.position == 1 && (reason.code != .contextTooLong || accepted < step.exchange - 1)
         var starts: [MessageKey] =
@@ -55,7 +58,8 @@ struct ContextFilter {
         let condition: SQL =
             "number >= \(first) AND status IN ('stopped', 'failed') AND \(ExchangeRow.isNotDeleted)"
         for row in try db.query(ExchangeRow.self, ExchangeRow.query(where: condition)) {
-            // The description of `ModelCallFailed` is the only record of the cause that all releases store.
+            // Parse the cause from the description of `ModelCallFailed`, the only form that all releases
+            // store.
             let cause = row.error?.prefix { $0 != ":" } ?? ""
             if row.finishReason == .contentFilter || cause.hasSuffix("(invalidRequest)")
                 || cause.hasSuffix("(contextTooLong)")
@@ -81,7 +85,8 @@ struct ContextFilter {
             if key.position >= omissions[key.exchange] ?? .max
                 || repairs.contains(where: { $0.omitsFrom <= key && key.exchange < $0.exchange })
             {
-                // The model must not repeat effects that it can no longer see.
+                // Leave a note about the omitted calls that succeeded, so that the model does not repeat
+                // them.
                 let names = stored.calls.filter { $0.row.state == .succeeded }.map(\.call.name).joined(
                     separator: ", ")
                 let note = "[These tools ran successfully, but their results were removed: \(names).]"

@@ -6,7 +6,8 @@ import ApusModels
 /// The first version is part of the system prompt. Later versions are messages, because a changed system
 /// prompt would invalidate the provider's signed reasoning.
 struct ContextVersion: Decodable {
-    /// The size of the outdated versions above which the system prompt is replaced instead.
+    /// The maximum total size of the stored versions. Above it, they are deleted and the current text moves
+    /// into the system prompt.
     private static let outdatedBytesMax: Int = 32 << 10
 
     var exchange: Int

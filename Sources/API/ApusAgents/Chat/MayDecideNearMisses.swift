@@ -1,13 +1,15 @@
 import Apus
 import ApusModels
 
-/// Detects methods that resemble ``ChatAgent``'s `mayDecide`. Do not use this protocol.
+/// Detects `mayDecide` methods of a ``ChatAgent`` that have the wrong signature. Do not use this protocol.
 ///
-/// An optimized build removes a method that satisfies no requirement, so each likely mistake is one here.
+/// Each likely mistake is declared as a requirement, because an optimized build would otherwise remove the
+/// unused method before it could be detected.
 public protocol _MayDecideNearMisses {
     associatedtype _DecideMiss = NoAuthorization
 
-    /// Detects a form without a result. Inference cannot tell it from the correct form, so it is called.
+    /// Matches a `mayDecide` without a result. Type inference cannot detect this mistake, so the chat calls
+    /// the method and treats an error as a rejection.
     @_disfavoredOverload
     func mayDecide(on: ToolUse, caller: RequestContext?) async throws
     func mayDecide(on: ToolUse, caller: Caller?) async throws -> _DecideMiss

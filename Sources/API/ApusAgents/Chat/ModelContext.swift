@@ -39,7 +39,8 @@ struct ModelContext {
     private static let excerptBytesMin = 256
 
     private let summary: Summary?
-    /// The current prompt, if the summary covers it. The model always receives its exact words.
+    /// The current prompt, if it has been summarized. The model always receives the current prompt verbatim
+    /// as well.
     private let coveredPrompt: StoredMessage?
     private var recent: [StoredMessage]
 
@@ -67,7 +68,8 @@ struct ModelContext {
             ? try transcript.message(MessageKey(exchange: exchange, position: 0)) : nil
     }
 
-    /// Whether a message has provider-specific data, which can be bound to everything before it.
+    /// Whether any message contains provider-specific data, such as signed reasoning, which can become
+    /// invalid if earlier content changes.
     var hasProviderData: Bool {
         // Only the built-in protocols count. A custom model expects the current context in the system prompt.
         let protocols: Set<String?> = ["anthropic", "openai", "openai-output", "openai-responses"]
@@ -80,7 +82,8 @@ struct ModelContext {
         }
     }
 
-    /// Shortens tool results, which a summary cannot do for the last message.
+    /// Truncates the tool results of the last message, which is never summarized, if the context exceeds
+    /// `tokensMax`.
     mutating func clipResults(toFit tokensMax: Int) {
         guard tokens > tokensMax, let last = recent.indices.last else { return }
         let limit = max(Self.excerptBytesMin, 4 * tokensMax / max(1, recent[last].calls.count))
@@ -89,13 +92,15 @@ struct ModelContext {
         }
     }
 
-    /// Returns the messages, with each update before the first step that received it.
+    /// Returns the messages for the model. Each context update is inserted before the first step that
+    /// received it.
     func messages(with updates: ArraySlice<ContextVersion> = []) -> [ChatMessage] {
         let introduction = summary.map {
             [ChatMessage.user("Summary of the earlier conversation:\n\($0.text)")]
         }
         var (messages, updates) = ((introduction ?? []) + (coveredPrompt?.modelMessages ?? []), updates)
-        // A separate user message would end the model's turn in the middle of its tool calls.
+        // Append the update to the last tool result if there is one, because a separate user message would
+        // end the model's turn.
         func add(_ update: ContextVersion) {
             guard var results = messages.last?.toolResults, !results.isEmpty else {
                 return messages.insert(

@@ -23,9 +23,10 @@ struct CallProgress: Codable, Sendable {
     var skipsCompaction = false
     /// The size of the last context that the provider rejected as too long.
     var rejectedTokens = Int.max
-    /// The rejection of the last request, for which the next plan finds a smaller conversation.
+    /// The reason why the provider rejected the last request. If set, the next plan tries a reduced
+    /// conversation.
     var rejection: AttemptFailureReason?
-    /// The reduction that is being tried.
+    /// The reduction of the conversation that the current attempt uses, if any.
     var repair: ContextRepair?
 
     /// Handles a context that the provider rejected as too long, and returns whether to try a shorter one.
@@ -37,7 +38,8 @@ struct CallProgress: Codable, Sendable {
     }
 }
 
-/// Decides from the transcript what an answer does next.
+/// Determines an answer's next action from the transcript. `AnswerRun` calls it in a turn before each model
+/// call.
 struct StepPlanner: Sendable {
     enum Plan: Codable, Sendable {
         /// The answer is finished.

@@ -28,12 +28,13 @@ struct Transcript {
                 (SELECT min(number) FROM agent_exchanges WHERE status IN ('queued', 'running'))
             ORDER BY position DESC LIMIT 1
             """
-        // The row of a sub-agent's call keeps its state after the call that waits for it has failed.
+        // Check the visible state, because a sub-agent's row still awaits approval after its parent call has
+        // failed.
         let uses = try db.first(MessageKey.self, query).flatMap(message)?.visibleParts.toolUses ?? []
         return uses.contains { $0.state == .awaitingApproval }
     }
 
-    /// Whether the latest answer that ended without a stop has failed.
+    /// Returns whether the most recent finished answer failed, ignoring stopped and deleted answers.
     func hasFailedAnswer() throws -> Bool {
         let query: SQL = """
             SELECT status FROM agent_exchanges WHERE status IN ('completed', 'failed')

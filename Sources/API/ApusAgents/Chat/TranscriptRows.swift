@@ -40,6 +40,7 @@ extension CallKey {
     }
 }
 
+/// A row of `agent_exchanges`, which stores the status of one prompt and its answer.
 struct ExchangeRow: Decodable, Sendable {
     var number: Int
     var id: String
@@ -58,8 +59,8 @@ struct ExchangeRow: Decodable, Sendable {
         "SELECT * FROM agent_exchanges WHERE \(condition)"
     }
 
-    /// A deleted exchange keeps its row, so that its number is not reused. Its ID becomes
-    /// `ID~NUMBER-answer`, which no prompt can have.
+    /// The SQL condition that excludes deleted exchanges. A deleted exchange keeps its row, so that its
+    /// number is not reused. Its ID becomes `ID~NUMBER-answer`, which is not a valid prompt ID.
     static var isNotDeleted: SQL { "id NOT GLOB '*-answer'" }
 
     /// The ID of the prompt, even if the exchange is deleted.
@@ -75,6 +76,7 @@ struct ExchangeRow: Decodable, Sendable {
     }
 }
 
+/// A row of `agent_calls`, which stores the state and result of one tool call.
 struct CallRow: Decodable, Sendable {
     var exchange: Int
     var position: Int

@@ -118,7 +118,8 @@ extension Turn where Definition: ChatAgent {
             """)
         let time = try db.first(String.self, "SELECT \(AgentSchema.now)")
         try CallDetails(decidedBy: person, decidedAt: time).store(for: key, in: db)
-        // A sub-agent can finish before its caller records the decision.
+        // Notify readers only if the step is in progress: a sub-agent can finish before this decision is
+        // recorded.
         if try Transcript(db: db).isInProgress(key.message) { try noteChange(of: key.message) }
         audit("\(approval.approved ? "approve" : "deny") tool \(use.name) \(use.id)", by: person)
         guard use.parentID == nil else { return }
@@ -134,7 +135,8 @@ extension Turn where Definition: ChatAgent {
         return (key, use)
     }
 
-    /// Returns the message of a prompt. A client can forge the description of a file, so it is looked up.
+    /// Returns the user message for a prompt. File metadata is read from storage, because a client could
+    /// forge it.
     private func message(of prompt: Prompt) throws -> ChatMessage {
         let files = try (prompt.files ?? []).prefix(ModelRequest.filesMax + 1).map { try blobs.get($0.id) }
         guard files.count <= ModelRequest.filesMax,
@@ -202,7 +204,7 @@ extension QueueOf: CleanupHook where Body == ChatSignal {
         return try Transcript(db: db).awaitsApproval()
     }
 
-    /// Ends the answers of a cancelled chat, so that it asks for no approval.
+    /// Fails the unfinished answers when the run is cancelled, so that no approval request remains open.
     package func cleanUp<Definition>(_ turn: inout Turn<Definition>) throws {
         guard try AgentSchema.chat.exists(in: turn.db) else { return }
         for row in try Transcript(db: turn.db).unfinished() {
@@ -213,7 +215,8 @@ extension QueueOf: CleanupHook where Body == ChatSignal {
 }
 
 extension Turn {
-    /// Updates the reasons for which operators find the chat.
+    /// Reports whether the chat needs an operator's attention because of a pending approval or a failed
+    /// answer.
     mutating func reportAttention() throws {
         var reasons: Set<AttentionReason> = []
         if try Transcript(db: db).awaitsApproval() { reasons.insert(.approval) }

@@ -52,10 +52,10 @@ extension Workflow where Definition: ChatAgent {
     }
 }
 
-/// Takes messages from a chat's queues and starts answers.
+/// Receives messages from a chat's queues and starts answers.
 ///
-/// Each submitted prompt has a signal in the queue. Any signal starts the oldest waiting answer, so signals
-/// that an earlier answer no longer needed are consumed too.
+/// Submitting a prompt adds a signal to the queue. The loop responds to any signal by starting the oldest
+/// waiting answer, so it also drains the signals that earlier answers left unconsumed.
 private struct ChatLoop<Definition: ChatAgent>: Sendable {
     let planner: StepPlanner
     let model: any ChatModel
@@ -99,7 +99,7 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
         let number: Int? = try await workflow.turn("begin") { turn in
             guard let number = try Transcript(db: turn.db).unfinished().first?.number else { return nil }
             try turn.db.execute("UPDATE agent_exchanges SET status = 'running' WHERE number = \(number)")
-            // No tool is running, so any remaining grant has lost its call.
+            // No tool is running, so any remaining budget grant is orphaned.
             try turn.releaseGrants()
             let (ledger, root) = (UsageLedger(db: turn.db), UsageLedger.rootScope)
             try ledger.open(root, parent: nil, budget: options.totalBudget)
@@ -119,6 +119,7 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
 }
 
 extension Prompt {
-    /// Returns the ID of a prompt in the queue `prompts`. A restarted run must recognize the prompt by it.
+    /// Returns the prompt's ID, or derives one from its sequence number in the `prompts` queue. The ID must
+    /// be stable, so that a restarted run recognizes the prompt.
     func id(inMessage number: some BinaryInteger) -> String { id ?? "message-\(number)" }
 }

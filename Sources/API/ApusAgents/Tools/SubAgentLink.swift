@@ -1,6 +1,7 @@
 import Apus
 
-/// A task that this actor has given to a chat in another actor. Its ID is that of the grant and the prompt.
+/// A task that this actor has delegated to a chat in another actor. The link, its budget grant and the
+/// sub-agent's prompt share one ID.
 struct SubAgentLink: Codable, Sendable {
     struct Row: Decodable, Sendable { var link: SubAgentLink }
 
@@ -23,7 +24,7 @@ struct SubAgentLink: Codable, Sendable {
 /// It is the `output` of an additional row of `agent_calls`, which no model receives.
 struct RelayedCall: Codable, Sendable {
     var link: String
-    /// The place of the call that waits for the sub-agent.
+    /// The index of the parent tool call, which waits for the sub-agent, within its message.
     var parentPlace: Int
     var use: ToolUse
 }
@@ -43,7 +44,7 @@ extension Turn {
         if try SubAgentLink.load(id, from: db) != nil { start(.poll(id: id, stops: true)) }
     }
 
-    /// Frees the grants of one call, or of all answers.
+    /// Releases the budget grants of `call`, or those of all answers if `call` is nil.
     mutating func releaseGrants(of call: CallKey? = nil) throws {
         for id in try UsageLedger(db: db).grantsOfAnswers()
         where try call == nil || SubAgentLink.load(id, from: db)?.call == call {
@@ -64,7 +65,8 @@ extension Turn {
         if let id = try db.first(String.self, query) { start(.notify(id: id)) }
     }
 
-    /// Performs a request after this turn. A schedule is durable without being part of the run's history.
+    /// Schedules a request to run after this turn. A schedule is used because it is durable but adds nothing
+    /// to the run's history.
     mutating func start(_ request: SubAgentRequest, after delay: Duration = .zero) {
         guard
             DeclarationTable<Definition.Actions>.shared.members.contains(where: {

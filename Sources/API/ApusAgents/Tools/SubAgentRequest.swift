@@ -3,13 +3,13 @@ import ApusBase
 
 /// The input of the action through which a chat and its sub-agents coordinate. Clients cannot call it.
 enum SubAgentRequest: Codable, Sendable, InternalMessage {
-    /// In the caller: fetches and stores the sub-agent's status.
+    /// Makes the parent chat fetch and store the sub-agent's status.
     case poll(id: String, stops: Bool, failures: Int = 0)
-    /// In the sub-agent: asks the caller to poll.
+    /// Makes the sub-agent ask its parent chat to poll.
     case notify(id: String, failures: Int = 0)
-    /// In the sub-agent: remembers the caller, and returns the status.
+    /// Makes the sub-agent store its parent's address and return its own status.
     case status(id: String, caller: String, stops: Bool)
-    /// In the sub-agent: applies the decision of a user, whose request context is encoded.
+    /// Makes the sub-agent apply a user's decision. `user` is the encoded `RequestContext`.
     case decide(approval: Approval, user: [UInt8]?)
 
     struct Status: Codable, Sendable {
@@ -19,7 +19,8 @@ enum SubAgentRequest: Codable, Sendable, InternalMessage {
     }
 
     static let action: String = "chat-sub-agent"
-    /// With doubling delays, the retries last about three days.
+    /// The maximum number of retries of a request. The delay doubles each time, so they span about three
+    /// days.
     fileprivate static let failuresMax: Int = 18
 
     var call: ActionCall<Status> { ActionCall(Self.action, self) }
@@ -111,7 +112,7 @@ extension Turn where Definition: ChatAgent {
         for schema in [AgentSchema.chat, .links] { try schema.create(in: db) }
         try db.execute("INSERT OR IGNORE INTO agent_callers VALUES (\(id), \(caller))")
         if stops {
-            // The prompt may not have arrived yet.
+            // Mark the prompt as stopped in advance, in case it has not arrived yet.
             try withdraw(id)
             try stopAnswers(id: id)
         }

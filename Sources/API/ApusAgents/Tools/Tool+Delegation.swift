@@ -46,7 +46,8 @@ extension Tool {
     }
 }
 
-/// The exchange with a sub-agent that is another actor. The ID of the grant is also the ID of the prompt.
+/// Starts and stops the task of a sub-agent in another actor. The budget grant and the sub-agent's prompt
+/// share one ID.
 private struct Delegation<Definition: DurableActor, R: Registry, Other: ChatAgent>: Sendable
 where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
     /// The timeout of each request that stops a sub-agent, which may be parked or busy with other prompts.

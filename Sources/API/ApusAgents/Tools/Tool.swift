@@ -22,7 +22,8 @@ public struct Tool<Definition: DurableActor>: Sendable {
 
     let content: Content
 
-    /// Returns a tool set or MCP server whose tools are omitted from an answer if their listing fails.
+    /// Returns an optional version of a tool set or MCP server. If listing its tools fails, the answer
+    /// continues without them.
     public func optional() -> Tool {
         guard case .set(let name, let list) = content else { return self }
         return Tool(

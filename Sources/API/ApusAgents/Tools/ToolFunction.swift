@@ -7,7 +7,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// The kinds of tools that run as workflows. None can replay the history of another.
+/// The kinds of tools that run as workflows. A history that one kind recorded cannot be replayed by another.
 enum WorkflowToolKind: String, Codable, Sendable { case workflow, localAgent, remoteAgent }
 
 /// A type-erased tool.
@@ -26,11 +26,13 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
     var isAgent: Bool = false
     /// The reason why the schema is incomplete, if it is.
     var problem: String?
-    /// Rejects the arguments of a new call if a person could read them differently than the tool.
+    /// Validates the arguments of a new call. It rejects ambiguous JSON, which an approver and the tool could
+    /// interpret differently.
     var validate: @Sendable (String) throws -> Void = {
         if RawJSON(parsing: $0)?.isAmbiguous == true { throw SchemaMismatch.ambiguous }
     }
-    /// Decodes the arguments. A step or turn execution stores its own result; a workflow execution does not.
+    /// Decodes the arguments and returns the closure that runs the call. For step and turn tools, that
+    /// closure also stores the result.
     let bind: @Sendable (ToolCall) throws -> Execution
     /// Runs after a call has failed or was stopped; `nil` unless the tool delegates to another actor.
     var endDelegation:

@@ -28,7 +28,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
                 do { remaining += try await list(step, &workflow).reversed() } catch var failure
                     as StepFailure
                 {
-                    // The set was optional when this answer began.
+                    // If the history continues past this failure, the set was optional when the answer began.
                     if name == "tools", recorded["answer"] != nil { continue }
                     failure.message = "cannot list the tools of \"\(setName)\": \(failure.message)"
                     throw failure
@@ -63,8 +63,8 @@ struct Toolbox<Definition: DurableActor>: Sendable {
     /// The reason why the schema of a tool is incomplete, if there is such a tool.
     var problem: String? { definitions.compactMap { functions[$0.name]?.problem }.first }
 
-    /// Marks the calls that no version of the code may run: those of a response that did not end normally,
-    /// and those that skip their approval because their arguments are invalid.
+    /// Marks unsafe tool calls as truncated, so that they cannot run even after a deploy. A call is unsafe if
+    /// its response ended abnormally, or if its invalid arguments would bypass approval.
     func screened(_ response: ModelResponse) -> ModelResponse {
         var response = response
         for case (let index, .toolCall(var call)) in response.message.parts.enumerated() {
@@ -163,7 +163,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         return try await fail(message, site, since: start, in: &workflow)
     }
 
-    /// Whether the recorded operations of a scope can be those of the tool's current kind.
+    /// Returns whether the recorded operations of a call are compatible with the tool's current kind.
     private func matches(_ call: ToolCall, _ recorded: [String: RemovedOperation]) -> Bool {
         recorded["tool-changed"] == nil && [nil, functions[call.name]?.operation].contains(recorded["tool"])
     }
@@ -178,7 +178,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             _ = try site.store(&turn, .changed)
             if let key = site.key { try turn.releaseGrants(of: key) }
         }
-        // The code of the call's compensations no longer exists.
+        // Discard the call's compensations, because their code no longer exists.
         if recorded["call"] != nil { try await workflow.rollbackCheckpoint("tool-changed-final") }
         return nil
     }

@@ -63,7 +63,8 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
                 && stored?.files.count == files.count
             prompt.files = isRepeated ? stored?.files : try files.map { try turn.blob(of: $0) }
             if let known {
-                // After an edit that changes nothing, `useChat` has still dropped the later messages.
+                // Treat an unchanged edit as a regeneration, because `useChat` has dropped the later
+                // messages.
                 if regenerates || prompt.replacing != nil, stored?.text == prompt.content,
                     stored?.files == prompt.files
                 {
@@ -80,8 +81,8 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
             try await reader.exchange(id: id), overtakes: prompt.whenBusy == nil && !staysOpenForApproval)
     }
 
-    /// Stops each earlier answer once it waits for approval, because `useChat` can decide only in its last
-    /// message.
+    /// Stops each earlier answer as soon as it waits for approval. `useChat` can approve calls only in its
+    /// last message, so such an answer would block the new prompt.
     private func overtakeApprovals(before row: ExchangeRow) async throws {
         for earlier in try await reader.exchanges(ExchangeRow.unfinished) where earlier.number < row.number {
             try await reader.follow(earlier, endsAtPause: true) { _ in }

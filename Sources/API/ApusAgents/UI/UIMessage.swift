@@ -118,7 +118,8 @@ extension Turn where Definition: ChatAgent {
 }
 
 extension ToolUse {
-    /// The arguments as a structure, or as text if `JSON.parse` would show an approver other values.
+    /// The arguments as a JSON object or array. They are returned as a string if `JSON.parse` could alter
+    /// them, so that an approver sees the values that the tool receives.
     var uiInput: RawJSON {
         guard let json = Self.structure(in: arguments), !json.isAmbiguous,
             state != .awaitingApproval || !Self.hasLongNumber(json)

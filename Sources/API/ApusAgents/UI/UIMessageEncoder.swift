@@ -18,7 +18,7 @@ struct UIMessageEncoder {
             defer { isInStep = true }
             return closeStep() + [["type": "start-step"]]
         case .stepReset:
-            // The client drops its open parts too, so they must not be ended.
+            // The client discards its open parts on a reset, so no end chunk may be sent for them.
             openPart = nil
             return [["type": "reset-step"]]
         case .text(let delta): return append(delta, to: "text")
@@ -50,7 +50,7 @@ struct UIMessageEncoder {
                 chunks.append(["type": "tool-approval-request", "toolCallId": id, "approvalId": id])
             }
         } else if use.state == .running {
-            // Removes the approval request from the display of other readers.
+            // Resending the input removes the approval request from other clients' displays.
             chunks.append(input)
         }
         switch use.state {

@@ -35,9 +35,10 @@ public final class MCPClient: Sendable {
         connect = { _ in MCPConnection(MCPHTTPTransport(url: url), headers: headers) }
     }
 
-    /// Creates a client whose credentials depend on the calling actor, or expire.
+    /// Creates a client that obtains its credentials for each request. Use it if the credentials expire or
+    /// depend on the calling actor.
     /// - Parameter url: The server's MCP endpoint.
-    /// - Parameter credentials: Returns the headers for a request. They are never stored durably.
+    /// - Parameter credentials: Returns the headers for a request. The headers are never stored durably.
     public init(
         _ url: String, credentials: @escaping @Sendable (CredentialRequest) async throws -> [String: String]
     ) {

@@ -107,7 +107,8 @@ final class MCPConnection: Sendable {
         ]
         let (reply, sessionID): ([String: RawJSON], String?)
         do { (reply, sessionID) = try await transport.exchange(message, headers: headers) } catch {
-            // Only stateless HTTP treats a closed connection as a cancellation.
+            // Cancel explicitly, except over stateless HTTP, where closing the connection cancels the
+            // request.
             if session != nil, session != .stateless || process != nil,
                 Task.isCancelled || error is HTTPCallError
             {

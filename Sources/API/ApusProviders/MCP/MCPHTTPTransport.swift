@@ -31,7 +31,8 @@ struct MCPHTTPTransport: MCPTransport {
         try await open(message, headers).discardRemainder()
     }
 
-    /// Reads an event stream up to a response, and reconnects if the stream ends after an event with an ID.
+    /// Reads an event stream until the response to request `id` arrives. If the stream ends early, reconnects
+    /// from the last event ID.
     private func follow(
         _ first: HTTPStream, to id: RawJSON?, _ headers: [String: String]
     ) async throws -> [String: RawJSON] {
@@ -75,7 +76,8 @@ struct MCPHTTPTransport: MCPTransport {
         return nil
     }
 
-    /// Posts a message or, without one, requests the rest of a stream.
+    /// Sends `message` in a POST request. If `message` is `nil`, sends a GET request that resumes an event
+    /// stream.
     private func open(_ message: RawJSON?, _ headers: [String: String]) async throws -> HTTPStream {
         var call = HTTPCall(
             message == nil ? "GET" : "POST", url, headers: headers, body: message?.bytes ?? [])

@@ -17,7 +17,8 @@ final class MCPProcess: MCPTransport {
     private typealias Waiter = AsyncStream<[String: RawJSON]>.Continuation
 
     private static let lineBytesMax: Int = 16 << 20
-    /// The variables that a server inherits. The others can contain the node's secrets.
+    /// The environment variables that the server inherits. All others are withheld, because they can contain
+    /// the node's secrets.
     private static let inherited: [String] = ["PATH", "HOME", "USER", "LANG", "TMPDIR"]
 
     private let name: String
@@ -64,7 +65,7 @@ final class MCPProcess: MCPTransport {
 
     func post(_ message: RawJSON, headers: [String: String]) {
         writer.async {
-            // Valid JSON has line breaks only between its tokens.
+            // Removing line breaks is safe, because valid JSON has them only between tokens.
             var rest = (message.bytes.filter { $0 != 0x0A && $0 != 0x0D } + [0x0A])[...]
             while !rest.isEmpty {
                 let piece = Array(rest.prefix(64 << 10))
@@ -83,7 +84,7 @@ final class MCPProcess: MCPTransport {
             for byte in buffer.prefix(max(0, count)) {
                 line.append(byte)
                 guard byte == 0x0A else { continue }
-                // Some servers also print log lines.
+                // Ignore lines that are not JSON, because some servers also print log messages.
                 let message = RawJSON(bytes: line)?.fields ?? [:]
                 line = []
                 if let response = Self.response(to: message) {
@@ -135,7 +136,7 @@ final class MCPProcess: MCPTransport {
         for target in [STDIN_FILENO, STDOUT_FILENO] {
             posix_spawn_file_actions_adddup2(&actions, pair[1], target)
         }
-        // An inherited listener or lock file would outlive the node.
+        // Close inherited descriptors, so that the child cannot keep the node's ports or locks open.
         for file in 3..<Int32(min(max(sysconf(Int32(_SC_OPEN_MAX)), 256), 65_536))
         where fcntl(file, F_GETFD) == 0 {
             posix_spawn_file_actions_addclose(&actions, file)

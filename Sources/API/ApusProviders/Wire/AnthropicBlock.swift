@@ -15,7 +15,7 @@ struct AnthropicBlock: Sendable {
     private var signature: [UInt8] = []
     private var unknown = UnknownFields()
 
-    /// Returns `nil` if the block lacks a required member.
+    /// Creates a block from the JSON of its start event. Returns `nil` if a required member is missing.
     init?(_ json: RawJSON) {
         let fields = json.fields
         guard let type = fields["type"]?.string else { return nil }

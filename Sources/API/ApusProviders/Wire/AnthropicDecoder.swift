@@ -22,7 +22,7 @@ package struct AnthropicDecoder: ResponseDecoder {
         switch fields["type"]?.string ?? event.name {
         case "message_start":
             guard blocks.isEmpty else { throw ModelError(.invalidResponse, "the message started twice") }
-            // The message of a programmatic tool call arrives whole.
+            // For a programmatic tool call, this event already contains the complete message.
             let message = fields["message"]?.fields ?? [:]
             stopReason = message["stop_reason"]?.nonEmptyString
             containerID = message["container"]?["id"]

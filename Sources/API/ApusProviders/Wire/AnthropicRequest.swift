@@ -4,7 +4,8 @@ import ApusModels
 package struct AnthropicRequest {
     /// The value of `ProviderFields.provider`.
     static let provider = "anthropic"
-    /// The provider of the part that names the container in which server tools run.
+    /// The value of `ProviderFields.provider` for the message part that stores the ID of the server-side tool
+    /// container.
     static let containerProvider: String = "anthropic-container"
 
     private let model: String
@@ -46,7 +47,8 @@ package struct AnthropicRequest {
             ], adding: extraBody)
     }
 
-    /// Returns the container of the unfinished turn. The container of an earlier turn may have expired.
+    /// Returns the ID of the tool container used since the last user message. Older containers are ignored,
+    /// because they may have expired.
     private static func container(of messages: [ChatMessage]) -> RawJSON? {
         for case .opaque(let fields) in messages.reversed().prefix(while: { $0.role != .user }).flatMap(
             \.parts)
@@ -63,7 +65,8 @@ package struct AnthropicRequest {
         var ids = CallIDs()
         for message in request.messages {
             let isAssistant = message.role == .assistant
-            // The API rejects a message that is empty or has only reasoning, which a stop can leave behind.
+            // Skip messages that are empty or contain only reasoning, because the API rejects them. Stopping
+            // a generation can produce such a message.
             guard
                 !isBlank(message.text) || !message.toolCalls.isEmpty || !message.toolResults.isEmpty
                     || !message.files.isEmpty || message.hasServerToolParts
@@ -73,7 +76,8 @@ package struct AnthropicRequest {
             if turns.last?.isAssistant != isAssistant { turns.append((isAssistant, [])) }
             turns[turns.count - 1].blocks += blocks(of: message.parts, in: request, ids: &ids)
         }
-        // A marker on the last block caches the whole request. Unlike the top-level form, gateways accept it.
+        // A cache marker on the last block caches the whole request. Gateways accept this form, but not a
+        // top-level `cache_control`.
         if caches, turns.last?.isAssistant == false, let last = turns[turns.count - 1].blocks.popLast() {
             turns[turns.count - 1].blocks.append(last.setting(["cache_control": ["type": "ephemeral"]]))
         }

@@ -43,7 +43,8 @@ enum FileContent {
             ? "image/webp" : nil
     }
 
-    /// Decodes UTF-8, or UTF-16 with a byte order mark. Invalid bytes of a declared text become U+FFFD.
+    /// Decodes UTF-8, or UTF-16 with a byte order mark. Returns `nil` for binary content. If the file is
+    /// declared as text (`isDeclared`), invalid UTF-8 is replaced with U+FFFD.
     private static func text(in bytes: [UInt8], isDeclared: Bool) -> String? {
         if bytes.starts(with: [0xFF, 0xFE]) || bytes.starts(with: [0xFE, 0xFF]) {
             return String(bytes: bytes, encoding: .utf16)

@@ -75,13 +75,14 @@ package struct OpenAIDecoder: ResponseDecoder {
         return deltas
     }
 
-    /// Stores content that a request cannot contain, such as a citation.
+    /// Stores response content that must not be sent back in a later request, such as a citation.
     private mutating func keep(_ json: RawJSON) throws(ModelError) {
         otherContent.append(.opaque(ProviderFields(provider: "openai-output", json: json)))
         try ResponseLimits.check(parts: otherContent.count)
     }
 
-    /// Members that are interpreted, or that describe the stream and are not accepted in a request.
+    /// The delta members that are not kept as unknown fields, because the decoder interprets them or because
+    /// servers reject them in a request.
     private static let knownNames: Set = [
         "role", "content", "refusal", "reasoning", "reasoning_content", "tool_calls", "function_call",
         "annotations", "audio", "index", "channel", "token_id", "token_ids",
@@ -120,7 +121,7 @@ package struct OpenAIDecoder: ResponseDecoder {
         if !text.text.isEmpty { parts.append(.text(text.text)) }
         parts += toolCalls.map(MessagePart.toolCall)
         if let fields = unknown.providerFields(OpenAIRequest.provider) { parts.append(.opaque(fields)) }
-        // Gemini and vLLM report "stop" after a call.
+        // Gemini and vLLM report "stop" even if the response contains tool calls.
         return ModelResponse(
             message: ChatMessage(role: .assistant, parts: parts + otherContent),
             finishReason: reason == .stop && !toolCalls.isEmpty ? .toolCalls : reason, usage: usage)
@@ -128,7 +129,8 @@ package struct OpenAIDecoder: ResponseDecoder {
 }
 
 extension TokenUsage {
-    /// Reads the usage of either OpenAI protocol, which differ in the names of their counters.
+    /// Updates the counts from a usage object. `input` and `output` name the counters, which differ between
+    /// the two OpenAI APIs.
     mutating func update(from counts: [String: RawJSON], input: String, output: String) {
         inputTokens = counts[input]?.tokenCount ?? inputTokens
         cachedInputTokens = counts["\(input)_details"]?["cached_tokens"]?.tokenCount ?? cachedInputTokens

@@ -43,7 +43,8 @@ package struct OpenAIRequest {
         for (index, message) in request.messages.enumerated() {
             all += messages(message, in: request)
             files += message.toolResults.flatMap { $0.files ?? [] }
-            // A tool message can contain only text, and no other message may separate the results.
+            // Send the files in a user message after the last result, because tool messages must be
+            // consecutive and can contain only text.
             guard request.messages.dropFirst(index + 1).first?.role != .tool,
                 let content = request.content(
                     "[The tools returned these files:]", files: files, as: \.completionsPart)
@@ -79,7 +80,7 @@ package struct OpenAIRequest {
         for part in message.parts {
             var extra: RawJSON = [:]
             if case .opaque(let fields) = part, fields.provider == provider { extra = fields.json }
-            // Some servers require the reasoning that led to a call, under the name that they gave it.
+            // Some servers require the reasoning behind a tool call to be sent back in its original field.
             if case .reasoning(let reasoning) = part, !calls.isEmpty,
                 let name = reasoning.providerFields.json(for: provider)["field"]?.string
             {

@@ -53,7 +53,8 @@ struct OpenAIToolCalls: Sendable {
         return deltas
     }
 
-    /// Returns the call that a piece continues, or `nil` if the piece starts a call.
+    /// Returns the position in `calls` of the call that a fragment continues, or `nil` if the fragment starts
+    /// a new call.
     private func place(index: Int?, id: String?, name: String?, hasArguments: Bool) -> Int? {
         let sameIndex = calls.indices.filter { index == nil || calls[$0].index == index }
         guard let place = sameIndex.last(where: { id != nil && calls[$0].serverID == id }) ?? sameIndex.last

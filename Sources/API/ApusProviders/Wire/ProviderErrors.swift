@@ -54,7 +54,7 @@ extension ModelError {
         "too_many_prompt_tokens": .contextTooLong,
     ]
 
-    /// The status that an error inside a stream would have had as a response.
+    /// The HTTP status that corresponds to each error label, for errors that arrive inside a stream.
     private static let statusesOfLabels = [
         "invalid_request_error": 400, "invalid_prompt": 400, "content_filter": 400,
         "authentication_error": 401, "permission_error": 403,

@@ -20,7 +20,7 @@ struct ResponseLimits: Sendable {
     private static let streamBytesMax = 128 << 20
     private var streamBytes = 0
 
-    /// Counts an event and parses its data.
+    /// Parses an event's data as JSON. Throws if the data is invalid or the stream exceeds its size limit.
     mutating func json(of event: ServerSentEvent) throws(ModelError) -> RawJSON {
         streamBytes += event.data.utf8.count
         guard streamBytes <= Self.streamBytesMax else {
@@ -45,13 +45,14 @@ extension RawJSON {
         Dictionary((members ?? []).filter { !$0.value.isNull }, uniquingKeysWith: { first, _ in first })
     }
 
-    /// The text of a string that is not empty.
+    /// The string value, or `nil` if this value is an empty string or not a string.
     var nonEmptyString: String? { string.flatMap { $0.isEmpty ? nil : $0 } }
 
     /// A token count, limited so that no sum of counts overflows.
     var tokenCount: Int? { integer.map { min(max(0, $0), 1 << 30) } }
 
-    /// Returns an object with these members, in which the members of `overrides` replace or follow them.
+    /// Returns an object that contains `members` and the members of `overrides`. If a name occurs in both,
+    /// `overrides` takes precedence.
     package static func object(
         _ members: [(name: String, value: RawJSON?)], overriddenBy overrides: RawJSON
     ) -> Self {
@@ -60,8 +61,9 @@ extension RawJSON {
         return .object(members.filter { !names.contains($0.name) } + extra.map { ($0.name, $0.value) })
     }
 
-    /// Returns a request body with a model's `extraBody`. Tools and inclusions are added, as are the
-    /// members of objects. Other values replace the request's own.
+    /// Returns a request body that merges `members` with a model's `extraBody`. The `tools` and `include`
+    /// arrays are concatenated, and objects are merged. Other values in `extraBody`, including
+    /// `response_format`, replace those in `members`.
     static func body(_ members: [(name: String, value: RawJSON?)], adding extraBody: RawJSON) -> Self {
         let changes = (extraBody.members ?? []).map { name, extra -> (name: String, value: RawJSON?) in
             let own = members.first { $0.name == name }?.value
@@ -79,14 +81,16 @@ extension RawJSON {
 }
 
 extension ToolCall {
-    /// Completes a call from the pieces of a stream.
+    /// Creates a tool call from its streamed arguments. The call is marked as truncated if the response ended
+    /// early and the arguments are not valid JSON.
     init(id: String, name: String, streamed text: String, isCutShort: Bool, fields: ProviderFields?) {
         self.init(
             id: id, name: name, arguments: text.isEmpty ? "{}" : text,
             isTruncated: isCutShort && RawJSON(parsing: text) == nil, providerFields: fields)
     }
 
-    /// The arguments to send back. Servers reject the whole conversation if they are not a JSON object.
+    /// The arguments to include in later requests. Invalid arguments become an empty object, because servers
+    /// would otherwise reject the whole conversation.
     var argumentsObject: RawJSON {
         RawJSON(parsing: arguments).flatMap { $0.isObject && !$0.isAmbiguous ? $0 : nil } ?? [:]
     }

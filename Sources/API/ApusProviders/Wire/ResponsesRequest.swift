@@ -66,12 +66,13 @@ package struct ResponsesRequest {
                 items.append(["role": "user", "content": [FileContent(blob, in: request).responsesPart]])
             }
         }
-        // The API rejects reasoning that nothing follows.
+        // Remove trailing reasoning items, because the API requires another item after each one.
         while items.last?["type"] == "reasoning" { items.removeLast() }
         return items
     }
 
-    /// Always explicit, because the API otherwise makes optional fields required.
+    /// Returns the `strict` flag for a schema. The flag is always sent, because the API otherwise makes
+    /// optional fields required.
     private static func strict(_ schema: RawJSON) -> RawJSON {
         .boolean(schema.isEnforceable(allowsOptionalFields: false))
     }

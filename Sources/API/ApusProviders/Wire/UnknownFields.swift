@@ -60,7 +60,7 @@ struct UnknownFields: Sendable {
 }
 
 extension ProviderFields? {
-    /// The stored object if it belongs to this protocol, and otherwise an empty object.
+    /// Returns the stored fields if they came from `provider`, and otherwise an empty object.
     func json(for provider: String) -> RawJSON {
         guard let self, self.provider == provider else { return [:] }
         return self.json

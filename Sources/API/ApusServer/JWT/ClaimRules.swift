@@ -40,7 +40,8 @@ struct ClaimRules {
 
     /// Rejects tokens that do not sign a user in. Not all providers mark them in the header's `typ`.
     private static func checkPurpose(of claims: JSONObject) throws(ActorError) {
-        // RFC 8417 names events by URIs. Keycloak has its own `typ` claim.
+        // Detect security events by their URI names (RFC 8417), and Keycloak's token types by its `typ`
+        // claim.
         let isEvent = claims.object("events")?.names.contains { $0.contains(":") } ?? false
         guard !isEvent, !["Logout", "Refresh", "Offline"].contains(claims.string("typ") ?? "") else {
             throw .invalidJWT("is a logout, event or refresh token; use an access token or an ID token")
@@ -127,7 +128,7 @@ struct ClaimRules {
             }.flatMap { $0 }
         }
         let patterns = issuer.keyPatterns.flatMap { Self.patterns($0, claim: claims.string(atPath:)) ?? [] }
-        // An empty list would allow all keys.
+        // Reject the token if no pattern applies, because an empty list would allow all keys.
         if patterns.isEmpty, let template = issuer.keyPatterns.first {
             throw .invalidJWT("lacks a string claim that the node's key pattern \(template) needs")
         }

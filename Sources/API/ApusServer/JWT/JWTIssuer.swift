@@ -25,7 +25,8 @@ public struct JWTIssuer: Sendable {
     public var keys: Keys
     /// The expected value of the `iss` claim. You must set it if `keys` is a key set.
     public var issuer: String?
-    /// The accepted audiences, of which a token must name one. You must set one if `keys` is a key set.
+    /// The accepted audiences. A token must name at least one of them. This list must not be empty if `keys`
+    /// is a key set.
     public var audiences: [String] = []
     /// The first accepted audience. Setting it replaces all of `audiences`.
     public var audience: String? {

@@ -4,7 +4,8 @@ import Synchronization
 /// Downloads a URL, and throws unless the response has status 200.
 package typealias KeySetDownload = @Sendable (_ url: String) async throws -> [UInt8]
 
-/// The keys that an identity provider publishes. It keeps the last keys while the provider is unreachable.
+/// Downloads and caches the signing keys of an identity provider for `TrustedIssuers`. The cached keys remain
+/// in use while the provider is unreachable. It is thread-safe.
 final class RemoteKeySet: Sendable {
     private struct Waiter {
         var algorithm: String

@@ -53,7 +53,7 @@ extension SigningKey {
         return keys
     }
 
-    /// The base64 certificate of an entry that has no other form of its key.
+    /// Returns the Base64 certificate of a key set entry, or nil if the entry contains its key directly.
     private static func certificate(of entry: JSONObject) -> String? {
         entry.text("n") == nil && entry.text("x") == nil ? entry.strings("x5c")?.first : nil
     }
@@ -82,7 +82,7 @@ extension SigningKey {
         "EdDSA": .ed25519,
     ]
 
-    /// Returns `nil` if the source is not a key for this algorithm.
+    /// Creates a key, or returns `nil` if the source is not valid for the algorithm.
     init?(_ source: Source, algorithm: String) {
         let key: VerifyingKey?
         switch source {

@@ -64,7 +64,7 @@ package struct TrustedIssuers: JWTVerifier {
         for issuer in try candidates(for: token) {
             let keys = issuer.keys(for: token)
             if let key = keys.first(where: { $0.hasSigned(token) }) {
-                // A different issuer entry can have the same key but a different audience.
+                // Continue after a rejection, because another issuer may have this key with another audience.
                 do throws(ActorError) {
                     return try issuer.rules.accept(token.claims, signedBy: key.fingerprint, now: now)
                 } catch { rejection = rejection ?? error }

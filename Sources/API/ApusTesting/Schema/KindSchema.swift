@@ -13,12 +13,13 @@ struct KindSchema {
         var entries: [String: String] = [:]
         /// The keys of the properties that stored values must contain.
         var required: Set<String> = []
-        /// The path of each state entry, in current names.
+        /// The property path for each state entry, using the current property names instead of the stored
+        /// ones.
         var currentPaths: [String: [String]] = [:]
     }
 
     private(set) var table: Table = Table()
-    /// The state types, by the number of applied migrations.
+    /// Each version of the state type, indexed by the number of migrations that have been applied.
     let states: [(coding: StateCoding, table: Table)]
 
     var entries: [String: String] { table.entries.merging(states.last?.table.entries ?? [:]) { $1 } }

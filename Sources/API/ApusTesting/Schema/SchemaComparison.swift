@@ -2,7 +2,7 @@ import Apus
 
 /// The rules that decide which differences between two descriptions of a kind are breaking changes.
 struct SchemaComparison {
-    /// Each type can decode every value of the types before it in its list.
+    /// The compatible type changes. Within each list, a type can decode every value of the types before it.
     private static let widenings: [[String]] = [
         ["Int8", "Int16", "Int32", "Int", "Int64", "Decimal"], ["Int64", "Int", "Double"],
         ["UInt8", "UInt16", "UInt32", "UInt", "UInt64"], ["UInt8", "UInt16", "UInt32", "Int", "Int64"],
@@ -23,7 +23,8 @@ struct SchemaComparison {
             ]
             return
         }
-        // Stored states are decoded as the source of their first pending migration.
+        // A stored state is decoded as the source type of its first pending migration, so compare with that
+        // type.
         let (coding, state) = schema.states[version]
         new.entries.merge(state.entries) { $1 }
         new.required.formUnion(state.required)
@@ -103,7 +104,7 @@ struct SchemaComparison {
 
     private static func canDecode(_ before: String, as after: String) -> Bool {
         let (source, target) = (unwrapped(before), unwrapped(after))
-        // A custom decoder may accept several forms. Only a check against real data can judge it.
+        // A custom decoder may accept several forms, so only real data can show whether it is compatible.
         if source == "unknown" || target == "unknown" { return true }
         guard source == before || target != after else { return false }
         return source == target || widenings.contains { $0.drop { $0 != source }.contains(target) }
