@@ -23,7 +23,7 @@ enum DateCoding {
     @Sendable static func write(_ date: Date, _ encoder: any Encoder) throws {
         var container = encoder.singleValueContainer()
         let seconds = date.timeIntervalSinceReferenceDate
-        // Dates that `WrittenDate` cannot represent are encoded, or rejected, as plain numbers.
+        // Encode a date that `WrittenDate` cannot represent as a number, which the encoder may reject.
         guard let json = WrittenDate.json(secondsSince2001: seconds) else {
             return try container.encode(seconds)
         }

@@ -6,7 +6,8 @@ import Testing
 protocol SleepyActor: DurableActor {}
 extension SleepyActor { func onSleep(turn: inout Turn<Self>) {} }
 
-/// These kinds are not private, so that their symbols can be found.
+/// These kinds have incorrect declarations. They are not private, because near-miss detection looks up their
+/// symbols.
 enum NearlyRight {
     struct Hooks: SleepyActor {
         func onCreate(_ turn: inout Turn<Self>) {}

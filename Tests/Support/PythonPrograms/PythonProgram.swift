@@ -12,7 +12,7 @@ package final class PythonProgram: Sendable {
     private let input = Pipe()
     private let output = Pipe()
 
-    /// Returns the command line that runs a program in the project's root.
+    /// Returns the command line that runs a program of `Tests/Interop` from the project's root.
     package static func command(_ name: String, _ arguments: [String]) -> [String] {
         let root = URL(fileURLWithPath: #filePath).appendingPathComponent("../../../..").standardized
         let script = #"cd "$0" && python=$(Scripts/python-env) && exec "$python" -B "$@""#

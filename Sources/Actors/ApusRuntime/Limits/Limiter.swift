@@ -74,7 +74,8 @@ final class Limiter {
         }
     }
 
-    /// Describes or overrides a limit.
+    /// Handles a `/limits` request and replies with the limit's state. An action first overrides the rule, or
+    /// resets it if the input is null.
     func perform(_ request: ShardRequest) throws(ActorError) {
         let address = request.request.target
         // Clients reach limits only through `/limits`, whose requests have no context.

@@ -22,7 +22,7 @@ final class BlobUpload {
                 error: .badRequest(
                     "the body is multipart form data (curl -F); send the file itself as the body (curl -T)"))
         }
-        // curl declares every body as a form unless it is given another type.
+        // `curl -d` and `--data-binary` send this type by default, so treat it as unspecified.
         if type == "application/x-www-form-urlencoded" { type = nil }
         self.address = address
         part = BlobWrite(id: Blob.randomID(), name: name, contentType: type, from: .client)

@@ -41,9 +41,9 @@ package struct RouteTable {
         for node in map.nodes { addresses[node.node] = usableAddress(node.address) }
     }
 
-    /// Merges the entry from a redirect.
-    /// - Returns: `false` if the entry is not newer, in which case the client must wait instead of following
-    ///   it.
+    /// Merges the entry from a redirect. Unless `comparing` is false, it must be newer than the current one.
+    /// - Returns: `false` if the entry is stale or out of range, in which case the client must wait instead
+    ///   of following it.
     mutating func learn(_ entry: RoutingMap.Entry, at address: String, comparing: Bool = true) -> Bool {
         guard entry.partition.rawValue < entries.count,
             entry.isNewer(than: entries[Int(entry.partition.rawValue)]) || !comparing

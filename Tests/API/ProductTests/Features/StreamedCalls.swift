@@ -8,7 +8,8 @@ struct StreamedCalls: Feature {
         case fetch(Int, isCut: Bool)
     }
 
-    /// The last job, unless a command may have removed it.
+    /// The ID of the last enqueued job, which must appear in the results. It is nil after a command that may
+    /// have removed the job.
     private var required: Int?
 
     static var targets: [String] { ActorKeys.workers }
