@@ -5,7 +5,12 @@ let settings: [SwiftSetting] = [
     .enableUpcomingFeature("ExistentialAny"), .enableUpcomingFeature("MemberImportVisibility"),
     .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
 ]
-/// For test support only, because a product cannot have unsafe flags. The trap tests need debug information.
+let release: BuildSettingCondition = .when(platforms: [.linux], configuration: .release)
+/// For the engine's internal modules, whose exclusive access is checked at run time only in debug builds.
+let engine: [SwiftSetting] = settings + [.unsafeFlags(["-enforce-exclusivity=unchecked"], release)]
+/// Lets other modules inline and specialize `package` declarations, which the optimizer skips by default.
+let inlinable: [SwiftSetting] = engine + [.unsafeFlags(["-enable-cmo-everything"], release)]
+/// For test support only. The trap tests need debug information.
 let optimized: [SwiftSetting] = settings + [.unsafeFlags(["-O", "-Xfrontend", "-g"])]
 /// Released programs cannot be edited, so they keep using deprecated names.
 let released: [SwiftSetting] = [.unsafeFlags(["-suppress-warnings"])]
@@ -153,7 +158,7 @@ let package = Package(
         // Shared value types and system libraries
         .target(
             name: "ApusBase", dependencies: ["CApusSupport"], path: "Sources/Base/ApusBase",
-            swiftSettings: settings),
+            swiftSettings: inlinable),
         .target(
             name: "ApusCrypto", dependencies: ["CApusOpenSSL"], path: "Sources/Base/ApusCrypto",
             swiftSettings: settings),
@@ -169,16 +174,16 @@ let package = Package(
         // The actor runtime and the workflow engine
         .target(
             name: "ApusActorCore", dependencies: ["ApusBase", "ApusProtocol", deque, heap],
-            path: "Sources/Actors/ApusActorCore", swiftSettings: settings),
+            path: "Sources/Actors/ApusActorCore", swiftSettings: inlinable),
         .target(
             name: "ApusRuntime",
             dependencies: [
                 "Apus", "ApusActorCore", "ApusBase", "ApusProtocol", "ApusStorage", "ApusTracing",
                 "ApusWorkflowCore", "CApusSupport", "CApusTraps", deque, heap, logging,
-            ], path: "Sources/Actors/ApusRuntime", swiftSettings: settings),
+            ], path: "Sources/Actors/ApusRuntime", swiftSettings: engine),
         .target(
             name: "ApusWorkflowCore", dependencies: ["ApusBase"], path: "Sources/Actors/ApusWorkflowCore",
-            swiftSettings: settings),
+            swiftSettings: inlinable),
         .target(name: "CApusTraps", path: "Sources/Actors/CApusTraps"),
 
         // The journal, the state store and actor databases
@@ -187,7 +192,7 @@ let package = Package(
             dependencies: [
                 "ApusBase", "ApusReplicationCore", "ApusWorkflowCore", "CApusSQLite", "CApusSupport",
                 "CApusVFS", deque,
-            ], path: "Sources/Storage/ApusStorage", swiftSettings: settings),
+            ], path: "Sources/Storage/ApusStorage", swiftSettings: engine),
         .target(
             name: "ApusBackup",
             dependencies: [
@@ -217,10 +222,10 @@ let package = Package(
             dependencies: [
                 "ApusBase", "ApusCrypto", "ApusProtocol", "ApusTracing", "CApusInspector", "CApusOpenSSL",
                 logging, nioCore, nioHTTP1, nioPosix, nioWebSocket,
-            ], path: "Sources/Gateway/ApusGateway", swiftSettings: settings),
+            ], path: "Sources/Gateway/ApusGateway", swiftSettings: engine),
         .target(
             name: "ApusProtocol", dependencies: ["ApusBase"], path: "Sources/Gateway/ApusProtocol",
-            swiftSettings: settings),
+            swiftSettings: inlinable),
         .target(
             name: "ApusTLS", dependencies: [nioCore, nioSSL], path: "Sources/Gateway/ApusTLS",
             swiftSettings: settings),
@@ -235,19 +240,19 @@ let package = Package(
             dependencies: [
                 "ApusActorCore", "ApusBase", "ApusClusterCore", "ApusMesh", "ApusProtocol",
                 "ApusReplicationCore", "ApusRuntime", "ApusStorage", logging,
-            ], path: "Sources/Cluster/ApusCluster", swiftSettings: settings),
+            ], path: "Sources/Cluster/ApusCluster", swiftSettings: engine),
         .target(
             name: "ApusClusterCore", dependencies: ["ApusBase", "ApusProtocol", "ApusReplicationCore"],
-            path: "Sources/Cluster/ApusClusterCore", swiftSettings: settings),
+            path: "Sources/Cluster/ApusClusterCore", swiftSettings: inlinable),
         .target(
             name: "ApusMesh",
             dependencies: [
                 "ApusBase", "ApusClusterCore", "ApusCrypto", "ApusProtocol", "ApusStorage", "CApusLibUV",
                 "CApusOpenSSL",
-            ], path: "Sources/Cluster/ApusMesh", swiftSettings: settings),
+            ], path: "Sources/Cluster/ApusMesh", swiftSettings: engine),
         .target(
             name: "ApusReplicationCore", dependencies: ["ApusBase", deque],
-            path: "Sources/Cluster/ApusReplicationCore", swiftSettings: settings),
+            path: "Sources/Cluster/ApusReplicationCore", swiftSettings: inlinable),
         .systemLibrary(
             name: "CApusLibUV", path: "Sources/Cluster/CApusLibUV", pkgConfig: "libuv",
             providers: [.apt(["libuv1-dev"]), .brew(["libuv"])]),
