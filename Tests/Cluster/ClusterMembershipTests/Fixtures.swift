@@ -43,6 +43,7 @@ final class FakeControlPlane: ControlPlane {
     private struct State {
         var cluster = ClusterState()
         var isSilent = false
+        var proposalsToDrop = 0
         /// Commands applied just before the next proposal, to simulate a concurrent proposer.
         var ahead: [Command] = []
         var proposed: [Command] = []
@@ -57,6 +58,7 @@ final class FakeControlPlane: ControlPlane {
     var map: ClusterMap? { state.withLock { $0.cluster.map } }
     var proposed: [Command] { state.withLock { $0.proposed } }
     func setUnresponsive(_ isSilent: Bool = true) { state.withLock { $0.isSilent = isSilent } }
+    func dropProposals(_ count: Int) { state.withLock { $0.proposalsToDrop = count } }
     func preemptNextProposal(with commands: [Command]) { state.withLock { $0.ahead += commands } }
 
     @discardableResult
@@ -76,6 +78,10 @@ final class FakeControlPlane: ControlPlane {
     func propose(_ commands: [Command]) async throws -> [Outcome] {
         try state.withLock { state in
             guard !state.isSilent else { throw NoAnswer() }
+            guard state.proposalsToDrop == 0 else {
+                state.proposalsToDrop -= 1
+                throw NoAnswer()
+            }
             let ahead = state.ahead
             state.ahead = []
             if !ahead.isEmpty { _ = Self.apply(ahead, &state) }

@@ -44,6 +44,18 @@ import Testing
         return done.message
     }
 
+    @Test("A join and a map command wait for the election of a new leader")
+    func commandsWaitForElection() async throws {
+        let testCluster = try await testCluster()
+        let token = try await testCluster.token(uses: 1)
+        testCluster.control.dropProposals(2)
+        _ = try await testCluster.joiningNode(4).join("10.0.0.1:7420", with: token)
+        #expect(testCluster.control.map?.nodes.count == 4)
+        testCluster.control.dropProposals(2)
+        _ = try await run(testCluster, .down, ["node": 3])
+        #expect(testCluster.control.map?[NodeID(rawValue: 3)]?.isUp == false)
+    }
+
     @Test("The status documents match the partition map")
     func statusDocumentsMatchMap() async throws {
         let testCluster = try await testCluster()

@@ -77,11 +77,7 @@ struct Admission: Sendable {
         let registration = Registration(
             cluster: map.constants.cluster, node: nil, store: details.store,
             lastIncarnation: Incarnation(rawValue: 0), profile: details.profile, formats: details.formats)
-        let outcome: Outcome?
-        do { outcome = try await control.propose([.register(registration)]).first } catch {
-            throw .unknownOutcome
-        }
-        switch outcome {
+        switch try await control.proposeWithRetries([.register(registration)]).first {
         case .registered(let instance): return instance.node
         case .refused(.full):
             throw .notAdmitted(

@@ -39,4 +39,17 @@ extension ControlPlane {
     package func views() async -> [NodeID: MemberView] { [:] }
     package func formatUpgrade() async -> FormatUpgrade? { nil }
     package func requestFormatUpgrade() async {}
+
+    /// Proposes idempotent commands until their outcome is known, for long enough to outlast an election.
+    func proposeWithRetries(_ commands: [Command]) async throws(ActorError) -> [Outcome] {
+        // The last attempt must end before a joining node's request times out after ten seconds.
+        let deadline = ContinuousClock.now + .seconds(7)
+        while true {
+            if let outcomes = try? await propose(commands) { return outcomes }
+            guard await timeWithoutMajority() == nil, ContinuousClock.now < deadline, !Task.isCancelled else {
+                throw .unknownOutcome
+            }
+            try? await Task.sleep(for: .milliseconds(100))
+        }
+    }
 }

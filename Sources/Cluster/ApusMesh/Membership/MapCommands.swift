@@ -162,6 +162,9 @@ struct MapCommands: Sendable {
                 return DoneDocument(message: sentence)
             case .propose(let made, let text): (command, sentence) = (made, text)
             }
+            // Find a leader with an empty proposal. The command itself is not retried, because the
+            // rejection of a second attempt would hide the success of the first.
+            _ = try await control.proposeWithRetries([])
             let outcome: Outcome?
             do { outcome = try await control.propose([command]).first } catch { throw .unknownOutcome }
             switch outcome {
