@@ -52,7 +52,7 @@ import Testing
         _ = try await testCluster.joiningNode(4).join("10.0.0.1:7420", with: token)
         #expect(testCluster.control.map?.nodes.count == 4)
         testCluster.control.dropProposals(2)
-        _ = try await run(testCluster, .down, ["node": 3])
+        _ = try await run(testCluster, .down, ClusterRequest.Down(node: 3))
         #expect(testCluster.control.map?[NodeID(rawValue: 3)]?.isUp == false)
     }
 
