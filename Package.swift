@@ -222,7 +222,7 @@ let package = Package(
             dependencies: [
                 "ApusBase", "ApusCrypto", "ApusProtocol", "ApusTracing", "CApusInspector", "CApusOpenSSL",
                 logging, nioCore, nioHTTP1, nioPosix, nioWebSocket,
-            ], path: "Sources/Gateway/ApusGateway", swiftSettings: engine),
+            ], path: "Sources/Gateway/ApusGateway", swiftSettings: settings),
         .target(
             name: "ApusProtocol", dependencies: ["ApusBase"], path: "Sources/Gateway/ApusProtocol",
             swiftSettings: inlinable),
