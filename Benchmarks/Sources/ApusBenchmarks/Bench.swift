@@ -96,9 +96,9 @@ final class BenchNode: Sendable {
         configuration.backup = backup
         configuration.settings.idleOverride = idle
         // Poll by default, as `serve` does on a multiprocessor.
-        configuration.settings.polls = polls && Bench.setting("BENCH_POLLING") != 0
+        configuration.settings.usesBusyPolling = polls && Bench.setting("BENCH_POLLING") != 0
         configuration.settings.shards = Bench.setting("BENCH_SHARDS") ?? configuration.settings.shards
-        configuration.gateway.threads = Bench.setting("BENCH_CLIENT_THREADS") ?? configuration.gateway.threads
+        configuration.gateway.threadCount = Bench.setting("BENCH_CLIENT_THREADS") ?? configuration.gateway.threadCount
         var logger = Logger(label: "bench")
         logger.logLevel = .error
         node = try await Node.start(BenchRegistry(), configuration: configuration, logger: logger) { error in

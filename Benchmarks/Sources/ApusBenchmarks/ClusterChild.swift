@@ -123,7 +123,7 @@ enum ClusterChild {
                     target: try BenchNode.address(kind, prefix + String(index)),
                     operation: .getOrCreate(input: nil))
             } at: {
-                node.requests
+                node.actorService
             }
             return "done"
         case .reach(let count):
@@ -132,11 +132,11 @@ enum ClusterChild {
                     target: try BenchNode.address("tally", "f\(index)"),
                     operation: .action("increment", input: Payload("1")), identity: .key("\(UUID())"))
             } at: {
-                node.requests
+                node.actorService
             }
             return "done"
         case .paced(let prefix, let count, let perSecond):
-            let micros = try await paced(prefix, count, perSecond, node.requests)
+            let micros = try await paced(prefix, count, perSecond, node.actorService)
             return String(decoding: try JSONEncoder().encode(micros), as: UTF8.self)
         case .fill(let prefix, let count, let bytes):
             try await all(count, window: 64) { index in
@@ -144,7 +144,7 @@ enum ClusterChild {
                     target: try BenchNode.address("blob", prefix + String(index)),
                     operation: .action("fill", input: Payload("\(bytes)")))
             } at: {
-                node.requests
+                node.actorService
             }
             return "done"
         case .figures:
@@ -160,7 +160,7 @@ enum ClusterChild {
 
     /// The numbers in the node's status.
     private static func status(_ node: MemberNode) async throws -> [String: Int] {
-        let status = try JSONSerialization.jsonObject(with: Data(await node.requests.status().bytes))
+        let status = try JSONSerialization.jsonObject(with: Data(await node.actorService.status().bytes))
         return (status as? [String: Any])?.compactMapValues { $0 as? Int } ?? [:]
     }
 

@@ -13,31 +13,31 @@ import ApusProtocol
 /// }
 /// ```
 public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable {
-    private var stored: ConnectionRecord
+    private var storedRecord: ConnectionRecord
     private var changedState: Definition.PerConnectionState?
     private var changedPresence: Definition.ConnectionPresence??
 
-    init(_ record: ConnectionRecord) { stored = record }
+    init(_ record: ConnectionRecord) { storedRecord = record }
 
     /// The identifier of the client's session. The client's requests carry it as `RequestContext.connection`.
-    public var id: ConnectionID { stored.id }
+    public var id: ConnectionID { storedRecord.id }
 
     /// The time at which the actor accepted the connection.
-    public var since: Timestamp { stored.since }
+    public var since: Timestamp { storedRecord.connectedAt }
 
     /// The identifier of the user, up to 256 bytes. Presence lists all connections of a user as one entry.
     ///
     /// The initial value is the subject of the caller's JWT or the name of the caller's token. If neither
     /// exists, it is the connection's ID.
     public var user: String {
-        get { stored.user }
-        set { stored.user = newValue }
+        get { storedRecord.user }
+        set { storedRecord.user = newValue }
     }
 
     /// Up to 32 labels, by which a turn can address a group of connections.
     public var tags: Set<String> {
-        get { stored.tags }
-        set { stored.tags = newValue }
+        get { storedRecord.tags }
+        set { storedRecord.tags = newValue }
     }
 
     /// Durable data of this connection, up to 8 KiB of JSON. Clients do not receive it.
@@ -45,8 +45,8 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
     /// If a deploy changes the type so that the stored value cannot be decoded, it reads as `init()`.
     public var state: Definition.PerConnectionState {
         get {
-            guard changedState == nil, !stored.state.isEmpty,
-                let decoded = try? EvolvingValue<Definition.PerConnectionState>().decode(stored.state)
+            guard changedState == nil, !storedRecord.state.isEmpty,
+                let decoded = try? EvolvingValue<Definition.PerConnectionState>().decode(storedRecord.state)
             else { return changedState ?? Definition.PerConnectionState() }
             return decoded
         }
@@ -57,7 +57,7 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
     ///
     /// A user appears in presence while any of the user's connections has a value. The latest change wins.
     public var presence: Definition.ConnectionPresence? {
-        get { changedPresence ?? stored.presence.flatMap(Self.decode) }
+        get { changedPresence ?? storedRecord.presence.flatMap(Self.decode) }
         set { changedPresence = .some(newValue) }
     }
 
@@ -66,11 +66,11 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
     }
 
     /// Returns the record to store, including any changes to `state` and `presence`.
-    func record() throws -> ConnectionRecord {
-        var record = stored
+    func updatedRecord() throws -> ConnectionRecord {
+        var record = storedRecord
         if let changedState {
             var coding = EvolvingValue<Definition.PerConnectionState>()
-            if !stored.state.isEmpty { try? coding.keepUnreadMembers(of: stored.state) }
+            if !storedRecord.state.isEmpty { try? coding.keepUnreadMembers(of: storedRecord.state) }
             record.state = try coding.encode(changedState)
         }
         if let changedPresence { record.presence = try changedPresence.map(PayloadCoding.encode) }
@@ -85,7 +85,7 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
 /// ```swift
 /// struct Events: Declarations { let typing = Signal<Bool>() }
 /// ```
-public struct Signal<Payload: Codable & Sendable>: Sendable, Declared {
+public struct Signal<Payload: Codable & Sendable>: Sendable, NamedDeclaration {
     package let identity = Identity()
     package let explicitName: String?
 
@@ -94,7 +94,7 @@ public struct Signal<Payload: Codable & Sendable>: Sendable, Declared {
     public init(name: String? = nil) { explicitName = name }
 }
 
-protocol SignalDeclaration: Declared {}
+protocol SignalDeclaration: NamedDeclaration {}
 
 extension Signal: SignalDeclaration {}
 

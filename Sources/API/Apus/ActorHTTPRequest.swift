@@ -58,8 +58,8 @@ public struct ActorHTTPRequest: Sendable {
 
     /// Returns the body as JSON. A webhook's form is converted to an object of strings, unless its only field
     /// is `payload`, in which case the value of that field is returned.
-    private func json() throws -> [UInt8] {
-        let text = TypedText.utf8(body)
+    private func bodyAsJSON() throws -> [UInt8] {
+        let text = UserJSON.utf8(body)
         // Check the content as well as the header, because curl labels every body as a form by default.
         guard isWebhook,
             headers[.contentType]?.lowercased().hasPrefix("application/x-www-form-urlencoded") == true,
@@ -76,13 +76,13 @@ public struct ActorHTTPRequest: Sendable {
     /// In a webhook, the body can also be a form, and a `Date` that is a number is a Unix time.
     /// - Throws: `actor.validation_error`, which the client receives with status 400.
     public func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
-        let json = try json()
+        let json = try bodyAsJSON()
         do throws(JSONError) {
             _ = try JSONScanner.validate(json.span)
             // Webhooks skip the duplicate check, because a provider's users can choose any member names.
             if !isWebhook, let duplicate = DuplicateMembers.first(in: json.span) { throw duplicate }
         } catch {
-            throw ActorError.validation("the body is \(TypedText.explain(error, in: json))", field: "body")
+            throw ActorError.validation("the body is \(UserJSON.explain(error, in: json))", field: "body")
         }
         if isWebhook { return try PayloadCoding.decodeForeign(type, from: json) }
         return try PayloadCoding.decodeInput(type, from: json)

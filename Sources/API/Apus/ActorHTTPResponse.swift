@@ -40,7 +40,7 @@ public struct ActorHTTPResponse: Sendable {
     public static func json(
         _ value: some Encodable, status: HTTPResponse.Status = .ok, headers: HTTPFields = [:]
     ) throws -> Self {
-        let json = WrittenDate.asText(try PayloadCoding.encode(value))
+        let json = DateMarker.asText(try PayloadCoding.encode(value))
         return Self(status: status, headers: headers, body: json).withDefaultContentType("application/json")
     }
 
@@ -91,7 +91,7 @@ public struct ActorHTTPResponse: Sendable {
     }
 
     /// Returns the response for a webhook, which cannot stream.
-    func completed() throws -> WebhookRoute.Response {
+    func webhookResponse() throws -> WebhookRoute.Response {
         guard case (let status, let headers, .complete(let bytes)) = try validated() else {
             throw InvalidResponse(description: "a webhook's response cannot be streamed")
         }

@@ -19,9 +19,9 @@ package protocol ActorInstance: AnyObject, Sendable {
     /// Runs the turn for an external request to destroy the actor.
     func destroy(now: Timestamp, caller: RequestContext?) throws -> TurnEffects
     /// Runs `onFailure` after the run has failed permanently.
-    func fail(_ failure: RunFailure, now: Timestamp) throws -> TurnEffects
+    func handleFailure(_ failure: RunFailure, now: Timestamp) throws -> TurnEffects
     /// Runs `onCancel`.
-    func cancel(_ cancellation: RunCancellation, now: Timestamp) throws -> TurnEffects
+    func handleCancellation(_ cancellation: RunCancellation, now: Timestamp) throws -> TurnEffects
     /// Runs an action or a query. A query returns nil effects. `scheduledAt` is the due time if a schedule
     /// triggered the action.
     func perform(
@@ -43,7 +43,7 @@ package protocol ActorInstance: AnyObject, Sendable {
 package protocol ActorKindDefinition: Sendable {
     /// The name under which the kind's actors are stored.
     var name: String { get }
-    var names: StoredNames { get }
+    var storedNames: StoredNames { get }
     var stateCoding: StateCoding { get }
     /// The stored types that `declaration` omits, keyed by their purpose.
     var otherStoredTypes: [String: any (Codable & Sendable).Type] { get }
@@ -66,7 +66,7 @@ package protocol ActorKindDefinition: Sendable {
     var queues: [String: any QueueDeclaration] { get }
     var events: Set<String> { get }
     /// The number of events to retain for late subscribers, by event name. Zero counts are omitted.
-    var retainedEvents: [String: Int] { get }
+    var retainedEventCounts: [String: Int] { get }
     /// Fails with `actor.validation_error` if the input does not decode.
     func validate(input: [UInt8]) throws(ActorError)
     /// Fails with `actor.validation_error` if the action's input does not decode.
@@ -84,9 +84,9 @@ package protocol ActorKindDefinition: Sendable {
     /// Whether the kind declares `onCancel`.
     var handlesCancellation: Bool { get }
     /// The kind's connection settings, or nil if it does not implement `onConnect`.
-    var connections: ConnectionRules? { get }
-    /// The kind's `authorize` hook. If nil, only the token is checked.
-    var authorize: AuthorizeRule? { get }
+    var connectionRules: ConnectionRules? { get }
+    /// The kind's `authorizeRule` hook. If nil, only the token is checked.
+    var authorizeRule: AuthorizeRule? { get }
     /// The kind's `authorizeSearch` hook, if it has one.
     var authorizeSearch: (@Sendable (Caller) async throws -> SearchPermission)? { get }
     /// Returns the routes of the kind's webhooks. Throws if a declaration is invalid.
@@ -127,7 +127,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     typealias Validator = @Sendable ([UInt8]) throws(ActorError) -> Void
 
     let name: String
-    let names: StoredNames
+    let storedNames: StoredNames
     let stateCoding: StateCoding = StateCoding(Definition.State.self)
     let definition: Definition
     let options: ActorOptions
@@ -149,13 +149,13 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     let queries: Set<String>
     let queues: [String: any QueueDeclaration]
     let events: Set<String>
-    let retainedEvents: [String: Int]
-    let connections: ConnectionRules?
+    let retainedEventCounts: [String: Int]
+    let connectionRules: ConnectionRules?
 
     init(name: String, definition: Definition) {
         self.name = definition.storedKindName(for: name)
         let names = StoredNames(definition, label: name)
-        self.names = names
+        self.storedNames = names
         self.definition = definition
         retention = definition.retention
         shortestRetention = retention.shortestPeriod
@@ -191,7 +191,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
         var queues: [String: any QueueDeclaration] = [:]
         for member in DeclarationTable<Definition.Queues>.shared.members {
             guard var queue = member.declared as? any QueueDeclaration else { continue }
-            queue.rules.deadLetter = queue.rules.deadLetter.map(names.queue)
+            queue.rules.deadLetterQueue = queue.rules.deadLetterQueue.map(names.queue)
             queues[member.name] = queue
         }
         self.queues = queues
@@ -203,8 +203,8 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
                 retained[member.name] = event.retained
             }
         }
-        retainedEvents = retained
-        connections = ConnectionRules(definition)
+        retainedEventCounts = retained
+        connectionRules = ConnectionRules(definition)
     }
 
     var handlesCancellation: Bool {
@@ -215,7 +215,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     }
 
     var diagnostics: [String] {
-        NearMisses.all(in: definition, named: name) + onRequestWarnings + authorizeWarnings
+        NearMisses.warnings(in: definition, named: name) + onRequestWarnings + authorizeWarnings
             + connectionWarnings + searchWarnings
     }
 
@@ -252,7 +252,7 @@ extension ActorAction: ErasedAction {
     var performer: KindDefinition<Definition>.Performer {
         { instance, bytes, now, scheduledAt, caller in
             let input = try PayloadCoding.decodeInput(Input.self, from: bytes)
-            let (output, effects) = try instance.turn(now: now, scheduledAt: scheduledAt, caller: caller) {
+            let (output, effects) = try instance.runTurn(now: now, scheduledAt: scheduledAt, caller: caller) {
                 turn in
                 try body(&turn, input)
             }
@@ -280,7 +280,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         var encoded: [UInt8]
         /// The encoding cache. It is nil if `encoded` was loaded from storage and may lack newer fields.
         var collections: EncodedCollections?
-        var unread: UnreadValues?
+        var unreadValues: UnreadValues?
         /// See `Turn.scheduleNumber`.
         var scheduleNumber: UInt64 = 0
     }
@@ -293,7 +293,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     let queues: any QueueSource
     let connections: (any ConnectionSource)?
     /// The mutable state. It needs a lock because user code can read `workflow.state` on any thread.
-    private let live: Mutex<LiveState>
+    private let liveState: Mutex<LiveState>
 
     init(
         _ kind: KindDefinition<Definition>, key: ActorKey, database: any DatabaseSource,
@@ -307,72 +307,72 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         self.blobs = blobs
         self.queues = queues
         self.connections = connections
-        live = Mutex(LiveState(state: Definition.State(), memory: kind.definition.makeMemory(), encoded: []))
+        liveState = Mutex(LiveState(state: Definition.State(), memory: kind.definition.makeMemory(), encoded: []))
     }
 
     /// The maximum size of the state's JSON (A20).
     static var stateBytesMax: Int { 1 << 20 }
 
     var definition: Definition { kind.definition }
-    var state: Definition.State { live.withLock { $0.state } }
-    var memory: Definition.MakeMemoryOutput { live.withLock { $0.memory } }
-    package var encodedState: [UInt8] { live.withLock { $0.encoded } }
+    var state: Definition.State { liveState.withLock { $0.state } }
+    var memory: Definition.MakeMemoryOutput { liveState.withLock { $0.memory } }
+    package var encodedState: [UInt8] { liveState.withLock { $0.encoded } }
 
     package func create(input: [UInt8]?, now: Timestamp, caller: RequestContext?) throws -> TurnEffects {
         let input = try input.map { bytes throws(ActorError) in
             try PayloadCoding.decodeInput(Definition.Input.self, from: bytes)
         }
-        return try turn(now: now, caller: caller) { turn in try kind.definition.onCreate(&turn, input: input)
+        return try runTurn(now: now, caller: caller) { turn in try kind.definition.onCreate(&turn, input: input)
         }.effects
     }
 
     package func restore(state: [UInt8]?) throws {
         guard let state else { return }
-        guard !Self.isNoState(state) else { return live.withLock { $0.encoded = state } }
+        guard !Self.isEmptyState(state) else { return liveState.withLock { $0.encoded = state } }
         let coding = kind.stateCoding
         let loaded = try coding.load(Definition.State.self, from: state)
         var encoded = state
-        if coding.isOutdated(state), !loaded.plain.isEmpty {
-            encoded = try coding.stored(loaded.unread?.merged ?? loaded.plain)
+        if coding.isOutdated(state), !loaded.nativeJSON.isEmpty {
+            encoded = try coding.storedForm(loaded.unreadValues?.mergedJSON ?? loaded.nativeJSON)
             try Self.checkSize(of: encoded)
         }
-        live.withLock {
-            ($0.state, $0.encoded, $0.unread) = (loaded.state, encoded, loaded.unread)
-            $0.collections = loaded.plain == encoded ? loaded.collections : nil
+        liveState.withLock {
+            ($0.state, $0.encoded, $0.unreadValues) = (loaded.state, encoded, loaded.unreadValues)
+            $0.collections = loaded.nativeJSON == encoded ? loaded.collections : nil
         }
     }
 
-    package var unreadPaths: [String] { live.withLock { $0.unread }.map { Set($0.paths).sorted() } ?? [] }
+    package var unreadPaths: [String] { liveState.withLock { $0.unreadValues }.map { Set($0.paths).sorted() } ?? [] }
 
     private static func checkSize(of encoded: [UInt8]) throws(ActorError) {
-        guard WrittenDate.plainCount(of: encoded, ifOver: stateBytesMax) > stateBytesMax else { return }
+        guard DateMarker.unmarkedByteCount(of: encoded, ifOver: stateBytesMax) > stateBytesMax else { return }
         throw .stateTooLarge(limit: stateBytesMax)
     }
 
     /// Whether both the declared and the stored state are empty. An actor that uses only its database can
     /// then wake without any JSON coding.
-    static func isNoState(_ encoded: [UInt8]) -> Bool {
+    static func isEmptyState(_ encoded: [UInt8]) -> Bool {
         Definition.State.self == NoState.self && encoded.elementsEqual("{}".utf8)
     }
 
     package func wake(now: Timestamp) throws -> TurnEffects {
-        try turn(now: now) { turn in try kind.definition.onWake(&turn) }.effects
+        try runTurn(now: now) { turn in try kind.definition.onWake(&turn) }.effects
     }
 
     package func sleep(now: Timestamp) throws -> TurnEffects {
-        try turn(now: now) { turn in try kind.definition.onSleep(&turn) }.effects
+        try runTurn(now: now) { turn in try kind.definition.onSleep(&turn) }.effects
     }
 
     package func destroy(now: Timestamp, caller: RequestContext?) throws -> TurnEffects {
-        try turn(now: now, caller: caller) { turn in turn.destroy() }.effects
+        try runTurn(now: now, caller: caller) { turn in turn.destroy() }.effects
     }
 
-    package func fail(_ failure: RunFailure, now: Timestamp) throws -> TurnEffects {
-        try turn(now: now) { turn in try kind.definition.onFailure(&turn, failure) }.effects
+    package func handleFailure(_ failure: RunFailure, now: Timestamp) throws -> TurnEffects {
+        try runTurn(now: now) { turn in try kind.definition.onFailure(&turn, failure) }.effects
     }
 
-    package func cancel(_ cancellation: RunCancellation, now: Timestamp) throws -> TurnEffects {
-        try turn(now: now) { turn in
+    package func handleCancellation(_ cancellation: RunCancellation, now: Timestamp) throws -> TurnEffects {
+        try runTurn(now: now) { turn in
             _ = try kind.definition.onCancel(&turn, cancellation)
             for hook in kind.cleanupHooks { try hook.cleanUp(&turn) }
         }.effects
@@ -404,17 +404,17 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     }
 
     /// Runs a turn on a copy of the state and keeps the copy if it succeeds.
-    func turn<Result>(
+    func runTurn<Result>(
         now: Timestamp, scheduledAt: Timestamp? = nil, caller: RequestContext? = nil,
         _ body: (inout Turn<Definition>) throws -> Result
     ) throws -> (value: Result, effects: TurnEffects) {
-        let before = live.withLock { $0 }
+        let before = liveState.withLock { $0 }
         var turn = Turn<Definition>(
             state: before.state, key: key, now: now, db: Database(database, .write), scheduledAt: scheduledAt,
             scheduleNumber: before.scheduleNumber, memory: before.memory, instance: self)
         turn.caller = caller
         let result = try body(&turn)
-        if turn.effects.destroys {
+        if turn.effects.destroysActor {
             if connections != nil { try disconnectAll(&turn) }
             try kind.definition.onDestroy(&turn)
         }
@@ -422,35 +422,35 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         var effects = turn.effects
         if turn.connectionDraft != nil { effects.connections = turn.currentConnections.changes }
         if Definition.MakeMemoryOutput.self != NoState.self {
-            effects.keepMemory = { [memory = turn.memory] in self.live.withLock { $0.memory = memory } }
+            effects.commitMemory = { [memory = turn.memory] in self.liveState.withLock { $0.memory = memory } }
         }
         // A destroyed actor's state is not stored, so it need not be encodable or within the size limit.
-        if !effects.destroys { effects.state = try storeState(turn.state, after: before) }
+        if !effects.destroysActor { effects.state = try storeState(turn.state, after: before) }
         if effects.state != nil { effects.attributes = kind.attributeTable.record(of: turn.state) }
         if turn.scheduleNumber != before.scheduleNumber {
             let number = turn.scheduleNumber
-            live.withLock { $0.scheduleNumber = number }
+            liveState.withLock { $0.scheduleNumber = number }
         }
         return (result, effects)
     }
 
     /// Stores the state after a turn. Returns its encoding if it changed, and nil otherwise.
     private func storeState(_ state: Definition.State, after before: LiveState) throws -> [UInt8]? {
-        if Self.isNoState(before.encoded) { return nil }
-        if before.collections != nil, kind.stateLayout?.isSame(state, before.state) == true { return nil }
+        if Self.isEmptyState(before.encoded) { return nil }
+        if before.collections != nil, kind.stateLayout?.areIdentical(state, before.state) == true { return nil }
         var collections: EncodedCollections? = before.collections ?? EncodedCollections()
         var (encoded, unread): ([UInt8]?, UnreadValues?) = (nil, nil)
-        if before.unread == nil, kind.stateCoding.isPlain {
-            encoded = try PayloadCoding.encode(state, unless: before.encoded, &collections)
-        } else if let plain = try PayloadCoding.encode(state, unless: [], &collections) {
-            unread = before.unread?.following(plain)
-            let stored = try kind.stateCoding.stored(unread?.merged ?? plain)
+        if before.unreadValues == nil, kind.stateCoding.storesNativeJSON {
+            encoded = try PayloadCoding.encode(state, previous: before.encoded, &collections)
+        } else if let plain = try PayloadCoding.encode(state, previous: [], &collections) {
+            unread = before.unreadValues?.reattached(plain)
+            let stored = try kind.stateCoding.storedForm(unread?.mergedJSON ?? plain)
             if stored != before.encoded { encoded = stored }
         }
         if let encoded { try Self.checkSize(of: encoded) }
-        live.withLock { live in
+        liveState.withLock { live in
             live.collections = collections
-            if let encoded { (live.state, live.encoded, live.unread) = (state, encoded, unread) }
+            if let encoded { (live.state, live.encoded, live.unreadValues) = (state, encoded, unread) }
         }
         return encoded
     }

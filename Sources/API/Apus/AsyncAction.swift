@@ -13,7 +13,7 @@ import ApusProtocol
 /// ```
 public struct ActorAsyncAction<
     Definition: DurableActor, Input: Codable & Sendable, Output: Codable & Sendable
->: Sendable, Declared {
+>: Sendable, NamedDeclaration {
     package let identity = Identity()
     package let explicitName: String?
     package let formerName: String?
@@ -116,7 +116,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     public var state: Definition.State {
         get async throws {
             let state = instance.state
-            try await driver.settle()
+            try await driver.waitForCommit()
             return state
         }
     }
@@ -137,8 +137,8 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
         _ name: String? = nil, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
     ) async throws -> Value {
         let (instance, caller) = (instance, caller)
-        let result = try await driver.turn(name) { now in
-            let (value, effects) = try instance.turn(now: now, caller: caller) { turn in try body(&turn) }
+        let result = try await driver.runTurn(name) { now in
+            let (value, effects) = try instance.runTurn(now: now, caller: caller) { turn in try body(&turn) }
             return (try RecordedValue(encoding: value), effects)
         }
         switch result {
@@ -203,9 +203,9 @@ package protocol ActionDriver: AnyObject, Sendable {
     /// Sends a part of a streamed reply. Suspends until the reader has granted flow-control credit.
     @concurrent func yield(_ part: ReplyPart) async throws
     /// Returns when everything that the actor has done so far is committed.
-    @concurrent func settle() async throws
+    @concurrent func waitForCommit() async throws
     /// Runs a turn, or returns its recorded result from an earlier execution of the same request.
-    @concurrent func turn(
+    @concurrent func runTurn(
         _ name: String?, _ body: @escaping @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
     ) async throws -> OperationResult
     /// Reads the database as of the latest turn, and returns when that turn is committed.

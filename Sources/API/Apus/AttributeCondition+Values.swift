@@ -14,7 +14,7 @@ extension AttributeCondition {
     /// Creates a condition that compares an attribute with a value.
     public init<Value: SearchValue>(_ name: String, _ comparison: Comparison, _ value: Value) {
         // The node rejects a value that cannot be indexed, such as NaN.
-        let content = value is any BinaryInteger ? nil : Value.searchEncoding.content(value)
+        let content = value is any BinaryInteger ? nil : Value.searchEncoding.encode(value)
         self.init(name: name, comparison, text: content?.text ?? "\(value)")
     }
 }

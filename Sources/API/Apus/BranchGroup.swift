@@ -5,23 +5,23 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
     typealias Body<Item, Value> = @Sendable (inout Workflow<Definition>, Item) async throws -> Value
 
     private let instance: TypedInstance<Definition>
-    private let record: RecordReader
+    private let reader: RecordReader
     private let rule: Fork.Rule
     private let limit: Int?
 
     init(_ name: String, in workflow: borrowing Workflow<Definition>, _ rule: Fork.Rule, limit: Int? = nil) {
         instance = workflow.instance
-        record = workflow.record(of: name)
+        reader = workflow.recordReader(for: name)
         self.rule = rule
         self.limit = limit
     }
 
-    private var path: HistoryPath { HistoryPath(record.path.components + [.name(record.name)]) }
+    private var path: HistoryPath { HistoryPath(reader.path.components + [.name(reader.name)]) }
 
-    func request<Value>(_ branch: Branch<Definition, Value>) -> ForkRequest.Branch {
+    func forkBranch<Value>(_ branch: Branch<Definition, Value>) -> ForkRequest.Branch {
         ForkRequest.Branch(name: branch.name) { scope in
             var workflow = Workflow(
-                instance: instance, driver: record.driver, scope: scope, branch: scope,
+                instance: instance, driver: reader.driver, scope: scope, branch: scope,
                 path: HistoryPath(path.components + [.name(branch.name)]))
             return try RecordedValue(encoding: try await branch.body(&workflow))
         }
@@ -33,9 +33,9 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
         _ branches: [ForkRequest.Branch], isStoppable: Bool = false, items: FanOutItems? = nil,
         order: [Int] = []
     ) async throws -> [BranchResult] {
-        var results = try await record.driver.fork(
+        var results = try await reader.driver.fork(
             ForkRequest(
-                name: record.name, scope: record.scope, rule: rule, limit: limit, branches: branches,
+                name: reader.name, scope: reader.scope, rule: rule, limit: limit, branches: branches,
                 isStoppable: isStoppable, items: items))
         for (index, result) in zip(order, results) { results[index] = result }
         let failures = zip(branches, results).compactMap { branch, result -> BranchesFailed.Branch? in
@@ -52,15 +52,15 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
             // Unreachable: `run` throws if a required branch did not complete.
             preconditionFailure("a join or race succeeded without a branch result")
         }
-        return try record.value(of: value, as: type)
+        return try reader.value(of: value, as: type)
     }
 
     /// Runs one branch for each item. In a replay, each item continues the branch that it started.
     func runByIdentity<Item: Sendable, Value: Codable & Sendable>(
         _ items: [Item], _ body: @escaping Body<Item, Value>
     ) async throws -> [Value] {
-        guard let replay = try await record.driver.recordedItems(of: record.name, in: record.scope) else {
-            return try await runByPosition(items, recording: ItemIdentity.record(items), body)
+        guard let replay = try await reader.driver.recordedItems(of: reader.name, in: reader.scope) else {
+            return try await runByPosition(items, recording: ItemIdentity.identities(items), body)
         }
         let identities = ItemIdentity.json(of: items, usesIDs: replay.items.usesIDs)
         if let order = replay.items.order(of: identities) {
@@ -68,14 +68,14 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
         }
         let values = replay.items.usesIDs ? ItemIdentity.json(of: items, usesIDs: false) : identities
         guard let order = replay.order(ofChanged: identities, values: values) else {
-            throw record.mismatch(
+            throw reader.stallOnMismatch(
                 """
                 the items differ from those in the history, and a branch could continue with the wrong item; \
                 compute the items in a step or a turn
                 """)
         }
         return try await runByPosition(
-            items, order: order, recording: ItemIdentity.record(order.map { items[$0] }), body)
+            items, order: order, recording: ItemIdentity.identities(order.map { items[$0] }), body)
     }
 
     /// Runs one branch for each item.
@@ -88,7 +88,7 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
     ) async throws -> [Value] {
         let order = order ?? Array(items.indices)
         let requests = order.enumerated().map { place, index in
-            request(Branch(String(firstNumber + place)) { branch in try await body(&branch, items[index]) })
+            forkBranch(Branch(String(firstNumber + place)) { branch in try await body(&branch, items[index]) })
         }
         return try await run(requests, items: identities, order: order).map {
             try value(of: $0, as: Value.self)

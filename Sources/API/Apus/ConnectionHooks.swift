@@ -12,7 +12,7 @@ package struct ConnectionRules: Sendable {
     package var options: ConnectionOptions
     package var signals: Set<String>
     /// Fails with `actor.validation_error` if the parameters of `onConnect` cannot be decoded.
-    package var validate: @Sendable ([UInt8]) throws(ActorError) -> Void
+    package var validateParameters: @Sendable ([UInt8]) throws(ActorError) -> Void
 
     /// Reads a kind's connection settings. Returns nil if the kind does not implement `onConnect`.
     init?<Definition: DurableActor>(_ definition: Definition) {
@@ -20,7 +20,7 @@ package struct ConnectionRules: Sendable {
         options = definition.connectionOptions
         let members = DeclarationTable<Definition.Events>.shared.members
         signals = Set(members.filter { $0.declared is any SignalDeclaration }.map(\.name))
-        validate = { bytes throws(ActorError) in
+        validateParameters = { bytes throws(ActorError) in
             _ = try PayloadCoding.decodeInput(Definition.OnConnectParameters.self, from: bytes)
         }
     }
@@ -42,22 +42,22 @@ extension TypedInstance: ConnectionHooks {
         _ record: ConnectionRecord, parameters: [UInt8], now: Timestamp, caller: RequestContext?
     ) throws -> TurnEffects {
         let parameters = try PayloadCoding.decodeInput(Definition.OnConnectParameters.self, from: parameters)
-        return try turn(now: now, caller: caller) { turn in
+        return try runTurn(now: now, caller: caller) { turn in
             var record = record
-            turn.changeConnections { record = $0.begin(record) }
+            turn.changeConnections { record = $0.beginAccepting(record) }
             var connection = ActorConnection<Definition>(record)
             _ = try definition.onConnect(&turn, &connection, parameters: parameters)
             guard connection.id == record.id else {
                 throw ActorError.badRequest("onConnect must not replace its connection with another one")
             }
-            turn.changeConnections { try $0.accept(connection.record()) }
+            turn.changeConnections { try $0.accept(connection.updatedRecord()) }
         }.effects
     }
 
     package func disconnect(_ record: ConnectionRecord, now: Timestamp) throws -> TurnEffects {
-        try turn(now: now) { turn in
+        try runTurn(now: now) { turn in
             turn.changeConnections { $0.remove(record) }
-            try notify(&turn, ofEnded: record)
+            try runOnDisconnect(&turn, for: record)
         }.effects
     }
 
@@ -65,11 +65,11 @@ extension TypedInstance: ConnectionHooks {
     func disconnectAll(_ turn: inout Turn<Definition>) throws {
         var ended: [ConnectionRecord] = []
         turn.changeConnections { ended = $0.endAll() }
-        for record in ended { try notify(&turn, ofEnded: record) }
+        for record in ended { try runOnDisconnect(&turn, for: record) }
     }
 
-    private func notify(_ turn: inout Turn<Definition>, ofEnded record: ConnectionRecord) throws {
-        try definition.onDisconnect(&turn, ActorConnection(record), reason: record.ending ?? .actorDestroyed)
+    private func runOnDisconnect(_ turn: inout Turn<Definition>, for record: ConnectionRecord) throws {
+        try definition.onDisconnect(&turn, ActorConnection(record), reason: record.disconnectReason ?? .actorDestroyed)
     }
 
     func connectionDraft(for caller: RequestContext?) -> ConnectionDraft {
@@ -82,7 +82,7 @@ extension KindDefinition {
     /// A warning if the kind appears to use connections, but its `onConnect` is missing or has the wrong
     /// signature.
     var connectionWarnings: [String] {
-        guard connections == nil else { return [] }
+        guard connectionRules == nil else { return [] }
         let hasSignals = DeclarationTable<Definition.Events>.shared.members.contains {
             $0.declared is any SignalDeclaration
         }

@@ -13,17 +13,17 @@ public struct Database: SQLPerformer, Sendable {
     private let source: any DatabaseSource
     private let access: DatabaseAccess
     /// The number of the turn in which this handle is valid.
-    private let turn: UInt64
+    private let turnNumber: UInt64
 
     init(_ source: any DatabaseSource, _ access: DatabaseAccess) {
         self.source = source
         self.access = access
-        turn = source.turn
+        turnNumber = source.turnNumber
     }
 
     /// Runs one statement and returns its rows, as SQLite stores them.
     public func rows(_ sql: SQL) throws(DatabaseError) -> [SQLRow] {
-        try source.rows(sql, access, in: turn)
+        try source.rows(sql, access, in: turnNumber)
     }
 
     /// Runs one or more statements, separated by semicolons.
@@ -31,7 +31,7 @@ public struct Database: SQLPerformer, Sendable {
     /// - Throws: A `DatabaseError` if a statement fails.
     @discardableResult
     public func execute(_ sql: SQL) throws(DatabaseError) -> StatementResult {
-        try source.execute(sql, access, in: turn)
+        try source.execute(sql, access, in: turnNumber)
     }
 }
 
@@ -44,7 +44,7 @@ package enum DatabaseAccess: Sendable {
 /// turn.
 package protocol DatabaseSource: AnyObject, Sendable {
     /// The number of the current turn.
-    var turn: UInt64 { get }
+    var turnNumber: UInt64 { get }
     /// Runs a query on behalf of `turn`. Throws if that turn has ended.
     func rows(_ sql: SQL, _ access: DatabaseAccess, in turn: UInt64) throws(DatabaseError) -> [SQLRow]
     func execute(

@@ -9,7 +9,7 @@ import Foundation
 #endif
 
 /// The date strategies for user values. Decoding accepts numbers and common text formats. Encoding uses the
-/// `WrittenDate` format.
+/// `DateMarker` format.
 enum DateCoding {
     /// A random prefix for date placeholders, which are needed because Foundation cannot emit custom number
     /// formats. It never leaves the process, so user strings cannot be mistaken for dates.
@@ -17,14 +17,14 @@ enum DateCoding {
         (0..<4).map { _ in String(UInt32.random(in: 1 << 31 ... .max), radix: 16) }.joined()
     }()
     private static let quotedPrefixBytes = Array("\"\(placeholderPrefix)".utf8)
-    /// A process-wide count of encoded dates. If it is unchanged, `finish` can skip its second pass.
+    /// A process-wide count of encoded dates. If it is unchanged, `withDatePlaceholders` can skip its second pass.
     private static let encodedDateCount = Atomic<Int>(0)
 
     @Sendable static func write(_ date: Date, _ encoder: any Encoder) throws {
         var container = encoder.singleValueContainer()
         let seconds = date.timeIntervalSinceReferenceDate
-        // Encode a date that `WrittenDate` cannot represent as a number, which the encoder may reject.
-        guard let json = WrittenDate.json(secondsSince2001: seconds) else {
+        // Encode a date that `DateMarker` cannot represent as a number, which the encoder may reject.
+        guard let json = DateMarker.json(secondsSince2001: seconds) else {
             return try container.encode(seconds)
         }
         encodedDateCount.add(1, ordering: .relaxed)
@@ -32,7 +32,7 @@ enum DateCoding {
     }
 
     /// Runs `encode` and replaces the date placeholders in its output.
-    static func finish(_ encode: () throws -> [UInt8]) rethrows -> [UInt8] {
+    static func withDatePlaceholders(_ encode: () throws -> [UInt8]) rethrows -> [UInt8] {
         let before = encodedDateCount.load(ordering: .relaxed)
         let json = try encode()
         return encodedDateCount.load(ordering: .relaxed) == before ? json : replacingPlaceholders(json)

@@ -7,7 +7,7 @@ package final class Identity: Sendable {
 }
 
 /// An action, queue, event, signal or search attribute in a `Declarations` group.
-package protocol Declared: Sendable {
+package protocol NamedDeclaration: Sendable {
     var identity: Identity { get }
     var explicitName: String? { get }
     /// The name before a rename, which remains the stored name.
@@ -15,7 +15,7 @@ package protocol Declared: Sendable {
     var access: ActionAccess { get }
 }
 
-extension Declared {
+extension NamedDeclaration {
     package var formerName: String? { nil }
     package var access: ActionAccess { .public }
 }
@@ -29,7 +29,7 @@ public enum ActionAccess: Sendable {
 }
 
 /// A durable queue that the actor's run consumes. Declare it as ``Queue`` or ``CompletableQueue``.
-public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Sendable, Declared {
+public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Sendable, NamedDeclaration {
     package let identity = Identity()
     package let explicitName: String?
     package let formerName: String?
@@ -55,8 +55,8 @@ public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     ) {
         (explicitName, formerName) = (name, formerly)
         rules = QueueRules(
-            capacity: max(1, capacity), messageBytesMax: max(2, messageBytesMax), attempts: max(1, attempts),
-            visibility: visibility, deadLetter: deadLetter, retention: retention)
+            capacity: max(1, capacity), messageBytesMax: max(2, messageBytesMax), attemptsMax: max(1, attempts),
+            visibilityTimeout: visibility, deadLetterQueue: deadLetter, retention: retention)
     }
 }
 
@@ -64,9 +64,9 @@ public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
 package struct QueueRules: Sendable {
     package var capacity: Int
     package var messageBytesMax: Int
-    package var attempts: Int
-    package var visibility: Duration
-    package var deadLetter: String?
+    package var attemptsMax: Int
+    package var visibilityTimeout: Duration
+    package var deadLetterQueue: String?
     package var retention: Duration?
 }
 
@@ -98,7 +98,7 @@ public typealias CompletableQueue<Body: Codable & Sendable, Reply: Codable & Sen
 /// // In a turn:
 /// turn.broadcast(\.moved, "warehouse")
 /// ```
-public struct Event<Payload: Codable & Sendable>: Sendable, Declared {
+public struct Event<Payload: Codable & Sendable>: Sendable, NamedDeclaration {
     package let identity = Identity()
     package let explicitName: String?
     package let retained: Int
@@ -114,7 +114,7 @@ public struct Event<Payload: Codable & Sendable>: Sendable, Declared {
     }
 }
 
-package protocol EventDeclaration: Declared {
+package protocol EventDeclaration: NamedDeclaration {
     var retained: Int { get }
 }
 
@@ -129,7 +129,7 @@ extension Event: EventDeclaration {}
 /// }
 /// ```
 public struct ActorAction<Definition: DurableActor, Input: Codable & Sendable, Output: Codable & Sendable>:
-    Sendable, Declared
+    Sendable, NamedDeclaration
 {
     package let identity = Identity()
     package let explicitName: String?
@@ -229,7 +229,7 @@ public struct NoOutput: EmptyOutput {
 /// ```swift
 /// let count = Query<Int> { view in view.state.count }
 /// ```
-public struct ActorQuery<Definition: DurableActor, Output: Codable & Sendable>: Sendable, Declared {
+public struct ActorQuery<Definition: DurableActor, Output: Codable & Sendable>: Sendable, NamedDeclaration {
     package let identity = Identity()
     package let explicitName: String?
     package let formerName: String?
@@ -251,7 +251,7 @@ package struct DeclarationTable<Group: Declarations>: Sendable {
     package let group: Group
     private let names: [ObjectIdentifier: String]
     /// The members in the order of their declaration, with their stored names.
-    package let members: [(name: String, declared: any Declared)]
+    package let members: [(name: String, declared: any NamedDeclaration)]
     /// The stored name of each renamed member, by its current name.
     let formerNames: [String: String]
 
@@ -269,9 +269,9 @@ package struct DeclarationTable<Group: Declarations>: Sendable {
     }
 
     /// Returns the members of a group, including those of the groups that it contains.
-    private static func members(of group: any Declarations) -> [(name: String, declared: any Declared)] {
-        Mirror(reflecting: group).children.flatMap { child -> [(name: String, declared: any Declared)] in
-            guard let declared = child.value as? any Declared, let label = child.label else {
+    private static func members(of group: any Declarations) -> [(name: String, declared: any NamedDeclaration)] {
+        Mirror(reflecting: group).children.flatMap { child -> [(name: String, declared: any NamedDeclaration)] in
+            guard let declared = child.value as? any NamedDeclaration, let label = child.label else {
                 return (child.value as? any Declarations).map(members(of:)) ?? []
             }
             return [(declared.explicitName ?? label, declared)]
@@ -281,7 +281,7 @@ package struct DeclarationTable<Group: Declarations>: Sendable {
     /// Returns the name of a member.
     /// - Throws: `request.malformed` for a computed property, which creates a new, unnamed declaration on
     ///   each access.
-    package func name<Member: Declared>(_ path: KeyPath<Group, Member>) throws(ActorError) -> String {
+    package func name<Member: NamedDeclaration>(_ path: KeyPath<Group, Member>) throws(ActorError) -> String {
         guard let name = names[ObjectIdentifier(group[keyPath: path].identity)] else {
             throw .badRequest(
                 "a declaration of \(String(reflecting: Group.self)) is a computed property: write "
@@ -294,16 +294,16 @@ package struct DeclarationTable<Group: Declarations>: Sendable {
 }
 
 private enum DeclarationTables {
-    static let all = Mutex<[ObjectIdentifier: any Sendable]>([:])
+    static let cache = Mutex<[ObjectIdentifier: any Sendable]>([:])
 
     static func table<Group: Declarations>(of type: Group.Type) -> DeclarationTable<Group> {
-        if let table = all.withLock({ $0[ObjectIdentifier(type)] }) as? DeclarationTable<Group> {
+        if let table = cache.withLock({ $0[ObjectIdentifier(type)] }) as? DeclarationTable<Group> {
             return table
         }
         // Create the table outside the lock, because the initializer is user code. In a race, the first table
         // wins.
         let made = DeclarationTable<Group>()
-        return all.withLock { tables in
+        return cache.withLock { tables in
             if let table = tables[ObjectIdentifier(type)] as? DeclarationTable<Group> { return table }
             tables[ObjectIdentifier(type)] = made
             return made

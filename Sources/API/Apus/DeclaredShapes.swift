@@ -1,7 +1,7 @@
 import ApusBase
 
 /// Exposes a declaration's input and output types for schema generation.
-private protocol TypedDeclaration: Declared {
+private protocol TypedDeclaration: NamedDeclaration {
     associatedtype Input: Codable & Sendable = NoInput
     associatedtype Output: Codable & Sendable
 }
@@ -27,7 +27,7 @@ extension KindDefinition {
         if Definition.RunOutput.self != NoOutput.self, Definition.RunOutput.self != Never.self {
             types["run output"] = Definition.RunOutput.self as? any (Codable & Sendable).Type
         }
-        if connections != nil { types["connection state"] = Definition.PerConnectionState.self }
+        if connectionRules != nil { types["connection state"] = Definition.PerConnectionState.self }
         return types
     }
 
@@ -60,7 +60,7 @@ extension KindDefinition {
             input: shape(Definition.Input.self),
             actions: members(Definition.Actions.self), queues: members(Definition.Queues.self),
             events: notifications.filter { events.contains($0.name) })
-        if connections != nil {
+        if connectionRules != nil {
             kind.connections = DeclaredKind.Connections(
                 parameters: shape(Definition.OnConnectParameters.self),
                 presence: inferShape(Definition.ConnectionPresence.self),

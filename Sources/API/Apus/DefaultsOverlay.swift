@@ -16,7 +16,7 @@ struct DefaultsOverlay<Value: Decodable>: Decodable {
     let value: Value
 
     init(from decoder: any Decoder) throws {
-        value = try Overlay.decode(Value.self, from: decoder, inherited: [], trace: nil)
+        value = try OverlayDecoding.decode(Value.self, from: decoder, inherited: [], trace: nil)
     }
 }
 
@@ -26,11 +26,11 @@ struct TracedDecoding<Value: Decodable>: Decodable {
 
     init(from decoder: any Decoder) {
         // Ignore errors: the members that were not reached count as unread, and are therefore preserved.
-        _ = try? Overlay.decode(Value.self, from: decoder, inherited: [], trace: trace)
+        _ = try? OverlayDecoding.decode(Value.self, from: decoder, inherited: [], trace: trace)
     }
 }
 
-private enum Overlay {
+private enum OverlayDecoding {
     static func decode<Value: Decodable>(
         _ type: Value.Type, from stored: any Decoder, inherited: [Defaults], trace: DecodingTrace?
     ) throws -> Value {
@@ -38,7 +38,7 @@ private enum Overlay {
         let inherited = type is any AnyDictionary.Type ? [] : inherited
         let own = (type as? any Defaulted.Type).flatMap { Defaults(of: $0.init()) }
         let defaults = (own.map { [$0] } ?? []) + inherited
-        let value = try Value(from: OverlayDecoder(stored: stored, defaults: defaults, trace: trace))
+        let value = try Value(from: OverlayDecoder(base: stored, defaults: defaults, trace: trace))
         if let trace {
             if type is any AnyDictionary.Type { trace.isDictionary = true }
             if let set = value as? any AnySet { trace.hasMergedElements = set.count < trace.children.count }
@@ -48,11 +48,11 @@ private enum Overlay {
 
     /// Whether the type must go straight to the real decoder, either because the decoder handles it specially
     /// or because its `init(from:)` would recurse forever.
-    static func isPlain(_ type: any Decodable.Type) -> Bool {
-        plain.contains(ObjectIdentifier(type))
+    static func bypassesOverlay(_ type: any Decodable.Type) -> Bool {
+        bypassedTypes.contains(ObjectIdentifier(type))
     }
 
-    private static let plain: Set<ObjectIdentifier> = {
+    private static let bypassedTypes: Set<ObjectIdentifier> = {
         let types: [any Decodable.Type] = [
             Bool.self, String.self, Double.self, Float.self, Int.self, Int8.self, Int16.self, Int32.self,
             Int64.self, Int128.self, UInt.self, UInt8.self, UInt16.self, UInt32.self, UInt64.self,
@@ -98,54 +98,54 @@ private func withCodingPath<Value: Decodable>(
 }
 
 private struct OverlayDecoder: Decoder {
-    let stored: any Decoder
+    let base: any Decoder
     /// The default values to search for a missing field, from the innermost type outward.
     let defaults: [Defaults]
     let trace: DecodingTrace?
 
-    var codingPath: [any CodingKey] { stored.codingPath }
-    var userInfo: [CodingUserInfoKey: Any] { stored.userInfo }
+    var codingPath: [any CodingKey] { base.codingPath }
+    var userInfo: [CodingUserInfoKey: Any] { base.userInfo }
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) throws -> KeyedDecodingContainer<Key> {
         KeyedDecodingContainer(
-            OverlayFields(stored: try stored.container(keyedBy: type), defaults: defaults, trace: trace))
+            OverlayFields(base: try base.container(keyedBy: type), defaults: defaults, trace: trace))
     }
 
     func unkeyedContainer() throws -> any UnkeyedDecodingContainer {
-        OverlayElements(stored: try stored.unkeyedContainer(), trace: trace)
+        OverlayElements(base: try base.unkeyedContainer(), trace: trace)
     }
 
     func singleValueContainer() throws -> any SingleValueDecodingContainer {
-        OverlayValue(decoder: self, stored: try stored.singleValueContainer())
+        OverlayValue(decoder: self, base: try base.singleValueContainer())
     }
 }
 
 // Each container's generic `decode` also satisfies the type-specific protocol requirements.
 
 private struct OverlayFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
-    let stored: KeyedDecodingContainer<Key>
+    let base: KeyedDecodingContainer<Key>
     let defaults: [Defaults]
     let trace: DecodingTrace?
 
-    var codingPath: [any CodingKey] { stored.codingPath }
-    var allKeys: [Key] { stored.allKeys }
-    func contains(_ key: Key) -> Bool { stored.contains(key) }
-    func decodeNil(forKey key: Key) throws -> Bool { try stored.decodeNil(forKey: key) }
+    var codingPath: [any CodingKey] { base.codingPath }
+    var allKeys: [Key] { base.allKeys }
+    func contains(_ key: Key) -> Bool { base.contains(key) }
+    func decodeNil(forKey key: Key) throws -> Bool { try base.decodeNil(forKey: key) }
 
     func decode<Value: Decodable>(_ type: Value.Type, forKey key: Key) throws -> Value {
-        let trace = trace?.read(key.stringValue)
-        guard stored.contains(key) else {
+        let trace = trace?.recordRead(key.stringValue)
+        guard base.contains(key) else {
             guard let standard = defaults.lazy.compactMap({ $0[key] }).first else {
-                return try stored.decode(type, forKey: key)
+                return try base.decode(type, forKey: key)
             }
             return try PayloadCoding.decode(type, from: standard)
         }
-        guard !Overlay.isPlain(type) else {
-            return try withCodingPath(type, codingPath + [key]) { try stored.decode(type, forKey: key) }
+        guard !OverlayDecoding.bypassesOverlay(type) else {
+            return try withCodingPath(type, codingPath + [key]) { try base.decode(type, forKey: key) }
         }
         let inner = defaults.compactMap { $0[key].flatMap { Defaults(json: $0) } }
-        return try Overlay.decode(
-            type, from: try stored.superDecoder(forKey: key), inherited: inner, trace: trace)
+        return try OverlayDecoding.decode(
+            type, from: try base.superDecoder(forKey: key), inherited: inner, trace: trace)
     }
 
     // Manually nested containers and enum cases have no defaults of their own.
@@ -153,23 +153,23 @@ private struct OverlayFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
     func nestedContainer<Nested: CodingKey>(
         keyedBy type: Nested.Type, forKey key: Key
     ) throws -> KeyedDecodingContainer<Nested> {
-        let nested = try stored.nestedContainer(keyedBy: type, forKey: key)
+        let nested = try base.nestedContainer(keyedBy: type, forKey: key)
         return KeyedDecodingContainer(
-            OverlayFields<Nested>(stored: nested, defaults: [], trace: trace?.read(key.stringValue)))
+            OverlayFields<Nested>(base: nested, defaults: [], trace: trace?.recordRead(key.stringValue)))
     }
 
     func nestedUnkeyedContainer(forKey key: Key) throws -> any UnkeyedDecodingContainer {
         OverlayElements(
-            stored: try stored.nestedUnkeyedContainer(forKey: key), trace: trace?.read(key.stringValue))
+            base: try base.nestedUnkeyedContainer(forKey: key), trace: trace?.recordRead(key.stringValue))
     }
 
     func superDecoder() throws -> any Decoder {
-        OverlayDecoder(stored: try stored.superDecoder(), defaults: [], trace: trace?.read("super"))
+        OverlayDecoder(base: try base.superDecoder(), defaults: [], trace: trace?.recordRead("super"))
     }
 
     func superDecoder(forKey key: Key) throws -> any Decoder {
         OverlayDecoder(
-            stored: try stored.superDecoder(forKey: key), defaults: [], trace: trace?.read(key.stringValue))
+            base: try base.superDecoder(forKey: key), defaults: [], trace: trace?.recordRead(key.stringValue))
     }
 }
 
@@ -181,54 +181,54 @@ private struct IndexKey: CodingKey {
 }
 
 private struct OverlayElements: UnkeyedDecodingContainer {
-    var stored: any UnkeyedDecodingContainer
+    var base: any UnkeyedDecodingContainer
     let trace: DecodingTrace?
 
     /// The trace of the element that `stored` has just returned.
-    private var lastTrace: DecodingTrace? { trace?.read(String(currentIndex - 1)) }
+    private var lastTrace: DecodingTrace? { trace?.recordRead(String(currentIndex - 1)) }
 
-    var codingPath: [any CodingKey] { stored.codingPath }
-    var count: Int? { stored.count }
-    var isAtEnd: Bool { stored.isAtEnd }
-    var currentIndex: Int { stored.currentIndex }
-    mutating func decodeNil() throws -> Bool { try stored.decodeNil() }
+    var codingPath: [any CodingKey] { base.codingPath }
+    var count: Int? { base.count }
+    var isAtEnd: Bool { base.isAtEnd }
+    var currentIndex: Int { base.currentIndex }
+    mutating func decodeNil() throws -> Bool { try base.decodeNil() }
 
     mutating func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
-        guard !Overlay.isPlain(type) else {
+        guard !OverlayDecoding.bypassesOverlay(type) else {
             let place = IndexKey(intValue: currentIndex)
-            return try withCodingPath(type, codingPath + [place]) { try stored.decode(type) }
+            return try withCodingPath(type, codingPath + [place]) { try base.decode(type) }
         }
-        return try Overlay.decode(type, from: try stored.superDecoder(), inherited: [], trace: lastTrace)
+        return try OverlayDecoding.decode(type, from: try base.superDecoder(), inherited: [], trace: lastTrace)
     }
 
     mutating func nestedContainer<Nested: CodingKey>(
         keyedBy type: Nested.Type
     ) throws -> KeyedDecodingContainer<Nested> {
-        let nested = try stored.nestedContainer(keyedBy: type)
-        return KeyedDecodingContainer(OverlayFields<Nested>(stored: nested, defaults: [], trace: lastTrace))
+        let nested = try base.nestedContainer(keyedBy: type)
+        return KeyedDecodingContainer(OverlayFields<Nested>(base: nested, defaults: [], trace: lastTrace))
     }
 
     mutating func nestedUnkeyedContainer() throws -> any UnkeyedDecodingContainer {
-        OverlayElements(stored: try stored.nestedUnkeyedContainer(), trace: lastTrace)
+        OverlayElements(base: try base.nestedUnkeyedContainer(), trace: lastTrace)
     }
 
     mutating func superDecoder() throws -> any Decoder {
-        OverlayDecoder(stored: try stored.superDecoder(), defaults: [], trace: lastTrace)
+        OverlayDecoder(base: try base.superDecoder(), defaults: [], trace: lastTrace)
     }
 }
 
 private struct OverlayValue: SingleValueDecodingContainer {
     let decoder: OverlayDecoder
-    let stored: any SingleValueDecodingContainer
+    let base: any SingleValueDecodingContainer
 
-    var codingPath: [any CodingKey] { stored.codingPath }
-    func decodeNil() -> Bool { stored.decodeNil() }
+    var codingPath: [any CodingKey] { base.codingPath }
+    func decodeNil() -> Bool { base.decodeNil() }
 
     func decode<Value: Decodable>(_ type: Value.Type) throws -> Value {
-        guard !Overlay.isPlain(type) else {
-            return try withCodingPath(type, codingPath) { try stored.decode(type) }
+        guard !OverlayDecoding.bypassesOverlay(type) else {
+            return try withCodingPath(type, codingPath) { try base.decode(type) }
         }
-        return try Overlay.decode(
-            type, from: decoder.stored, inherited: decoder.defaults, trace: decoder.trace)
+        return try OverlayDecoding.decode(
+            type, from: decoder.base, inherited: decoder.defaults, trace: decoder.trace)
     }
 }

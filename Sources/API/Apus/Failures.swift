@@ -188,7 +188,7 @@ package struct RunClosed: Error, Sendable {
 /// ```
 public struct StepAttempt: Sendable {
     /// A key of 32 hexadecimal digits that is the same for all attempts of this step.
-    public var idempotencyKey: String { StableNames.idempotencyKey(run: run, path: path) }
+    public var idempotencyKey: String { StableNames.idempotencyKey(run: runName, path: path) }
     /// The attempt's number, starting at 1.
     public let number: Int
     /// The step's path in its run, for logs.
@@ -197,7 +197,7 @@ public struct StepAttempt: Sendable {
     public var actor: String { address.map { "\($0)" } ?? "" }
     /// The maximum duration of the attempt, if it has one.
     package var timeout: Duration?
-    private let run: [UInt8]
+    private let runName: [UInt8]
     private let path: HistoryPath
     private let address: ActorAddress?
     /// Connects a running attempt to its host.
@@ -205,7 +205,7 @@ public struct StepAttempt: Sendable {
 
     package init(run: [UInt8], path: HistoryPath, number: Int, of address: ActorAddress? = nil) {
         self.address = address
-        self.run = run
+        self.runName = run
         self.path = path
         self.number = number
     }

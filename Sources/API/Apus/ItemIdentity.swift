@@ -6,7 +6,7 @@ enum ItemIdentity {
 
     /// Identifies new items by their IDs if those are unique, and otherwise by their values.
     /// - Returns: nil if there are no items, or more than a fork allows.
-    static func record<Item>(_ items: [Item]) -> FanOutItems? {
+    static func identities<Item>(_ items: [Item]) -> FanOutItems? {
         guard 1...BranchRecord.countMax ~= items.count else { return nil }
         let ids: [[UInt8]] = Item.self is any Identifiable.Type ? json(of: items, usesIDs: true) : []
         return FanOutItems(json(of: items, usesIDs: false), ids: Set(ids).count == items.count ? ids : nil)

@@ -43,16 +43,16 @@ extension KindDefinition {
         ]
     }
 
-    var authorize: AuthorizeRule? {
+    var authorizeRule: AuthorizeRule? {
         if Definition.AuthorizeOutput.self != NoAuthorization.self {
-            return .synchronous { [definition, names] in
-                Self.allows(try definition.authorize($0, names.current($1)) as Definition.AuthorizeOutput)
+            return .synchronous { [definition, storedNames] in
+                Self.allows(try definition.authorize($0, storedNames.withCurrentNames($1)) as Definition.AuthorizeOutput)
             }
         }
         guard Definition.AsyncAuthorizeOutput.self != NoAuthorization.self else { return nil }
-        return .asynchronous { [definition, names] in
+        return .asynchronous { [definition, storedNames] in
             Self.allows(
-                try await definition.authorize($0, names.current($1)) as Definition.AsyncAuthorizeOutput)
+                try await definition.authorize($0, storedNames.withCurrentNames($1)) as Definition.AsyncAuthorizeOutput)
         }
     }
 
@@ -64,7 +64,7 @@ extension KindDefinition {
     /// may have another purpose.
     var authorizeWarnings: [String] {
         let exists = TypeMember.all(of: definition).contains { $0.name == "authorize" && $0.isMethod }
-        return authorize == nil && exists ? [InvalidAuthorize(kind: name).description] : []
+        return authorizeRule == nil && exists ? [InvalidAuthorize(kind: name).description] : []
     }
 }
 
@@ -88,13 +88,13 @@ package struct InvalidAuthorize: Error, Hashable, CustomStringConvertible {
                 Definition._AuthorizeMiss.self == NoAuthorization.self
                     && Definition._TurnAuthorizeMiss.self == NoAuthorization.self
                     && Definition._MutatingAuthorizeOutput.self == NoAuthorization.self
-                    && !TypeMember.all(of: definition).contains(where: resemblesGuard)
+                    && !TypeMember.all(of: definition).contains(where: resemblesAuthorize)
             }
         guard isValidSignature else { throw Self(kind: kind) }
     }
 
     /// Whether a member is named like `authorize`, and takes a type that only an access check would take.
-    private static func resemblesGuard(_ member: TypeMember) -> Bool {
+    private static func resemblesAuthorize(_ member: TypeMember) -> Bool {
         ["authorize", "authorise", "onauthorize"].contains(member.name.lowercased())
             && member.mentions(["Caller", "AccessRequest", "AccessScopes", "Claims", "RequestContext"])
     }

@@ -40,7 +40,7 @@ public struct KindIndex: Sendable {
         var search = ActorSearch(filter, limit: limit)
         if let after { try search.set("after", to: after) }
         let result = try await result(of: search)
-        return Page(keys: result.hits.map(\.position.address.key), next: result.next?.description)
+        return Page(keys: result.hits.map(\.position.address.key), next: result.nextPosition?.description)
     }
 
     /// Returns the number of matching actors.

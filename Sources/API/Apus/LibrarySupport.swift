@@ -30,7 +30,7 @@ extension TypedInstance: ApprovalSource {
 /// The handling of a workflow turn or commit that exceeds the size limit of the state or of a record.
 package enum OversizedTurn {
     /// Whether an oversized turn in the current task throws an error. By default, it stalls the run.
-    @TaskLocal package static var fails: Bool = false
+    @TaskLocal package static var shouldFail: Bool = false
 }
 
 extension Workflow {
@@ -73,7 +73,7 @@ extension Turn {
 
     /// Returns the messages in a queue that are not delayed, as they were before this turn.
     package func waitingMessages(
-        in queue: KeyPath<Definition.Queues, some Declared>
+        in queue: KeyPath<Definition.Queues, some NamedDeclaration>
     ) throws -> [(number: UInt64, body: [UInt8])] {
         instance.queues.mailbox.messages(in: try DeclarationTable<Definition.Queues>.shared.name(queue))
             .filter { $0.visibleAt <= now.rawValue }.map { ($0.number, $0.body) }

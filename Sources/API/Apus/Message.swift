@@ -11,8 +11,8 @@ public struct Message<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     /// schedules and other actors, and for messages that were stored before format version 3.
     public let sender: RequestContext?
     /// The message's sequence number within its actor.
-    public var number: UInt64 { taken.number }
-    let taken: TakenMessage
+    public var number: UInt64 { takenMessage.number }
+    let takenMessage: TakenMessage
     let node: WorkflowCore.Node
     let index: Int
     let driver: any RunDriver
@@ -21,7 +21,7 @@ public struct Message<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     init(_ taken: TakenMessage, node: WorkflowCore.Node, index: Int, _ record: RecordReader) throws {
         body = try record.read(Body.self, from: taken.body)
         sender = try taken.sender.map(RequestOrigin.decode)?.client
-        self.taken = taken
+        self.takenMessage = taken
         self.node = node
         self.index = index
         driver = record.driver
@@ -32,7 +32,7 @@ extension Message {
     /// Replies to the sender, and returns when the reply is committed.
     /// - Throws: ``MessageAlreadyCompleted`` if the message already has a reply.
     public func complete(_ reply: Reply) async throws {
-        try await driver.complete(taken, node: node, index: index, reply: try PayloadCoding.encode(reply))
+        try await driver.complete(takenMessage, node: node, index: index, reply: try PayloadCoding.encode(reply))
     }
 }
 

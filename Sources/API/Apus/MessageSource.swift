@@ -10,7 +10,7 @@ import ApusWorkflowCore
 /// ```
 public struct MessageSource<Definition: DurableActor, Value: Sendable>: Sendable {
     let queue: Result<String, any Error>
-    let make: @Sendable (TakenMessage, WorkflowCore.Node, Int, RecordReader) throws -> Value
+    let makeValue: @Sendable (TakenMessage, WorkflowCore.Node, Int, RecordReader) throws -> Value
 
     /// Returns a source that passes each message of a queue to `make`.
     public static func queue<Body, Reply>(
@@ -29,18 +29,18 @@ extension Workflow {
     public mutating func next<Value: Sendable>(
         _ name: String, from sources: MessageSource<Definition, Value>...
     ) async throws -> Value {
-        let (node, taken) = try await take(
+        let (node, taken) = try await takeMessages(
             name, from: sources.map { try $0.queue.get() }, upTo: 1, within: nil)
-        return try value(taken[0], 0, node, sources, record(of: name))
+        return try value(taken[0], 0, node, sources, recordReader(for: name))
     }
 
     /// Takes the oldest message of several queues, or returns `nil` after the timeout.
     public mutating func next<Value: Sendable>(
         _ name: String, from sources: MessageSource<Definition, Value>..., within timeout: Duration
     ) async throws -> Value? {
-        let (node, taken) = try await take(
+        let (node, taken) = try await takeMessages(
             name, from: sources.map { try $0.queue.get() }, upTo: 1, within: timeout)
-        return try taken.first.map { try value($0, 0, node, sources, record(of: name)) }
+        return try taken.first.map { try value($0, 0, node, sources, recordReader(for: name)) }
     }
 
     /// Takes up to `limit` messages of several queues, or returns an empty array after the timeout.
@@ -48,9 +48,9 @@ extension Workflow {
         _ name: String, from sources: MessageSource<Definition, Value>..., upTo limit: Int,
         within timeout: Duration? = nil
     ) async throws -> [Value] {
-        let (node, taken) = try await take(
+        let (node, taken) = try await takeMessages(
             name, from: sources.map { try $0.queue.get() }, upTo: max(1, limit), within: timeout)
-        return try taken.enumerated().map { try value($1, $0, node, sources, record(of: name)) }
+        return try taken.enumerated().map { try value($1, $0, node, sources, recordReader(for: name)) }
     }
 
     private func value<Value: Sendable>(
@@ -58,8 +58,8 @@ extension Workflow {
         _ sources: [MessageSource<Definition, Value>], _ record: RecordReader
     ) throws -> Value {
         guard let source = sources.first(where: { (try? $0.queue.get()) == message.queue }) else {
-            throw record.mismatch("the history has a message from queue \"\(message.queue)\"")
+            throw record.stallOnMismatch("the history has a message from queue \"\(message.queue)\"")
         }
-        return try source.make(message, node, index, record)
+        return try source.makeValue(message, node, index, record)
     }
 }

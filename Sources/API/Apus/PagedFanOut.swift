@@ -12,9 +12,9 @@ struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: C
     /// because recorded history paths depend on it.
     private static var sliceSize: Int { 1_000 }
 
-    let limit: Int?
+    let concurrencyLimit: Int?
     let failFast: Bool
-    let load: BranchGroup<Definition>.Body<Cursor, ItemPage<Item, Cursor>>
+    let loadPage: BranchGroup<Definition>.Body<Cursor, ItemPage<Item, Cursor>>
     let body: BranchGroup<Definition>.Body<Item, Void>
 
     func run(_ name: String, from first: Cursor, in workflow: inout Workflow<Definition>) async throws -> Int
@@ -24,11 +24,11 @@ struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: C
             let cursor = position.cursor
             // The join records the page, so every replay has the same items in the same order.
             let page = try await BranchGroup("page", in: loop, .all(failFast: false))
-                .runByPosition([cursor], load)[0]
+                .runByPosition([cursor], loadPage)[0]
             if !page.items.isEmpty { try await process(page.items, firstNumber: position.count, in: &loop) }
             position.count += page.items.count
             // If `Cursor` is itself optional, a nil cursor arrives as `.some(nil)`, so check its JSON too.
-            guard let next = page.next, try PayloadCoding.encode(next) != RecordedValue.nothing.bytes else {
+            guard let next = page.next, try PayloadCoding.encode(next) != RecordedValue.void.bytes else {
                 return .done(position.count)
             }
             position.cursor = next
@@ -42,7 +42,7 @@ struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: C
         _ = try await workflow.loop("slices", state: 0, keepsIterations: false) {
             (loop, start) -> LoopStep<NoOutput> in
             let slice = Array(items.dropFirst(start).prefix(Self.sliceSize))
-            let group = BranchGroup("items", in: loop, .all(failFast: failFast), limit: limit)
+            let group = BranchGroup("items", in: loop, .all(failFast: failFast), limit: concurrencyLimit)
             _ = try await group.runByPosition(slice, firstNumber: firstNumber + start) { branch, item in
                 try await body(&branch, item)
                 return NoOutput()

@@ -8,7 +8,7 @@ extension PayloadCoding {
         _ type: Value.Type, from bytes: [UInt8]
     ) throws(ActorError) -> Value {
         do { return try decodeWithPaths(type, from: bytes) } catch let error as DecodingError {
-            throw validation(error, in: bytes)
+            throw validationError(error, in: bytes)
         } catch { throw .validation("the value cannot be decoded", field: "") }
     }
 
@@ -19,40 +19,40 @@ extension PayloadCoding {
         do { return try decode(type, from: bytes, using: ForeignJSON.decoder) } catch let error
             as DecodingError
         {
-            throw validation(error, in: bytes)
+            throw validationError(error, in: bytes)
         } catch { throw .validation("the value cannot be decoded", field: "") }
     }
 
     /// Returns a readable description of a decoding error.
     package static func explain(_ error: any Error) -> String {
-        (error as? DecodingError).map { validation($0, in: []).message } ?? "\(error)"
+        (error as? DecodingError).map { validationError($0, in: []).message } ?? "\(error)"
     }
 
-    private static func validation(_ error: DecodingError, in json: [UInt8]) -> ActorError {
+    private static func validationError(_ error: DecodingError, in json: [UInt8]) -> ActorError {
         switch error {
         case .keyNotFound(let key, let context):
-            let name = field(context.codingPath + [key])
+            let name = fieldPath(context.codingPath + [key])
             let near = misspellingHint(of: key.stringValue, at: context.codingPath, in: json)
             return .validation("the field \"\(name)\" is missing" + near, field: name)
         case .typeMismatch(let type, let context), .valueNotFound(let type, let context):
-            let name = field(context.codingPath)
+            let name = fieldPath(context.codingPath)
             let found = value(at: context.codingPath, in: json)
             let came = found.map { ", not \(shortened($0))" } ?? ""
             return .validation(
-                "\(place(name)) must be \(expectedTypeDescription(for: type, found))\(came)", field: name)
+                "\(fieldDescription(name)) must be \(expectedTypeDescription(for: type, found))\(came)", field: name)
         case .dataCorrupted(let context):
-            let name = field(context.codingPath)
-            return .validation("\(place(name)) cannot be decoded: \(context.debugDescription)", field: name)
+            let name = fieldPath(context.codingPath)
+            return .validation("\(fieldDescription(name)) cannot be decoded: \(context.debugDescription)", field: name)
         @unknown default:
             return .validation("the value cannot be decoded", field: "")
         }
     }
 
-    private static func field(_ path: [any CodingKey]) -> String {
+    private static func fieldPath(_ path: [any CodingKey]) -> String {
         path.map { $0.intValue.map { "[\($0)]" } ?? $0.stringValue }.joined(separator: ".")
     }
 
-    private static func place(_ field: String) -> String {
+    private static func fieldDescription(_ field: String) -> String {
         field.isEmpty ? "the value" : "the field \"\(field)\""
     }
 
@@ -61,7 +61,7 @@ extension PayloadCoding {
         if let type = type as? any FixedWidthInteger.Type {
             // If the value is an integer, it must have been out of range.
             let isWhole = found.map { $0.utf8.allSatisfy { 0x30...0x39 ~= $0 || $0 == 0x2D } } ?? false
-            return isWhole ? range(of: type) : "an integer"
+            return isWhole ? rangeDescription(of: type) : "an integer"
         }
         if type is any BinaryFloatingPoint.Type { return "a number" }
         let name = "\(type)"
@@ -75,7 +75,7 @@ extension PayloadCoding {
         }
     }
 
-    private static func range<Number: FixedWidthInteger>(of type: Number.Type) -> String {
+    private static func rangeDescription<Number: FixedWidthInteger>(of type: Number.Type) -> String {
         "an integer from \(Number.min) to \(Number.max)"
     }
 
@@ -85,11 +85,11 @@ extension PayloadCoding {
 
     /// Returns the JSON at a coding path, or nil if there is none.
     private static func value(at path: [any CodingKey], in json: [UInt8]) -> String? {
-        guard let place = find(path, in: json) else { return nil }
+        guard let place = byteRange(path, in: json) else { return nil }
         return JSONSlice(place: place).payload(in: json.span).text
     }
 
-    private static func find(_ path: [any CodingKey], in json: [UInt8]) -> Range<Int>? {
+    private static func byteRange(_ path: [any CodingKey], in json: [UInt8]) -> Range<Int>? {
         guard var place = try? JSONScanner.validate(json.span) else { return nil }
         for key in path {
             if let index = key.intValue {
@@ -102,7 +102,7 @@ extension PayloadCoding {
                 let object = json.span.extracting(place)
                 guard let member = (try? JSONSlice.members(of: object))?[key.stringValue] else { return nil }
                 let start = place.lowerBound
-                place = (start + member.place.lowerBound)..<(start + member.place.upperBound)
+                place = (start + member.range.lowerBound)..<(start + member.range.upperBound)
             }
         }
         return place
@@ -111,7 +111,7 @@ extension PayloadCoding {
     /// Returns a hint if the object has a member whose name resembles the missing one.
     private static func misspellingHint(of name: String, at path: [any CodingKey], in json: [UInt8]) -> String
     {
-        guard let place = find(path, in: json), json[place.lowerBound] == UInt8(ascii: "{"),
+        guard let place = byteRange(path, in: json), json[place.lowerBound] == UInt8(ascii: "{"),
             let members = try? JSONSlice.members(of: json.span.extracting(place)),
             let near = Spelling.nearest(to: name, among: members.keys.sorted())
         else { return "" }

@@ -38,7 +38,7 @@ package enum PayloadCoding {
     /// Encodes a value that has probably changed little, reusing and updating the cache in `memory`.
     /// - Returns: Nil if the encoding equals `before`.
     package static func encode<Value: Encodable>(
-        _ value: Value, unless before: [UInt8], _ memory: inout EncodedCollections?
+        _ value: Value, previous before: [UInt8], _ memory: inout EncodedCollections?
     ) throws -> [UInt8]? {
         let capacity = before.count + before.count / 16 + 16
         let bytes =
@@ -53,12 +53,12 @@ package enum PayloadCoding {
         _ value: some Encodable, checkingUnless before: [UInt8] = []
     ) throws -> [UInt8] {
         let bytes = try encodeUnchecked(value)
-        if bytes != before { try check(bytes, of: value) }
+        if bytes != before { try checkParsable(bytes, of: value) }
         return bytes
     }
 
     /// Rejects Foundation output that clients cannot parse: a `Decimal` NaN, or excessive nesting.
-    private static func check<Value: Encodable>(_ bytes: [UInt8], of value: Value) throws {
+    private static func checkParsable<Value: Encodable>(_ bytes: [UInt8], of value: Value) throws {
         do throws(JSONError) {
             try JSONScanner.check(written: bytes.span, levels: JSONScanner.valueDepthMax)
         } catch {
@@ -73,7 +73,7 @@ package enum PayloadCoding {
 
     private static func encodeUnchecked<Value: Encodable>(_ value: Value) throws -> [UInt8] {
         do {
-            return try DateCoding.finish { Array(try encoder.encode(value)) }
+            return try DateCoding.withDatePlaceholders { Array(try encoder.encode(value)) }
         } catch EncodingError.invalidValue(
             let wrong, let context)
         {
@@ -96,7 +96,7 @@ package enum PayloadCoding {
     }
 
     private static func encodeScalar(_ text: String) -> [UInt8]? {
-        guard text.utf8.allSatisfy(isPlain) else { return nil }
+        guard text.utf8.allSatisfy(isUnescapedASCII) else { return nil }
         var bytes: [UInt8] = []
         bytes.reserveCapacity(text.utf8.count + 2)
         bytes.append(UInt8(ascii: "\""))
@@ -107,7 +107,7 @@ package enum PayloadCoding {
 
     package static func decode<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
         // Safe: the types are equal. `as?` would cost a runtime call for each replayed step.
-        if type == Int.self, let number = plainInt(bytes) { return unsafeBitCast(number, to: type) }
+        if type == Int.self, let number = parseInt(bytes) { return unsafeBitCast(number, to: type) }
         if type == NoInput.self, let value = NoInput() as? Value { return value }
         if type == NoOutput.self, let value = NoOutput() as? Value { return value }
         if type == Bool.self, bytes.count <= 5 {
@@ -116,7 +116,7 @@ package enum PayloadCoding {
         }
         if type == String.self, bytes.count >= 2, bytes.first == UInt8(ascii: "\""),
             bytes.last == UInt8(ascii: "\""),
-            bytes[1..<bytes.count - 1].allSatisfy(isPlain),
+            bytes[1..<bytes.count - 1].allSatisfy(isUnescapedASCII),
             let value = String(decoding: bytes[1..<bytes.count - 1], as: UTF8.self) as? Value
         {
             return value
@@ -161,12 +161,12 @@ package enum PayloadCoding {
     }
 
     /// Whether the byte is ASCII and needs no escaping.
-    private static func isPlain(_ byte: UInt8) -> Bool {
+    private static func isUnescapedASCII(_ byte: UInt8) -> Bool {
         byte >= 0x20 && byte < 0x7F && byte != UInt8(ascii: "\"") && byte != UInt8(ascii: "\\")
             && byte != UInt8(ascii: "/")
     }
 
-    private static func plainInt(_ bytes: [UInt8]) -> Int? {
+    private static func parseInt(_ bytes: [UInt8]) -> Int? {
         guard let first = bytes.first, bytes.count <= 18 else { return nil }
         let digits = first == UInt8(ascii: "-") ? bytes[1...] : bytes[...]
         guard let lead = digits.first, lead != UInt8(ascii: "0") || digits.count == 1 else { return nil }

@@ -7,7 +7,7 @@ import ApusProtocol
 /// ```
 public struct ActorQueryWithInput<
     Definition: DurableActor, Input: Codable & Sendable, Output: Codable & Sendable
->: Sendable, Declared {
+>: Sendable, NamedDeclaration {
     package let identity = Identity()
     package let explicitName: String?
     package let formerName: String?

@@ -38,8 +38,8 @@ struct RecordReader: Sendable {
 }
 
 extension Workflow {
-    /// See `RunDriver.deployCheck`.
-    package var deployCheck: (@Sendable (String) -> Void)? { driver.deployCheck }
+    /// See `RunDriver.reportDeployProblem`.
+    package var reportDeployProblem: (@Sendable (String) -> Void)? { driver.reportDeployProblem }
 }
 
 extension RecordReader {
@@ -50,12 +50,12 @@ extension RecordReader {
         for path in coding.unreadPaths {
             let remedy = StateCoding.remedy(
                 forUnread: path, in: "\(Value.self), which must be a DurableState")
-            driver.deployCheck?("the loop \"\(name)\" does not read \"\(path)\" in its state; \(remedy)")
+            driver.reportDeployProblem?("the loop \"\(name)\" does not read \"\(path)\" in its state; \(remedy)")
         }
     }
 
     /// Stalls the run because its history is incompatible with the code. Returns the error to throw.
-    func mismatch(_ what: String) -> any Error {
+    func stallOnMismatch(_ what: String) -> any Error {
         driver.stall("at \"\(HistoryPath(path.components + [.name(name)]))\" \(what)", in: scope)
         return RunClosed()
     }

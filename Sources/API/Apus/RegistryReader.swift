@@ -10,7 +10,7 @@ package enum RegistryReader {
             guard let definition = child.value as? any DurableActor, let label = child.label else { continue }
             _ = try ActorKind(label)
             let kind = kind(definition, named: label)
-            guard returnsNothingOrCodable(definition) else { throw InvalidRunOutput(kind: label) }
+            guard hasStorableOutput(definition) else { throw InvalidRunOutput(kind: label) }
             _ = try ActorKind(kind.name)
             try kind.checkEvolution()
             try checkDeadLetters(of: kind)
@@ -22,21 +22,21 @@ package enum RegistryReader {
             }
             kinds.append(kind)
         }
-        let renamed = kinds.filter { $0.name != $0.names.label }.map { ($0.names.label, $0.name) }
-        try StoredNames.check(
+        let renamed = kinds.filter { $0.name != $0.storedNames.label }.map { ($0.storedNames.label, $0.name) }
+        try StoredNames.checkUnambiguous(
             Dictionary(uniqueKeysWithValues: renamed), among: kinds.map(\.name), in: "\(type(of: registry))")
         return kinds
     }
 
     private static func checkDeadLetters(of kind: any ActorKindDefinition) throws {
         for (name, queue) in kind.queues.sorted(by: { $0.key < $1.key }) {
-            guard let deadLetter = queue.rules.deadLetter else { continue }
+            guard let deadLetter = queue.rules.deadLetterQueue else { continue }
             guard deadLetter != name, let other = kind.queues[deadLetter], other.bodyType == queue.bodyType
-            else { throw InvalidDeadLetter(kind: kind.name, queue: name, deadLetter: deadLetter) }
+            else { throw InvalidDeadLetter(kind: kind.name, queue: name, deadLetterQueue: deadLetter) }
         }
     }
 
-    private static func returnsNothingOrCodable<Definition: DurableActor>(_ definition: Definition) -> Bool {
+    private static func hasStorableOutput<Definition: DurableActor>(_ definition: Definition) -> Bool {
         let type = Definition.RunOutput.self
         return type == Void.self || type == Never.self || type is any (Codable & Sendable).Type
     }
@@ -66,10 +66,10 @@ package struct InvalidRunOutput: Error, CustomStringConvertible {
 package struct InvalidDeadLetter: Error, CustomStringConvertible {
     var kind: String
     var queue: String
-    var deadLetter: String
+    var deadLetterQueue: String
     package var description: String {
         """
-        \(kind): queue "\(queue)" needs a separate dead-letter queue "\(deadLetter)" with the same body \
+        \(kind): queue "\(queue)" needs a separate dead-letter queue "\(deadLetterQueue)" with the same body \
         type
         """
     }

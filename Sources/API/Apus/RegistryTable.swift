@@ -46,13 +46,13 @@ package struct RegistryTable<R: Registry>: Sendable {
 }
 
 private enum RegistryTables {
-    static let all = Mutex<[ObjectIdentifier: any Sendable]>([:])
+    static let cache = Mutex<[ObjectIdentifier: any Sendable]>([:])
 
     static func table<R: Registry>(of type: R.Type) -> RegistryTable<R> {
-        if let table = all.withLock({ $0[ObjectIdentifier(type)] }) as? RegistryTable<R> { return table }
+        if let table = cache.withLock({ $0[ObjectIdentifier(type)] }) as? RegistryTable<R> { return table }
         // Create the table outside the lock, because the registry's initializer is user code.
         let made = RegistryTable<R>()
-        all.withLock { $0[ObjectIdentifier(type)] = made }
+        cache.withLock { $0[ObjectIdentifier(type)] = made }
         return made
     }
 }

@@ -16,7 +16,7 @@ package protocol RunDriver: AnyObject, Sendable {
     /// Stalls the run until compatible code is deployed. No further operation of this execution is performed.
     func stall(_ reason: String, in scope: WorkflowCore.Node)
     /// Reports a problem that would not stall the run. It is nil outside a deploy check.
-    var deployCheck: (@Sendable (String) -> Void)? { get }
+    var reportDeployProblem: (@Sendable (String) -> Void)? { get }
 
     /// Searches the actors of all partitions.
     @concurrent func search(_ search: ActorSearch) async throws -> SearchResult
@@ -27,16 +27,16 @@ package protocol RunDriver: AnyObject, Sendable {
         _ limit: StepLimit?, forStep name: String, after earlier: String, in scope: WorkflowCore.Node
     ) async throws
     /// Adds bytes to the input digest of the scope's branch, and returns the previous digest.
-    @concurrent func digest(_ bytes: [UInt8], in scope: WorkflowCore.Node) async throws -> InputDigest
-    /// Restores the input digest that preceded a call of `digest(_:in:)`, unless the branch has taken a
+    @concurrent func addToDigest(_ bytes: [UInt8], in scope: WorkflowCore.Node) async throws -> InputDigest
+    /// Restores the input digest that preceded a call of `addToDigest(_:in:)`, unless the branch has taken a
     /// message since.
     @concurrent func revertDigest(
         _ bytes: [UInt8], to outer: InputDigest, in scope: WorkflowCore.Node
     ) async throws
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult
     @concurrent func sleep(_ name: String, in scope: WorkflowCore.Node, until: SleepDeadline) async throws
-    @concurrent func next(
-        _ request: NextRequest
+    @concurrent func nextMessages(
+        _ request: MessageWaitRequest
     ) async throws -> (node: WorkflowCore.Node, taken: [TakenMessage])
     @concurrent func enterLoop(
         _ name: String, in scope: WorkflowCore.Node, state: [UInt8]
@@ -62,11 +62,11 @@ package protocol RunDriver: AnyObject, Sendable {
         _ name: String, in scope: WorkflowCore.Node, _ call: OutgoingCall, within: Duration?
     ) async throws -> [UInt8]?
     /// Starts the run of another actor.
-    @concurrent func start(
+    @concurrent func startChild(
         _ name: String, in scope: WorkflowCore.Node, _ call: OutgoingCall, endsWithParent: Bool
     ) async throws
     /// Stops tracking a child run that has ended.
-    @concurrent func release(_ child: ActorAddress) async throws
+    @concurrent func releaseChild(_ child: ActorAddress) async throws
     /// Excludes all earlier steps from compensation (W50).
     @concurrent func checkpoint(_ name: String, in scope: WorkflowCore.Node) async throws
     /// Returns the recorded operations of a scope that the replay has not reached.
@@ -84,7 +84,7 @@ package protocol RunDriver: AnyObject, Sendable {
         _ name: String, in scope: WorkflowCore.Node, latest: UInt64
     ) async throws -> UInt64
     /// Skips a recorded operation that was removed from the code.
-    @concurrent func leaveOut(
+    @concurrent func skipRemoved(
         _ name: String, _ kind: OperationKind, in scope: WorkflowCore.Node, abandonsAttempts: Bool
     ) async throws
     /// Returns the items that an earlier execution recorded for a `forEach`.
@@ -115,7 +115,7 @@ package struct RecordedValue: Sendable {
     package static let bytesMax = 4 << 20
 
     /// The recorded form of `Void`.
-    static let nothing = RecordedValue(bytes: Array("null".utf8), value: ())
+    static let void = RecordedValue(bytes: Array("null".utf8), value: ())
 
     /// Encodes a result for the history.
     /// - Throws: `Unretryable` if the result is too large, or an `EncodingError`.
@@ -153,7 +153,7 @@ package final class StepRequest: Sendable {
     package let retry: RetryPolicy
     package let retryIf: (@Sendable (any Error) -> Bool)?
     package let timeout: Duration?
-    package let ephemeral: Bool
+    package let isEphemeral: Bool
     package let effect: @Sendable () async throws -> RecordedValue
     package let commit: (@Sendable (OperationResult, Timestamp) throws -> TurnEffects)?
     /// Compensates the effect. It receives the step's result, or nil if the step failed (W54).
@@ -173,14 +173,14 @@ package final class StepRequest: Sendable {
         limit: StepLimit? = nil, formerName: String? = nil
     ) {
         self.formerName = formerName
-        failsIfOversized = commit != nil && OversizedTurn.fails
+        failsIfOversized = commit != nil && OversizedTurn.shouldFail
         self.limit = limit
         self.name = name
         self.scope = scope
         self.retry = retry
         self.retryIf = retryIf
         self.timeout = timeout
-        self.ephemeral = ephemeral
+        self.isEphemeral = ephemeral
         self.effect = effect
         self.commit = commit
         self.rollback = rollback
@@ -199,10 +199,10 @@ package final class StepRequest: Sendable {
         retry = .default
         retryIf = nil
         timeout = .seconds(30)
-        ephemeral = false
+        isEphemeral = false
         effect = {
             try await body()
-            return .nothing
+            return .void
         }
         commit = nil
         rollback = nil
@@ -218,8 +218,8 @@ package struct TurnRequest: Sendable {
     package var scope: WorkflowCore.Node
     package var body: @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
     /// The message that the turn's value completes.
-    package var answering: (message: TakenMessage, node: WorkflowCore.Node, index: Int)?
-    package let failsIfOversized: Bool = OversizedTurn.fails
+    package var messageToComplete: (message: TakenMessage, node: WorkflowCore.Node, index: Int)?
+    package let failsIfOversized: Bool = OversizedTurn.shouldFail
 }
 
 package struct ForkRequest: Sendable {
@@ -229,7 +229,7 @@ package struct ForkRequest: Sendable {
         package var body: @Sendable (WorkflowCore.Node) async throws -> RecordedValue
         /// Whether an oversized turn fails instead of stalling the run. The value is captured here because
         /// the branch's task does not inherit task-local values.
-        package let failsIfOversized: Bool = OversizedTurn.fails
+        package let failsIfOversized: Bool = OversizedTurn.shouldFail
     }
 
     package var name: String
@@ -251,17 +251,17 @@ package enum BranchResult: Sendable {
     case cancelled
 }
 
-package struct NextRequest: Sendable {
+package struct MessageWaitRequest: Sendable {
     package var name: String
     package var scope: WorkflowCore.Node
     package var queues: [String]
     package var limit: Int
-    package var within: Duration?
+    package var timeout: Duration?
     /// Selects the messages to take. It applies only when waiting on a single queue.
     package var filter: MessageFilter?
     /// The maximum time that the oldest message waits for the batch to reach `limit`. It applies only when
     /// waiting on a single queue.
-    package var window: Duration?
+    package var batchWindow: Duration?
 }
 
 /// Selects the message that a wait takes. Other messages stay in their queue.
@@ -270,10 +270,10 @@ package struct MessageFilter: Sendable {
     package var matches: (@Sendable ([UInt8]) -> Bool)?
     /// The sequence number up to which matching stop messages are discarded. It is nil unless the wait is the
     /// first branch of a stoppable fork.
-    package var stopsAfter: UInt64?
+    package var staleMessageNumberMax: UInt64?
 
     init<Body: Decodable & Sendable>(_ predicate: (@Sendable (Body) -> Bool)?, stopsAfter: UInt64? = nil) {
-        self.stopsAfter = stopsAfter
+        self.staleMessageNumberMax = stopsAfter
         guard let predicate else { return }
         matches = { (try? PayloadCoding.decode(Body.self, from: $0)).map(predicate) ?? false }
     }

@@ -11,7 +11,7 @@ import ApusProtocol
 /// ```
 ///
 /// The closure runs in every turn that changes the state, so it must be fast and depend only on the state.
-public struct ActorSearchAttribute<Definition: DurableActor>: Sendable, Declared {
+public struct ActorSearchAttribute<Definition: DurableActor>: Sendable, NamedDeclaration {
     package let identity = Identity()
     package let explicitName: String?
     let type: AttributeType
@@ -35,7 +35,7 @@ public struct ActorSearchAttribute<Definition: DurableActor>: Sendable, Declared
         isClamped = encoding.isClamped
         values = { state in
             guard let value = value(state) else { return [] }
-            return encoding.content(value).map { [AttributeValue($0)] }
+            return encoding.encode(value).map { [AttributeValue($0)] }
         }
     }
 
@@ -47,7 +47,7 @@ public struct ActorSearchAttribute<Definition: DurableActor>: Sendable, Declared
         (explicitName, type, isList, self.version) = (name, encoding.type, true, version)
         isClamped = encoding.isClamped
         values = { state in
-            let all = list(state).map(encoding.content)
+            let all = list(state).map(encoding.encode)
             let values = Set(all.compactMap { $0.map { AttributeValue($0) } })
             return values.isEmpty && !all.isEmpty ? nil : values.sorted()
         }
@@ -95,7 +95,7 @@ extension KindDefinition {
 
     func attributes(ofState state: [UInt8]?) throws -> [UInt8]? {
         guard !attributeSchema.isEmpty else { return nil }
-        guard let state, !TypedInstance<Definition>.isNoState(state) else {
+        guard let state, !TypedInstance<Definition>.isEmptyState(state) else {
             return attributeTable.record(of: Definition.State())
         }
         return attributeTable.record(of: try stateCoding.decode(Definition.State.self, from: state))

@@ -20,7 +20,7 @@ public struct SearchEncoding<Value>: Sendable {
     package let type: AttributeType
     var isClamped: Bool = false
     /// Converts a value to its indexed form. Returns nil if the value cannot be ordered, such as NaN.
-    package let content: @Sendable (Value) -> AttributeValue.Content?
+    package let encode: @Sendable (Value) -> AttributeValue.Content?
 }
 
 extension SearchValue where Self: BinaryInteger {

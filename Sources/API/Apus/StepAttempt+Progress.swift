@@ -43,7 +43,7 @@ extension StepAttempt {
     /// - Parameter limit: The time from the start of the handover, up to ``handoverDelayMax``.
     public func delayHandover(upTo limit: Duration) {
         let limit = min(max(limit, .zero), Self.handoverDelayMax)
-        Self.longestDelay.max(UInt32(limit.components.seconds), ordering: .relaxed)
+        Self.longestDelaySeconds.max(UInt32(limit.components.seconds), ordering: .relaxed)
         control?.delayHandover(upTo: limit, attempt: number)
     }
 
@@ -53,9 +53,9 @@ extension StepAttempt {
     /// successful response reports that a quota is exhausted. It has no effect on a step without a limit.
     public func pauseLimit(for delay: Duration) { control?.pauseLimit(for: delay, attempt: number) }
 
-    private static let longestDelay = Atomic<UInt32>(0)
+    private static let longestDelaySeconds = Atomic<UInt32>(0)
 
     /// The longest delay that any attempt of this process has requested. A signal handler can read it even if
     /// the shards are blocked.
-    package static var longestHandoverDelaySeconds: UInt32 { longestDelay.load(ordering: .relaxed) }
+    package static var longestHandoverDelaySeconds: UInt32 { longestDelaySeconds.load(ordering: .relaxed) }
 }

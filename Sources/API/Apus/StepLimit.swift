@@ -14,15 +14,15 @@ public struct StepLimit: Hashable, Sendable {
     /// The name of the limit: 1 to 128 bytes of UTF-8.
     public let key: String
     private var demand: LimitDemand = LimitDemand()
-    /// The limits that `and(_:)` has added. The list is flat: each element's own `others` is empty.
-    private var others: [StepLimit] = []
+    /// The limits that `and(_:)` has added. The list is flat: each element's own `additionalLimits` is empty.
+    private var additionalLimits: [StepLimit] = []
     package var group: LimitDemand.Group = LimitDemand.Group()
     private var invalidValue: String?
 
     /// Allows at most `count` attempts with this key to run at the same time.
     public static func concurrency(_ key: String, _ count: Int) -> StepLimit {
         var limit = StepLimit(key: key)
-        limit.demand = LimitDemand(concurrency: limit.checked(count, "concurrency", from: 1))
+        limit.demand = LimitDemand(concurrency: limit.validatedCount(count, "concurrency", minimum: 1))
         return limit
     }
 
@@ -40,14 +40,14 @@ public struct StepLimit: Hashable, Sendable {
     public func rate(_ count: Int, per period: Duration, cost: Int = 1) -> StepLimit {
         var limit = self
         let micros = UInt64(clamping: period.wholeMicroseconds)
-        if !LimitRule.periodMicros.contains(micros) {
+        if !LimitRule.validPeriodMicros.contains(micros) {
             limit.invalidValue = "its period is \(period), but must be from 1 millisecond to 366 days"
         }
         if demand.costs.count >= LimitRule.ratesMax {
             limit.invalidValue = "it has more than \(LimitRule.ratesMax) rates"
         }
-        let rate = LimitRule.Rate(count: limit.checked(count, "rate", from: 1), periodMicros: micros)
-        let cost = limit.checked(cost, "cost", from: 0)
+        let rate = LimitRule.Rate(count: limit.validatedCount(count, "rate", minimum: 1), periodMicros: micros)
+        let cost = limit.validatedCount(cost, "cost", minimum: 0)
         limit.demand.add(rate, cost: cost)
         return limit
     }
@@ -82,13 +82,13 @@ public struct StepLimit: Hashable, Sendable {
     /// key.
     public func and(_ other: StepLimit) -> StepLimit {
         var (limit, added) = (self, other)
-        added.others = []
-        limit.others += [added] + other.others
+        added.additionalLimits = []
+        limit.additionalLimits += [added] + other.additionalLimits
         if other.group.priority != 0 { limit.group.priority = other.group.priority }
         if !other.group.fairnessKey.text.isEmpty { limit.group.fairnessKey = other.group.fairnessKey }
-        if limit.others.count >= LimitRequest.countMax {
+        if limit.additionalLimits.count >= LimitRequest.countMax {
             limit.invalidValue = "a step can have at most \(LimitRequest.countMax) limit keys"
-        } else if Set(limit.keys.map(\.exact)).count <= limit.others.count {
+        } else if Set(limit.keys.map(\.exact)).count <= limit.additionalLimits.count {
             limit.invalidValue = "the step names a key twice; add a rate to a key with `.rate(_:per:)`"
         }
         return limit
@@ -96,7 +96,7 @@ public struct StepLimit: Hashable, Sendable {
 
     private init(key: String) { self.key = key }
 
-    private mutating func checked(_ value: Int, _ name: String, from least: Int) -> UInt64 {
+    private mutating func validatedCount(_ value: Int, _ name: String, minimum least: Int) -> UInt64 {
         if value < least || UInt64(value) > LimitRule.countMax {
             invalidValue = "its \(name) is \(value), but must be from \(least) to \(LimitRule.countMax)"
         }
@@ -106,28 +106,28 @@ public struct StepLimit: Hashable, Sendable {
     /// The demand on each key, in the order of acquisition.
     package var requests: [LimitRequest] {
         LimitRequest.inAcquisitionOrder(
-            ([self] + others).map { limit in
+            ([self] + additionalLimits).map { limit in
                 var request = LimitRequest(key: limit.key, demand: limit.demand)
                 request.demand.group = group
                 return request
             })
     }
 
-    package var keys: [String] { others.isEmpty ? [key] : requests.map(\.key) }
+    package var keys: [String] { additionalLimits.isEmpty ? [key] : requests.map(\.key) }
 
     /// A description of the feature of this limit that requires format version 4, or nil if it uses no such
     /// feature.
-    package var featureOfVersion4: String? {
-        if !others.isEmpty { return "a step with several limits" }
+    package var version4Feature: String? {
+        if !additionalLimits.isEmpty { return "a step with several limits" }
         return demand.costs.count > 1 ? "a limit with several rates" : nil
     }
 
     /// Why the limit is invalid; nil if it is valid.
-    package var fault: String? {
+    package var validationError: String? {
         guard 1...ActorKey.partBytesMax ~= key.utf8.count else {
             return
                 "the limit key is \(key.utf8.count) bytes long, but must have 1 to \(ActorKey.partBytesMax)"
         }
-        return invalidValue.map { "limit \"\(key)\" is invalid: \($0)" } ?? others.compactMap(\.fault).first
+        return invalidValue.map { "limit \"\(key)\" is invalid: \($0)" } ?? additionalLimits.compactMap(\.validationError).first
     }
 }

@@ -10,7 +10,7 @@ import ApusWorkflowCore
 /// ```
 public struct ActorStreamAction<
     Definition: DurableActor, Input: Codable & Sendable, Value: Codable & Sendable
->: Sendable, Declared {
+>: Sendable, NamedDeclaration {
     package let identity = Identity()
     package let explicitName: String?
     package let formerName: String?

@@ -12,16 +12,16 @@ import ApusProtocol
 /// ```
 public struct StreamEvents<Value: Codable & Sendable>: AsyncSequence, Sendable {
     /// Returns the JSON of the next event, or nil after the last event.
-    package typealias Next = () async throws -> Payload?
+    package typealias NextEvent = () async throws -> Payload?
 
-    private let open: @Sendable () -> Next
+    private let open: @Sendable () -> NextEvent
 
-    package init(_ open: @escaping @Sendable () -> Next) { self.open = open }
+    package init(_ open: @escaping @Sendable () -> NextEvent) { self.open = open }
 
-    /// Holds the `Next` closure. Swift wraps a bare closure in another thunk each time it passes through
+    /// Holds the `NextEvent` closure. Swift wraps a bare closure in another thunk each time it passes through
     /// generic code such as `take`, which would make each event slower than the previous one.
     fileprivate struct Source {
-        let next: Next
+        let next: NextEvent
     }
 
     public struct AsyncIterator: AsyncIteratorProtocol {

@@ -25,7 +25,7 @@ extension Turn {
 
     /// Stores the user, tags, state and presence of a connection. Does nothing if the connection has ended.
     public mutating func update(_ connection: ActorConnection<Definition>) {
-        changeConnections { try $0.update(connection.record()) }
+        changeConnections { try $0.update(connection.updatedRecord()) }
     }
 
     /// Sends an event to some of the actor's connections after the turn commits. Subscribers do not get it.

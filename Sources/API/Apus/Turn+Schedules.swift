@@ -38,7 +38,7 @@ extension Turn {
         let call = action(ActionsOf())
         scheduleNumber += 1
         let unique = "\((try? call.name.get()) ?? "")@\(now.rawValue)-\(scheduleNumber)"
-        return add(call, name ?? unique, missed, .skip) { .once(at: time) }
+        return addSchedule(call, name ?? unique, missed, .skip) { .once(at: time) }
     }
 
     /// Schedules an action to run once at a date, or immediately if that date has passed.
@@ -66,7 +66,7 @@ extension Turn {
         overlap: OverlappingTimes = .skip, _ action: (ActionsOf<Definition>) -> ActionCall<Output>
     ) -> String {
         let now = now
-        return repeating(action(ActionsOf()), name, missed, overlap) {
+        return addRepeatingSchedule(action(ActionsOf()), name, missed, overlap) {
             try ScheduleRule.repeating(interval, from: now)
         }
     }
@@ -89,7 +89,7 @@ extension Turn {
         missed: MissedTimes = .once, overlap: OverlappingTimes = .skip,
         _ action: (ActionsOf<Definition>) -> ActionCall<Output>
     ) -> String {
-        repeating(action(ActionsOf()), name, missed, overlap) {
+        addRepeatingSchedule(action(ActionsOf()), name, missed, overlap) {
             try ScheduleRule.cron(expression, timeZone: timeZone)
         }
     }
@@ -97,14 +97,14 @@ extension Turn {
     /// Cancels the schedule with this name, if there is one.
     public mutating func cancelSchedule(_ name: String) {
         // A repeating schedule is named after its action by default, so it follows the action's rename.
-        let names = instance.kind.names
+        let names = instance.kind.storedNames
         if let former = names.schedules[name] ?? names.actions[name] {
             effects.schedules.append(.cancel(former))
         }
         effects.schedules.append(.cancel(name))
     }
 
-    private mutating func repeating<Output>(
+    private mutating func addRepeatingSchedule<Output>(
         _ call: ActionCall<Output>, _ name: String?, _ missed: MissedTimes, _ overlap: OverlappingTimes,
         _ rule: () throws -> ScheduleRule
     ) -> String {
@@ -118,15 +118,15 @@ extension Turn {
                 named: …)
                 """)
         }
-        if name == nil, case let current = instance.kind.names.actions.currentName(of: chosen),
+        if name == nil, case let current = instance.kind.storedNames.actions.currentName(of: chosen),
             current != chosen
         {
             effects.schedules.append(.cancel(current))
         }
-        return add(call, chosen, missed, overlap, rule)
+        return addSchedule(call, chosen, missed, overlap, rule)
     }
 
-    private mutating func add<Output>(
+    private mutating func addSchedule<Output>(
         _ call: ActionCall<Output>, _ name: String, _ missed: MissedTimes, _ overlap: OverlappingTimes,
         _ rule: () throws -> ScheduleRule
     ) -> String {
@@ -142,7 +142,7 @@ extension Turn {
                 throw ActorError(
                     .scheduleInvalid, "the schedule \(rule.description) would never fire")
             }
-            let stored = instance.kind.names.schedules[name] ?? name
+            let stored = instance.kind.storedNames.schedules[name] ?? name
             // A release that did not declare the rename may have stored a second schedule.
             if stored != name { effects.schedules.append(.cancel(name)) }
             effects.schedules.append(

@@ -151,13 +151,13 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     }
 
     /// Destroys the actor when the turn commits. This deletes its data and frees its key.
-    public mutating func destroy() { effects.destroys = true }
+    public mutating func destroy() { effects.destroysActor = true }
 
     /// Exempts this actor from its kind's ``RetentionPolicy``. It can still be destroyed explicitly.
-    public mutating func keep() { effects.isKept = true }
+    public mutating func keep() { effects.isRetentionExempt = true }
 
     /// Ends the exemption that ``keep()`` has set.
-    public mutating func unkeep() { effects.isKept = false }
+    public mutating func unkeep() { effects.isRetentionExempt = false }
 
     /// Records a person's decision in the node's audit log when the turn commits.
     ///
@@ -241,17 +241,17 @@ package struct TurnEffects: Sendable {
     /// All reasons why the actor now needs attention, or nil if the turn does not report them.
     package var attention: Set<AttentionReason>?
     /// Applies the turn's changes to the actor's `memory`. Call it when the turn can no longer fail.
-    package var keepMemory: (@Sendable () -> Void)?
-    package var destroys = false
+    package var commitMemory: (@Sendable () -> Void)?
+    package var destroysActor = false
     /// Whether the actor is exempt from retention from now on; nil if that is unchanged.
-    package var isKept: Bool?
+    package var isRetentionExempt: Bool?
     /// Whether the turn fails if the run has ended, instead of keeping its messages as undelivered.
     package var needsRun = false
     package init() {}
 
     package var isEmpty: Bool {
         state == nil && broadcasts.isEmpty && messages.isEmpty && posts.isEmpty && schedules.isEmpty
-            && streams.isEmpty && connections.isEmpty && !destroys && isKept == nil && decisions.isEmpty
+            && streams.isEmpty && connections.isEmpty && !destroysActor && isRetentionExempt == nil && decisions.isEmpty
             && blobs.isEmpty && attention == nil
     }
 }

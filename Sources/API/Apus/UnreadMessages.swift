@@ -8,7 +8,7 @@ public struct UnreadMessages<Definition: DurableActor>: Sendable {
     /// Whether the run completed. A run that failed or was cancelled may need its messages if it resumes.
     public let isRunCompleted: Bool
     fileprivate let messages: [QueuedMessage]
-    fileprivate var taken: Set<UInt64> = []
+    fileprivate var takenNumbers: Set<UInt64> = []
 
     /// Removes all messages from a queue, and returns their bodies in the order of arrival.
     /// - Throws: An error if a message cannot be decoded. The queue is then unchanged.
@@ -16,29 +16,29 @@ public struct UnreadMessages<Definition: DurableActor>: Sendable {
         from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
     ) throws -> [Body] {
         let name = try DeclarationTable<Definition.Queues>.shared.name(queue)
-        let found = messages.filter { $0.queue == name && !taken.contains($0.number) }
+        let found = messages.filter { $0.queue == name && !takenNumbers.contains($0.number) }
         let bodies = try found.sorted { $0.number < $1.number }.map {
             try PayloadCoding.decode(Body.self, from: $0.body)
         }
-        taken.formUnion(found.map(\.number))
+        takenNumbers.formUnion(found.map(\.number))
         return bodies
     }
 }
 
 package protocol UnreadMessageHook {
     /// Runs `onUnreadMessages`, and returns the numbers of the messages that it took.
-    func offer(
+    func handleUnread(
         _ messages: [QueuedMessage], status: StoredRunStatus, now: Timestamp
     ) throws -> (taken: Set<UInt64>, effects: TurnEffects)
 }
 
 extension TypedInstance: UnreadMessageHook {
-    package func offer(
+    package func handleUnread(
         _ messages: [QueuedMessage], status: StoredRunStatus, now: Timestamp
     ) throws -> (taken: Set<UInt64>, effects: TurnEffects) {
         var unread = UnreadMessages<Definition>(isRunCompleted: status == .completed, messages: messages)
-        let effects = try turn(now: now) { try definition.onUnreadMessages(&$0, &unread) }.effects
-        return (unread.taken, effects)
+        let effects = try runTurn(now: now) { try definition.onUnreadMessages(&$0, &unread) }.effects
+        return (unread.takenNumbers, effects)
     }
 }
 

@@ -89,11 +89,11 @@ public struct Webhook<Definition: DurableActor>: Sendable {
     private func handle(_ raw: RawRequest) async throws -> WebhookRoute.Outcome {
         var request = try ActorHTTPRequest(raw)
         request.isWebhook = true
-        guard request.method == .post else { return (nil, try await verify?(request).completed()) }
+        guard request.method == .post else { return (nil, try await verify?(request).webhookResponse()) }
         guard try await signature.check?(request) ?? true else {
             throw ActorError(.invalidSignature, "the request's signature is invalid")
         }
-        return (try await handler(request), try await respond?(request)?.completed())
+        return (try await handler(request), try await respond?(request)?.webhookResponse())
     }
 }
 

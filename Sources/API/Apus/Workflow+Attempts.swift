@@ -14,7 +14,7 @@ extension Workflow {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             ephemeral: ephemeral,
-            { try await effect(.running) }, rollback: rollback)
+            { try await effect(.requiredCurrent) }, rollback: rollback)
     }
 
     /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
@@ -28,7 +28,7 @@ extension Workflow {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             ephemeral: ephemeral,
-            rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, rollback: rollback)
+            rollbackOnFailure: rollbackOnFailure, { try await effect(.requiredCurrent) }, rollback: rollback)
     }
 
     /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
@@ -42,7 +42,7 @@ extension Workflow {
     ) async throws -> Value {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            { try await effect(.running) }, commit: commit, rollback: rollback)
+            { try await effect(.requiredCurrent) }, commit: commit, rollback: rollback)
     }
 
     /// Performs a step whose effect receives the current ``StepAttempt``, including its idempotency key.
@@ -57,13 +57,13 @@ extension Workflow {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             rollbackOnFailure: rollbackOnFailure,
-            { try await effect(.running) }, commit: commit, rollback: rollback)
+            { try await effect(.requiredCurrent) }, commit: commit, rollback: rollback)
     }
 }
 
 extension StepAttempt {
     /// The current attempt. Call this only from a step's effect.
-    static var running: StepAttempt {
+    static var requiredCurrent: StepAttempt {
         guard let current else {
             // The host sets `current` before it runs any effect.
             preconditionFailure("a step's effect ran outside a step")

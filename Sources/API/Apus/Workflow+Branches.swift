@@ -53,7 +53,7 @@ extension Workflow {
     ) async throws -> (repeat each Value) {
         let group = BranchGroup(name, in: self, .all(failFast: failFast), limit: limit)
         var requests: [ForkRequest.Branch] = []
-        repeat requests.append(group.request(each branches))
+        repeat requests.append(group.forkBranch(each branches))
         var results = try await group.run(requests).makeIterator()
         return (repeat try group.value(of: results.next(), as: (each Value).self))
     }
@@ -103,7 +103,7 @@ extension Workflow {
             @escaping @Sendable (inout Workflow<Definition>, Cursor) async throws -> ItemPage<Item, Cursor>,
         each body: @escaping @Sendable (inout Workflow<Definition>, Item) async throws -> Void
     ) async throws -> Int {
-        try await PagedFanOut(limit: limit, failFast: failFast, load: pages, body: body).run(
+        try await PagedFanOut(concurrencyLimit: limit, failFast: failFast, loadPage: pages, body: body).run(
             name, from: first, in: &self)
     }
 
@@ -143,7 +143,7 @@ extension Workflow {
         _ name: String, _ branches: [Branch<Definition, Value>], isStoppable: Bool
     ) async throws -> Value {
         let group = BranchGroup(name, in: self, .first)
-        let results = try await group.run(branches.map { group.request($0) }, isStoppable: isStoppable)
+        let results = try await group.run(branches.map { group.forkBranch($0) }, isStoppable: isStoppable)
         let winner = results.first { if case .completed = $0 { true } else { false } }
         return try group.value(of: winner, as: Value.self)
     }

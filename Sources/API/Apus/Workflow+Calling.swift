@@ -52,7 +52,7 @@ extension Workflow {
                 options: MessageOptions(priority: priority, deduplicationKey: deduplicationKey)))
         // Only a call with a timeout ends without a response.
         let reply = try await driver.call(name, in: scope, call, within: nil) ?? []
-        return try record(of: name).read(Reply.self, from: reply)
+        return try recordReader(for: name).read(Reply.self, from: reply)
     }
 
     /// Sends a message to a completable queue of another actor, and returns the reply or `nil` after the
@@ -68,7 +68,7 @@ extension Workflow {
                 body, to: queue, of: ActorAddress.of(kind, key), delay: delay,
                 options: MessageOptions(priority: priority, deduplicationKey: deduplicationKey)))
         return try await driver.call(name, in: scope, call, within: timeout)
-            .map { try record(of: name).read(Reply.self, from: $0) }
+            .map { try recordReader(for: name).read(Reply.self, from: $0) }
     }
 
     /// Calls an action or a query of another actor exactly once. Creates that actor if necessary.
@@ -87,7 +87,7 @@ extension Workflow {
             // Only a call with a timeout can end without a response.
             preconditionFailure("call \(name) ended without a response")
         }
-        return try record(of: name).read(Output.self, from: output)
+        return try recordReader(for: name).read(Output.self, from: output)
     }
 
     /// Calls another actor, and returns `nil` after the timeout. The action can still execute in that case.
@@ -98,7 +98,7 @@ extension Workflow {
     ) async throws -> Output? {
         let call = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
         return try await driver.call(name, in: scope, call, within: timeout)
-            .map { try record(of: name).read(Output.self, from: $0) }
+            .map { try recordReader(for: name).read(Output.self, from: $0) }
     }
 }
 

@@ -48,7 +48,7 @@ extension Workflow {
     ) async throws -> Result {
         var coding = EvolvingValue<LoopState>()
         var place = try await driver.enterLoop(name, in: scope, state: try coding.encode(state))
-        let record = record(of: name)
+        let record = recordReader(for: name)
         if let result = place.result { return try record.read(Result.self, from: result) }
         try record.keepUnreadMembers(of: place.state, in: &coding)
         while true {

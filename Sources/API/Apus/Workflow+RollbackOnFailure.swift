@@ -24,10 +24,10 @@ extension Workflow {
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
-                rollback: compensating(rollback, of: name), rollsBackFailure: rollbackOnFailure,
+                ephemeral: ephemeral, effect: Self.erasedBody(effect), commit: nil,
+                rollback: failureCompensation(rollback, of: name), rollsBackFailure: rollbackOnFailure,
                 limit: limit, formerName: formerly))
-        return try record(of: name).value(of: result, as: Value.self)
+        return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
     /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
@@ -42,7 +42,7 @@ extension Workflow {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
             ephemeral: ephemeral,
-            rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, rollback: rollback)
+            rollbackOnFailure: rollbackOnFailure, { try await effect(.requiredCurrent) }, rollback: rollback)
     }
 
     /// Performs an effect and commits its result; the compensation can run even without a result.
@@ -58,10 +58,10 @@ extension Workflow {
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: false, effect: Self.recording(effect), commit: committing(commit, of: name),
-                rollback: compensating(rollback, of: name), rollsBackFailure: rollbackOnFailure,
+                ephemeral: false, effect: Self.erasedBody(effect), commit: erasedCommit(commit, of: name),
+                rollback: failureCompensation(rollback, of: name), rollsBackFailure: rollbackOnFailure,
                 limit: limit, formerName: formerly))
-        return try record(of: name).value(of: result, as: Value.self)
+        return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
     /// Performs a step that can be compensated after a failure, and passes the attempt to its effect.
@@ -76,11 +76,11 @@ extension Workflow {
     ) async throws -> Value {
         try await step(
             name, formerly: formerly, limit: limit, retry: retry, retryIf: retryIf, timeout: timeout,
-            rollbackOnFailure: rollbackOnFailure, { try await effect(.running) }, commit: commit,
+            rollbackOnFailure: rollbackOnFailure, { try await effect(.requiredCurrent) }, commit: commit,
             rollback: rollback)
     }
 
-    private func compensating<Value: Codable & Sendable>(
+    private func failureCompensation<Value: Codable & Sendable>(
         _ rollback: @escaping @Sendable (Value?) async throws -> Void, of name: String
     ) -> @Sendable (OperationResult?) async throws -> Void {
         // The step's scope may have ended when it is compensated.

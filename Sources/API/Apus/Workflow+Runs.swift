@@ -29,7 +29,7 @@ extension Workflow {
         let target = try ActorAddress.of(kind, key)
         let input = try input.map { try PayloadCoding.encode($0) } ?? Payload.null.bytes
         let call = OutgoingCall(OperationDefinition.getOrCreate.action, input, of: target)
-        try await driver.start(name, in: scope, call, endsWithParent: endOfParent == .cancels)
+        try await driver.startChild(name, in: scope, call, endsWithParent: endOfParent == .cancels)
     }
 
     /// Waits for the run of another actor, and returns its result.
@@ -38,36 +38,36 @@ extension Workflow {
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...
     ) async throws -> Other.RunOutput where Other.RunOutput: Codable & Sendable {
-        guard let output = try await end(name, of: try ActorAddress.of(kind, key), within: nil) else {
+        guard let output = try await waitForEnd(name, of: try ActorAddress.of(kind, key), within: nil) else {
             // Only a call with a timeout can end without a response.
             preconditionFailure("wait \(name) ended without a result")
         }
-        return try record(of: name).read(Other.RunOutput.self, from: output)
+        return try recordReader(for: name).read(Other.RunOutput.self, from: output)
     }
 
     /// Waits for the run of another actor that has no result.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...
     ) async throws where Other.RunOutput == Void {
-        _ = try await end(name, of: try ActorAddress.of(kind, key), within: nil)
+        _ = try await waitForEnd(name, of: try ActorAddress.of(kind, key), within: nil)
     }
 
     /// Waits for the run of another actor, and returns its result or `nil` after the timeout.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., within timeout: Duration
     ) async throws -> Other.RunOutput? where Other.RunOutput: Codable & Sendable {
-        try await end(name, of: try ActorAddress.of(kind, key), within: timeout)
-            .map { try record(of: name).read(Other.RunOutput.self, from: $0) }
+        try await waitForEnd(name, of: try ActorAddress.of(kind, key), within: timeout)
+            .map { try recordReader(for: name).read(Other.RunOutput.self, from: $0) }
     }
 
     /// Waits for the run of another actor, and returns whether it ended before the timeout.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., within timeout: Duration
     ) async throws -> Bool where Other.RunOutput == Void {
-        try await end(name, of: try ActorAddress.of(kind, key), within: timeout) != nil
+        try await waitForEnd(name, of: try ActorAddress.of(kind, key), within: timeout) != nil
     }
 
-    private func end(
+    private func waitForEnd(
         _ name: String, of target: ActorAddress, within timeout: Duration?
     ) async throws -> [UInt8]? {
         // Pass the timeout, so that the target can discard the wait after it expires.
@@ -80,10 +80,10 @@ extension Workflow {
         {
             // The target's timeout fires slightly later, but can arrive first if this run was paused.
             if timeout != nil, error == .deadlineExceeded { return nil }
-            try await driver.release(target)
+            try await driver.releaseChild(target)
             throw error
         }
-        if output != nil { try await driver.release(target) }
+        if output != nil { try await driver.releaseChild(target) }
         return output
     }
 

@@ -29,9 +29,9 @@ extension Workflow {
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
+                ephemeral: ephemeral, effect: Self.erasedBody(effect), commit: nil,
                 rollback: compensation(rollback, of: name), limit: limit, formerName: formerly))
-        return try record(of: name).value(of: result, as: Value.self)
+        return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
     /// Performs a side effect that has no result.
@@ -48,7 +48,7 @@ extension Workflow {
         _ = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout,
-                ephemeral: ephemeral, effect: Self.recording(effect), commit: nil,
+                ephemeral: ephemeral, effect: Self.erasedBody(effect), commit: nil,
                 rollback: Self.compensation(rollback), rollsBackFailure: rollbackOnFailure, limit: limit,
                 formerName: formerly))
     }
@@ -65,9 +65,9 @@ extension Workflow {
         let result = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: Self.recording(effect), commit: committing(commit, of: name),
+                effect: Self.erasedBody(effect), commit: erasedCommit(commit, of: name),
                 rollback: compensation(rollback, of: name), limit: limit, formerName: formerly))
-        return try record(of: name).value(of: result, as: Value.self)
+        return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
     /// Performs a side effect that has no result, then commits a turn that runs exactly once.
@@ -82,7 +82,7 @@ extension Workflow {
         _ = try await driver.step(
             StepRequest(
                 name: name, scope: scope, retry: retry, retryIf: retryIf, timeout: timeout, ephemeral: false,
-                effect: Self.recording(effect), commit: committing(commit),
+                effect: Self.erasedBody(effect), commit: erasedCommit(commit),
                 rollback: Self.compensation(rollback),
                 rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly))
     }
@@ -100,8 +100,8 @@ extension Workflow {
         _ name: String, _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
     ) async throws -> Value {
         let result = try await driver.turn(
-            TurnRequest(name: name, scope: scope, body: recording(body), answering: nil))
-        return try record(of: name).value(of: result, as: Value.self)
+            TurnRequest(name: name, scope: scope, body: erasedBody(body), messageToComplete: nil))
+        return try recordReader(for: name).value(of: result, as: Value.self)
     }
 
     /// Changes the actor in one turn, exactly once.
@@ -113,9 +113,9 @@ extension Workflow {
             TurnRequest(
                 name: name, scope: scope,
                 body: { now in
-                    let effects = try instance.turn(now: now) { turn in try body(&turn) }.effects
-                    return (.nothing, effects)
-                }, answering: nil))
+                    let effects = try instance.runTurn(now: now) { turn in try body(&turn) }.effects
+                    return (.void, effects)
+                }, messageToComplete: nil))
     }
 
     /// Changes the actor and replies to a message with the result of `body`, in one commit.
@@ -126,26 +126,26 @@ extension Workflow {
     ) async throws -> Reply {
         let result = try await driver.turn(
             TurnRequest(
-                name: name, scope: scope, body: recording(body),
-                answering: (message.taken, message.node, message.index)))
-        return try record(of: name).value(of: result, as: Reply.self)
+                name: name, scope: scope, body: erasedBody(body),
+                messageToComplete: (message.takenMessage, message.node, message.index)))
+        return try recordReader(for: name).value(of: result, as: Reply.self)
     }
 
-    func committing<Value: Codable & Sendable>(
+    func erasedCommit<Value: Codable & Sendable>(
         _ commit: @escaping @Sendable (inout Turn<Definition>, Value) throws -> Void, of name: String
     ) -> @Sendable (OperationResult, Timestamp) throws -> TurnEffects {
-        let (instance, record) = (instance, record(of: name))
+        let (instance, record) = (instance, recordReader(for: name))
         return { result, now in
             let value = try record.value(of: result, as: Value.self)
-            return try instance.turn(now: now) { turn in try commit(&turn, value) }.effects
+            return try instance.runTurn(now: now) { turn in try commit(&turn, value) }.effects
         }
     }
 
-    func committing(
+    func erasedCommit(
         _ commit: @escaping @Sendable (inout Turn<Definition>) throws -> Void
     ) -> @Sendable (OperationResult, Timestamp) throws -> TurnEffects {
         let instance = instance
-        return { _, now in try instance.turn(now: now) { turn in try commit(&turn) }.effects }
+        return { _, now in try instance.runTurn(now: now) { turn in try commit(&turn) }.effects }
     }
 
     static func compensation(
@@ -168,7 +168,7 @@ extension Workflow {
         }
     }
 
-    static func recording<Value: Codable & Sendable>(
+    static func erasedBody<Value: Codable & Sendable>(
         _ effect: @escaping @Sendable () async throws -> Value
     ) -> @Sendable () async throws -> RecordedValue {
         {
@@ -179,21 +179,21 @@ extension Workflow {
         }
     }
 
-    static func recording(
+    static func erasedBody(
         _ effect: @escaping @Sendable () async throws -> Void
     ) -> @Sendable () async throws -> RecordedValue {
         {
             try await effect()
-            return .nothing
+            return .void
         }
     }
 
-    private func recording<Value: Codable & Sendable>(
+    private func erasedBody<Value: Codable & Sendable>(
         _ body: @escaping @Sendable (inout Turn<Definition>) throws -> Value
     ) -> @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects) {
         let instance = instance
         return { now in
-            let (value, effects) = try instance.turn(now: now) { turn in try body(&turn) }
+            let (value, effects) = try instance.runTurn(now: now) { turn in try body(&turn) }
             return (try RecordedValue(encoding: value), effects)
         }
     }

@@ -53,6 +53,6 @@ extension Workflow {
     public mutating func removed(
         _ name: String, was operation: RemovedOperation, abandoningAttempt: Bool
     ) async throws {
-        try await driver.leaveOut(name, operation.kind, in: scope, abandonsAttempts: abandoningAttempt)
+        try await driver.skipRemoved(name, operation.kind, in: scope, abandonsAttempts: abandoningAttempt)
     }
 }

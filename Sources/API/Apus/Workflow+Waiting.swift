@@ -29,16 +29,16 @@ extension Workflow {
     public mutating func next<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>
     ) async throws -> Message<Body, Reply> {
-        let (node, taken) = try await take(name, from: [try queueName(queue)], upTo: 1, within: nil)
-        return try Message(taken[0], node: node, index: 0, record(of: name))
+        let (node, taken) = try await takeMessages(name, from: [try queueName(queue)], upTo: 1, within: nil)
+        return try Message(taken[0], node: node, index: 0, recordReader(for: name))
     }
 
     /// Takes the oldest message of a queue, or returns `nil` after the timeout.
     public mutating func next<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, within timeout: Duration
     ) async throws -> Message<Body, Reply>? {
-        let (node, taken) = try await take(name, from: [try queueName(queue)], upTo: 1, within: timeout)
-        return try taken.first.map { try Message($0, node: node, index: 0, record(of: name)) }
+        let (node, taken) = try await takeMessages(name, from: [try queueName(queue)], upTo: 1, within: timeout)
+        return try taken.first.map { try Message($0, node: node, index: 0, recordReader(for: name)) }
     }
 
     /// Takes the oldest message that satisfies a condition, and waits until there is one.
@@ -56,9 +56,9 @@ extension Workflow {
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
         where isWanted: @escaping @Sendable (Body) -> Bool
     ) async throws -> Message<Body, Reply> {
-        let (node, taken) = try await take(
+        let (node, taken) = try await takeMessages(
             name, from: [try queueName(queue)], upTo: 1, within: nil, MessageFilter(isWanted))
-        return try Message(taken[0], node: node, index: 0, record(of: name))
+        return try Message(taken[0], node: node, index: 0, recordReader(for: name))
     }
 
     /// Takes the oldest message that satisfies a condition, or returns `nil` after the timeout.
@@ -66,9 +66,9 @@ extension Workflow {
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
         within timeout: Duration, where isWanted: @escaping @Sendable (Body) -> Bool
     ) async throws -> Message<Body, Reply>? {
-        let (node, taken) = try await take(
+        let (node, taken) = try await takeMessages(
             name, from: [try queueName(queue)], upTo: 1, within: timeout, MessageFilter(isWanted))
-        return try taken.first.map { try Message($0, node: node, index: 0, record(of: name)) }
+        return try taken.first.map { try Message($0, node: node, index: 0, recordReader(for: name)) }
     }
 
     /// Takes the oldest message from either of two queues, waiting for one if necessary.
@@ -77,10 +77,10 @@ extension Workflow {
         _ second: KeyPath<Definition.Queues, QueueOf<BodyB, ReplyB>>
     ) async throws -> Either<Message<BodyA, ReplyA>, Message<BodyB, ReplyB>> {
         let names = [try queueName(first), try queueName(second)]
-        let (node, taken) = try await take(name, from: names, upTo: 1, within: nil)
+        let (node, taken) = try await takeMessages(name, from: names, upTo: 1, within: nil)
         return taken[0].queue == names[0]
-            ? .first(try Message(taken[0], node: node, index: 0, record(of: name)))
-            : .second(try Message(taken[0], node: node, index: 0, record(of: name)))
+            ? .first(try Message(taken[0], node: node, index: 0, recordReader(for: name)))
+            : .second(try Message(taken[0], node: node, index: 0, recordReader(for: name)))
     }
 
     /// Takes up to `limit` messages as soon as there is one, or returns an empty array after the timeout.
@@ -88,9 +88,9 @@ extension Workflow {
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
         within timeout: Duration? = nil
     ) async throws -> [Message<Body, Reply>] {
-        let (node, taken) = try await take(
+        let (node, taken) = try await takeMessages(
             name, from: [try queueName(queue)], upTo: max(1, limit), within: timeout)
-        return try taken.enumerated().map { try Message($1, node: node, index: $0, record(of: name)) }
+        return try taken.enumerated().map { try Message($1, node: node, index: $0, recordReader(for: name)) }
     }
 
     /// Collects messages until there are `limit`, or until the oldest has been available for `window`.
@@ -100,11 +100,11 @@ extension Workflow {
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
         window: Duration
     ) async throws -> [Message<Body, Reply>] {
-        let (node, taken) = try await driver.next(
-            NextRequest(
-                name: name, scope: scope, queues: [try queueName(queue)], limit: max(1, limit), window: window
+        let (node, taken) = try await driver.nextMessages(
+            MessageWaitRequest(
+                name: name, scope: scope, queues: [try queueName(queue)], limit: max(1, limit), batchWindow: window
             ))
-        return try taken.enumerated().map { try Message($1, node: node, index: $0, record(of: name)) }
+        return try taken.enumerated().map { try Message($1, node: node, index: $0, recordReader(for: name)) }
     }
 
     func queueName<Body, Reply>(
@@ -113,12 +113,12 @@ extension Workflow {
         try DeclarationTable<Definition.Queues>.shared.name(queue)
     }
 
-    func take(
+    func takeMessages(
         _ name: String, from queues: [String], upTo limit: Int, within timeout: Duration?,
         _ filter: MessageFilter? = nil
     ) async throws -> (WorkflowCore.Node, [TakenMessage]) {
-        let request = NextRequest(
-            name: name, scope: scope, queues: queues, limit: limit, within: timeout, filter: filter)
-        return try await driver.next(request)
+        let request = MessageWaitRequest(
+            name: name, scope: scope, queues: queues, limit: limit, timeout: timeout, filter: filter)
+        return try await driver.nextMessages(request)
     }
 }

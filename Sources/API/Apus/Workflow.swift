@@ -83,11 +83,11 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
 
     /// Derives the idempotency keys and random numbers of `body` from a recorded result, which can differ
     /// after a restore. Later operations are unaffected, unless `body` takes a message or throws.
-    package mutating func derivingKeys<Value>(
+    package mutating func withDerivedKeys<Value>(
         from result: String, _ body: (inout Workflow) async throws -> Value
     ) async throws -> Value {
         let bytes = Array(result.utf8)
-        let outer = try await driver.digest(bytes, in: scope)
+        let outer = try await driver.addToDigest(bytes, in: scope)
         let value = try await body(&self)
         try await driver.revertDigest(bytes, to: outer, in: scope)
         return value
@@ -105,7 +105,7 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
             path: HistoryPath(path.components + [.name(loop), .iteration(number)]))
     }
 
-    func record(of name: String) -> RecordReader {
+    func recordReader(for name: String) -> RecordReader {
         RecordReader(driver: driver, scope: scope, path: path, name: name)
     }
 }

@@ -40,7 +40,7 @@ extension ActorReference {
     /// Throws if a read-only built-in method shadows an action, whose effect would be silently skipped. A
     /// shadowed query needs no check, because code that uses its result does not compile.
     func requireUnambiguous(read name: String) throws(ActorError) {
-        if Self.action(named: name) is any ChangingAction {
+        if Self.action(named: name) is any MutatingAction {
             try requireUnambiguous(name, input: NoInput.self)
         }
     }
@@ -52,7 +52,7 @@ extension ActorReference {
     /// Throws if the kind has an action with the same name and input type as the called built-in method.
     func requireUnambiguous(_ name: String, input: Any.Type) throws(ActorError) {
         guard !prefersBuiltIns else { return }
-        guard let action = Self.action(named: name) as? any InputTaking, action.inputType == input else {
+        guard let action = Self.action(named: name) as? any InputTypeProviding, action.inputType == input else {
             return
         }
         throw .badRequest(
@@ -63,10 +63,10 @@ extension ActorReference {
     }
 }
 
-private protocol InputTaking { var inputType: Any.Type { get } }
-private protocol ChangingAction: InputTaking {}
+private protocol InputTypeProviding { var inputType: Any.Type { get } }
+private protocol MutatingAction: InputTypeProviding {}
 
-extension ActorAction: ChangingAction { fileprivate var inputType: Any.Type { Input.self } }
-extension ActorAsyncAction: ChangingAction { fileprivate var inputType: Any.Type { Input.self } }
-extension ActorQuery: InputTaking { fileprivate var inputType: Any.Type { NoInput.self } }
-extension ActorQueryWithInput: InputTaking { fileprivate var inputType: Any.Type { Input.self } }
+extension ActorAction: MutatingAction { fileprivate var inputType: Any.Type { Input.self } }
+extension ActorAsyncAction: MutatingAction { fileprivate var inputType: Any.Type { Input.self } }
+extension ActorQuery: InputTypeProviding { fileprivate var inputType: Any.Type { NoInput.self } }
+extension ActorQueryWithInput: InputTypeProviding { fileprivate var inputType: Any.Type { Input.self } }

@@ -15,14 +15,14 @@ extension ActorReference {
     @discardableResult
     public func awaitRun() async throws -> Definition.RunOutput
     where Definition.RunOutput: Codable & Sendable {
-        try PayloadCoding.decode(Definition.RunOutput.self, from: await end().bytes)
+        try PayloadCoding.decode(Definition.RunOutput.self, from: await waitForOutput().bytes)
     }
 
     /// Waits for a run that has no result.
-    public func awaitRun() async throws where Definition.RunOutput == Void { _ = try await end() }
+    public func awaitRun() async throws where Definition.RunOutput == Void { _ = try await waitForOutput() }
 
     /// Returns the output of the run. Throws unless the run completed.
-    private func end() async throws -> Payload {
+    private func waitForOutput() async throws -> Payload {
         try requireUnambiguous(read: "awaitRun")
         while true {
             do { return try await connection.perform(.awaitRun, on: address) } catch {
@@ -49,7 +49,7 @@ extension ActorReference {
 
     private func observeEnd() async throws -> Payload {
         do {
-            for try await event in try connection.events(address, ClientWire.changes) {
+            for try await event in try connection.events(address, ClientWire.changesEvent) {
                 guard let json = event.payload["actor"]?["run"] else { throw ActorError.notFound(address) }
                 let run = try JSONDecoder().decode(RunDocument.self, from: Data(json.bytes))
                 guard run.hasEnded else { continue }
@@ -59,7 +59,7 @@ extension ActorReference {
                     .run, type: run.failure?.type ?? run.status.rawValue, message: message,
                     wasCancelled: run.status == .cancelled)
             }
-        } catch let error as ClientError { throw error.unwrapped }
+        } catch let error as ClientError { throw error.underlyingError }
         throw ClientError.closed
     }
 }

@@ -6,19 +6,19 @@ extension ActorReference {
     /// Returns the actor's schedules, ordered by their next time, without waking or creating the actor.
     public func schedules() async throws -> [ActorSchedule] {
         try requireUnambiguous(read: "schedules")
-        let document = try await unwrapped { () async throws(ClientError) in
+        let document = try await withUnwrappedErrors { () async throws(ClientError) in
             try await connection.describe(address)
         }
-        return try PayloadCoding.decode(ScheduledActor.self, from: document.bytes).schedules ?? []
+        return try PayloadCoding.decode(SchedulesResponse.self, from: document.bytes).schedules ?? []
     }
 
     /// Returns the last 100 firings of the actor's schedules, newest first.
     public func firings() async throws -> [ActorFiring] {
         try requireUnambiguous(read: "firings")
-        let document = try await unwrapped { () async throws(ClientError) in
+        let document = try await withUnwrappedErrors { () async throws(ClientError) in
             try await connection.firings(address)
         }
-        return try PayloadCoding.decode(FiredActor.self, from: document.bytes).firings
+        return try PayloadCoding.decode(FiringsResponse.self, from: document.bytes).firings
     }
 }
 
@@ -73,5 +73,5 @@ public struct ActorFiring: Decodable, Hashable, Sendable {
     public var reason: String?
 }
 
-private struct ScheduledActor: Decodable { var schedules: [ActorSchedule]? }
-private struct FiredActor: Decodable { var firings: [ActorFiring] }
+private struct SchedulesResponse: Decodable { var schedules: [ActorSchedule]? }
+private struct FiringsResponse: Decodable { var firings: [ActorFiring] }

@@ -25,7 +25,7 @@ extension ActorReference {
                 let action = OperationDefinition.readStream.action
                 var values = try connection.stream(address, action, input).makeAsyncIterator()
                 return { try await values.next(isolation: #isolation)?.payload }
-            } catch { return { throw error.unwrapped } }
+            } catch { return { throw error.underlyingError } }
         }
     }
 }

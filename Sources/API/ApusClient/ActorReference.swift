@@ -16,7 +16,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     var prefersBuiltIns: Bool = false
 
     init(_ kind: Result<ActorKind, ActorError>, _ key: ActorKey, _ connection: ApusConnection) {
-        let fault = key.fault.map { ActorError.badRequest("\($0)") }
+        let fault = key.validationError.map { ActorError.badRequest("\($0)") }
         switch (kind, fault) {
         case (.success(let kind), nil):
             (address, connectionResult) = (ActorAddress(kind: kind, key: key), .success(connection))
@@ -84,7 +84,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     public func create(_ input: Definition.Input? = nil) async throws -> Bool {
         try requireUnambiguous("create", input: input == nil ? NoInput.self : Definition.Input.self)
         let payload = try input.map { Payload(try PayloadCoding.encode($0)) }
-        return try await unwrapped { () async throws(ClientError) in
+        return try await withUnwrappedErrors { () async throws(ClientError) in
             try await connection.create(address, input: payload, ifAbsent: true)
         }.isNew
     }
@@ -105,7 +105,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
             delayMillis: delay.wholeMilliseconds, priority: priority, deduplicationKey: deduplicationKey)
         let name = try DeclarationTable<Definition.Queues>.shared.name(queue)
         let payload = Payload(try PayloadCoding.encode(body))
-        return try await unwrapped { () async throws(ClientError) in
+        return try await withUnwrappedErrors { () async throws(ClientError) in
             try await connection.send(address, name, payload, options: options)
         }
     }
@@ -117,7 +117,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     ) async throws -> Reply {
         let options = MessageOptions(
             delayMillis: delay.wholeMilliseconds, priority: priority, deduplicationKey: deduplicationKey)
-        guard let reply = try await reply(body, queue, options, nil) else {
+        guard let reply = try await requestReply(body, queue, options, nil) else {
             throw ClientError.unexpectedReply
         }
         return reply
@@ -130,7 +130,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     ) async throws -> Reply? {
         let options = MessageOptions(
             delayMillis: delay.wholeMilliseconds, priority: priority, deduplicationKey: deduplicationKey)
-        return try await reply(body, queue, options, timeout)
+        return try await requestReply(body, queue, options, timeout)
     }
 
     /// The former spelling of `request(_:to:)`.
@@ -145,13 +145,13 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         _ body: Body, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, within timeout: Duration
     ) async throws -> Reply? { try await request(body, to: queue, within: timeout) }
 
-    private func reply<Body, Reply>(
+    private func requestReply<Body, Reply>(
         _ body: Body, _ queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, _ options: MessageOptions,
         _ timeout: Duration?
     ) async throws -> Reply? {
         let name = try DeclarationTable<Definition.Queues>.shared.name(queue)
         let payload = Payload(try PayloadCoding.encode(body))
-        let answer = try await unwrapped { () async throws(ClientError) in
+        let answer = try await withUnwrappedErrors { () async throws(ClientError) in
             try await connection.request(address, name, payload, options: options, within: timeout)
         }
         return try answer.map { try PayloadCoding.decode(Reply.self, from: $0.bytes) }
@@ -172,18 +172,18 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         _ name: () throws(ActorError) -> String
     ) -> AsyncThrowingStream<EventDelivery, any Error> {
         do { return try connection.events(address, try name()) } catch {
-            return AsyncThrowingStream { $0.finish(throwing: (error as? ClientError)?.unwrapped ?? error) }
+            return AsyncThrowingStream { $0.finish(throwing: (error as? ClientError)?.underlyingError ?? error) }
         }
     }
 
     /// Returns the actor's state and run status, without waking or creating the actor.
     public func snapshot() async throws -> ActorSnapshot<Definition.State> {
         try requireUnambiguous(read: "snapshot")
-        let document = try await unwrapped { () async throws(ClientError) in
+        let document = try await withUnwrappedErrors { () async throws(ClientError) in
             try await connection.describe(address)
         }
         return try PayloadCoding.decode(
-            ActorSnapshot.self, from: StateCoding.updating(Definition.State.self, in: document.bytes))
+            ActorSnapshot.self, from: StateCoding.migratingState(Definition.State.self, in: document.bytes))
     }
 
     /// Applies a management command to the actor or its run, and records `person` as its author.
@@ -195,7 +195,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     public func steer(
         _ command: Steering.Command, by person: String = ""
     ) async throws -> SteeringOutcome {
-        try await unwrapped { () async throws(ClientError) in
+        try await withUnwrappedErrors { () async throws(ClientError) in
             try await connection.steer(address, Steering(command, by: person))
         }
     }
@@ -203,7 +203,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     /// Destroys the actor and deletes its data.
     public func destroy() async throws {
         try requireUnambiguous("destroy", input: NoInput.self)
-        try await unwrapped { () async throws(ClientError) in try await connection.destroy(address) }
+        try await withUnwrappedErrors { () async throws(ClientError) in try await connection.destroy(address) }
     }
 }
 
@@ -290,7 +290,7 @@ public struct BoundAction<Input: Codable & Sendable, Output: Codable & Sendable>
     }
 
     fileprivate func call(_ payload: Payload) async throws -> Output {
-        let output = try await unwrapped { () async throws(ClientError) in
+        let output = try await withUnwrappedErrors { () async throws(ClientError) in
             let (connection, name) = try connectionResult.get()
             return try await connection.call(address, name, payload)
         }
@@ -311,12 +311,12 @@ public struct UndeclaredAction: Sendable {
 }
 
 /// Runs `body`, and rethrows `ClientError.actor` as the underlying `ActorError`.
-func unwrapped<Value>(_ body: () async throws(ClientError) -> Value) async throws -> Value {
-    do { return try await body() } catch { throw error.unwrapped }
+func withUnwrappedErrors<Value>(_ body: () async throws(ClientError) -> Value) async throws -> Value {
+    do { return try await body() } catch { throw error.underlyingError }
 }
 
 extension ClientError {
-    var unwrapped: any Error {
+    var underlyingError: any Error {
         if case .actor(let error) = self { return error }
         return self
     }

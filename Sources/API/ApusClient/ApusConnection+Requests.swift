@@ -133,7 +133,7 @@ extension ApusConnection {
             await withCheckedContinuation { continuation in
                 let limit = timeout ?? (isUnlimited ? nil : configuration.timeout)
                 let id = submit(actor, operation, timeout: limit) { continuation.resume(returning: $0) }
-                if let id { cancellation.begun(id) }
+                if let id { cancellation.setRequestID(id) }
             }
         } onCancel: {
             cancellation.cancel()
@@ -151,12 +151,12 @@ extension ApusConnection {
         _ actor: ActorAddress, _ operation: RequestFrame.Operation, timeout: Duration? = nil,
         reply: @escaping @Sendable (Result<ActorReply, ClientError>) -> Void
     ) -> UInt64? {
-        if let refusal = operation.refusal {
+        if let refusal = operation.payloadError {
             reply(.failure(.actor(refusal)))
             return nil
         }
         let trace = TraceSpan.outgoingTrace
-        let result = begin { core, now, effects in
+        let result = beginRequest { core, now, effects in
             core.begin(
                 actor, operation, deadline: timeout.map { now + $0 }, trace: trace, now: now, &effects,
                 reply: reply)
@@ -170,11 +170,11 @@ extension ApusConnection {
     }
 
     /// Starts a request, unless the connection is closed or has too many requests.
-    func begin(
+    func beginRequest(
         _ start: (inout RoutingCore, Duration, inout [RoutingCore.Effect]) -> UInt64
     ) -> Result<UInt64, ClientError> {
         connect()
-        return decide { core, now, effects in
+        return updateCore { core, now, effects in
             guard core.status != .closed else { return .failure(.closed) }
             guard core.ledger.pending.count < configuration.pendingMax else {
                 return .failure(.tooManyRequests(limit: configuration.pendingMax))
@@ -185,7 +185,7 @@ extension ApusConnection {
 
     /// Cancels a request from `submit`. Its reply is `cancelled`, unless it has already arrived.
     public func cancel(_ id: UInt64) {
-        decide { core, now, effects in core.giveUp(id, .cancelled, now: now, &effects) }
+        updateCore { core, now, effects in core.abandon(id, .cancelled, now: now, &effects) }
     }
 
     /// Subscribes to an event. The subscription is renewed after a lost connection.
@@ -212,7 +212,7 @@ extension ApusConnection {
                         continuation.finish(throwing: error)
                     }
                 })
-            let id = decide { core, now, effects -> UInt64? in
+            let id = updateCore { core, now, effects -> UInt64? in
                 guard core.status != .closed else { return nil }
                 return core.subscribe(subscription, now: now, &effects)
             }
@@ -222,14 +222,14 @@ extension ApusConnection {
     }
 
     private func unsubscribe(_ id: UInt64) {
-        decide { core, now, effects in core.unsubscribe(id, now: now, &effects) }
+        updateCore { core, now, effects in core.unsubscribe(id, now: now, &effects) }
     }
 }
 
 extension RequestFrame.Operation {
     /// The error for a payload that would make the node close the connection. Rejecting it locally keeps it
     /// from disrupting other requests after every reconnection.
-    var refusal: ActorError? {
+    var payloadError: ActorError? {
         let payload: Payload?
         switch self {
         case .call(_, let input): payload = input

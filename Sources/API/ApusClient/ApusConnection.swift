@@ -17,9 +17,9 @@ public final class ApusConnection: Sendable {
         var sockets: [ClientLinkID: Socket] = [:]
         var isFlushScheduled = false
         var timer: Scheduled<Void>?
-        var timerAt: Duration?
+        var timerDeadline: Duration?
         var observers: [UInt64: AsyncStream<ConnectionStatus>.Continuation] = [:]
-        var nextObserver: UInt64 = 0
+        var nextObserverID: UInt64 = 0
         var masks = MaskingKeys()
         var scratch: [UInt8] = []
     }
@@ -64,7 +64,7 @@ public final class ApusConnection: Sendable {
         for node in nodes {
             guard let address = NodeAddress(node) else {
                 throw ClientConfigurationError(
-                    description: "\"\(node)\" is not a valid node URL; expected \(NodeAddress.forms)")
+                    description: "\"\(node)\" is not a valid node URL; expected \(NodeAddress.acceptedForms)")
             }
             seeds.append(address)
         }
@@ -105,9 +105,9 @@ public final class ApusConnection: Sendable {
             let id = state.withLock { state in
                 continuation.yield(state.core.status)
                 guard state.core.status != .closed else { return UInt64.max }
-                state.nextObserver += 1
-                state.observers[state.nextObserver] = continuation
-                return state.nextObserver
+                state.nextObserverID += 1
+                state.observers[state.nextObserverID] = continuation
+                return state.nextObserverID
             }
             if id == .max { return continuation.finish() }
             continuation.onTermination = { [weak self] _ in
@@ -119,13 +119,13 @@ public final class ApusConnection: Sendable {
     /// Starts connecting, and reconnects until you call `close`.
     public func connect() {
         guard status == .idle else { return }
-        decide { core, now, effects in core.connect(now: now, &effects) }
+        updateCore { core, now, effects in core.connect(now: now, &effects) }
     }
 
     /// Closes all connections. Pending requests fail with `closed`, and subscriptions end.
     public func close() async {
         let channels = state.withLock { $0.sockets.values.map(\.channel) }
-        decide { core, _, effects in core.close(&effects) }
+        updateCore { core, _, effects in core.close(&effects) }
         let observers = state.withLock { state in
             defer { state.observers = [:] }
             return Array(state.observers.values)
@@ -141,7 +141,7 @@ public final class ApusConnection: Sendable {
     /// Runs `body` on the routing core under the lock, then performs its effects outside the lock. Frames are
     /// buffered for the event loop, or flushed immediately if `isOnLoop` is true.
     @discardableResult
-    func decide<Value: Sendable>(
+    func updateCore<Value: Sendable>(
         isOnLoop: Bool = false,
         _ body: (inout RoutingCore, Duration, inout [RoutingCore.Effect]) -> Value
     ) -> Value {
@@ -189,14 +189,14 @@ public final class ApusConnection: Sendable {
             return (writes, state.core.nextTick(after: now))
         }
         for (channel, buffer) in writes { channel.writeAndFlush(buffer, promise: nil) }
-        schedule(next)
+        scheduleTick(next)
     }
 
     /// Schedules the core's next tick, unless an earlier timer is already pending.
-    private func schedule(_ next: Duration?) {
+    private func scheduleTick(_ next: Duration?) {
         let isLate = state.withLock { state in
             guard let next else { return false }
-            return state.timerAt.map { next < $0 } ?? true
+            return state.timerDeadline.map { next < $0 } ?? true
         }
         guard let next, isLate else { return }
         let timer = loop.scheduleTask(in: TimeAmount(max(.zero, next - now))) { [weak self] () -> Void in
@@ -205,22 +205,22 @@ public final class ApusConnection: Sendable {
         state.withLock { state in
             state.timer?.cancel()
             state.timer = timer
-            state.timerAt = next
+            state.timerDeadline = next
         }
     }
 
     private func timerFired() {
         state.withLock { state in
             state.timer = nil
-            state.timerAt = nil
+            state.timerDeadline = nil
         }
-        decide(isOnLoop: true) { core, now, effects in core.tick(now, &effects) }
+        updateCore(isOnLoop: true) { core, now, effects in core.tick(now, &effects) }
     }
 
     private func openSocket(_ link: ClientLinkID, _ address: NodeAddress) {
         guard let provider = configuration.accessTokenProvider else { return dial(address, link, token: nil) }
         let token = LinkToken(provider: provider) { [weak self] frame in
-            self?.decide { _, _, effects in effects.append(.send(link, frame)) }
+            self?.updateCore { _, _, effects in effects.append(.send(link, frame)) }
         }
         Task {
             do {
@@ -228,7 +228,7 @@ public final class ApusConnection: Sendable {
                 dial(address, link, token: token)
             } catch {
                 logger.warning("cannot get an access token: \(error)")
-                decide { core, now, effects in core.closed(link, now: now, &effects) }
+                updateCore { core, now, effects in core.linkClosed(link, now: now, &effects) }
             }
         }
     }
@@ -240,8 +240,8 @@ public final class ApusConnection: Sendable {
             .whenFailure { [self] error in
                 logger.debug("cannot connect to \(address)", metadata: ["error": "\(error)"])
                 guard case HTTPFailure.tls(let problem) = error else { return owner.socketClosed() }
-                decide(isOnLoop: true) { core, now, effects in
-                    core.rejected(link, because: problem, now: now, &effects)
+                updateCore(isOnLoop: true) { core, now, effects in
+                    core.tlsFailed(link, because: problem, now: now, &effects)
                 }
             }
     }
@@ -252,10 +252,10 @@ extension RoutingCore.Settings {
         self.init()
         token = configuration.accessToken
         connectionsMax = max(1, configuration.connectionsMax)
-        idle = configuration.idle
+        idleTimeout = configuration.idle
         connectTimeout = configuration.connectTimeout
         heartbeat = configuration.heartbeat
-        probe = configuration.probe
+        probeInterval = configuration.probe
         backoff = Backoff(minimum: configuration.backoffMin, maximum: configuration.backoffMax)
     }
 }
@@ -274,8 +274,8 @@ private final class LinkSocket: SocketOwner {
 
     func socketOpened(_ channel: any Channel) {
         connection.state.withLock { $0.sockets[link] = ApusConnection.Socket(channel: channel) }
-        let isWanted = connection.decide(isOnLoop: true) { [link] core, now, effects in
-            core.opened(link, token: token?.current, now: now, &effects)
+        let isWanted = connection.updateCore(isOnLoop: true) { [link] core, now, effects in
+            core.linkOpened(link, token: token?.current, now: now, &effects)
         }
         guard !isWanted else { return }
         connection.state.withLock { $0.sockets[link] = nil }
@@ -283,17 +283,17 @@ private final class LinkSocket: SocketOwner {
     }
 
     func socketReceived(_ frames: [ServerFrame]) {
-        if let token { for frame in frames { token.received(frame) } }
-        connection.decide(isOnLoop: true) { [link] core, now, effects in
-            for frame in frames { core.received(frame, from: link, now: now, &effects) }
+        if let token { for frame in frames { token.handle(frame) } }
+        connection.updateCore(isOnLoop: true) { [link] core, now, effects in
+            for frame in frames { core.receive(frame, from: link, now: now, &effects) }
         }
     }
 
     func socketClosed() {
         token?.stop()
         connection.state.withLock { $0.sockets[link] = nil }
-        connection.decide(isOnLoop: true) { [link] core, now, effects in
-            core.closed(link, now: now, &effects)
+        connection.updateCore(isOnLoop: true) { [link] core, now, effects in
+            core.linkClosed(link, now: now, &effects)
         }
     }
 }

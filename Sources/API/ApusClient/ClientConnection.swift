@@ -37,13 +37,13 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
     public var user: String { follower.inbox.identity.user }
 
     /// The latest known presence of each user.
-    public var presence: [String: Definition.ConnectionPresence] { Self.typed(follower.inbox.presence) }
+    public var presence: [String: Definition.ConnectionPresence] { Self.decodePresence(follower.inbox.presence) }
 
     /// The current presence, and then the presence after each change. A slow reader skips to the latest.
     public var presenceUpdates:
         some AsyncSequence<[String: Definition.ConnectionPresence], any Error> & Sendable
     {
-        follower.inbox.presenceUpdates().map { Self.typed($0) }
+        follower.inbox.presenceUpdates().map { Self.decodePresence($0) }
     }
 
     /// Produces an element whenever events may have been missed. Read the actor's state again to catch up.
@@ -95,7 +95,7 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
         }
     }
 
-    private static func typed(_ presence: [ExactString: Payload]) -> [String: Definition.ConnectionPresence] {
+    private static func decodePresence(_ presence: [ExactString: Payload]) -> [String: Definition.ConnectionPresence] {
         Dictionary(presence.map { ($0.key.text, $0.value) }) { first, _ in first }.compactMapValues {
             try? PayloadCoding.decode(Definition.ConnectionPresence.self, from: $0.bytes)
         }
@@ -125,7 +125,7 @@ extension ActorReference {
     ) async throws -> ClientConnection<Definition> {
         var input = ConnectionInput(number: 0)
         (input.parameters, input.followsPresence) = (Payload(try PayloadCoding.encode(parameters)), presence)
-        let client = try await unwrapped { () throws(ClientError) in try connection }
+        let client = try await withUnwrappedErrors { () throws(ClientError) in try connection }
         let result = ClientConnection(self, ConnectionFollower(client, address, input))
         try await result.waitUntilOpen()
         return result

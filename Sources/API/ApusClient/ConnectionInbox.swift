@@ -26,20 +26,20 @@ final class ConnectionInbox: Sendable {
         var identity = (id: ConnectionID(rawValue: 0), user: "")
         var readers: [Topic: [Values.Continuation]] = [:]
         /// The sequences that have values and no reader yet.
-        var unclaimed: [Topic: Values] = [:]
+        var unclaimedValues: [Topic: Values] = [:]
         var presenceReaders: [PresenceUpdates.Continuation] = []
         var presence: [ExactString: Payload] = [:]
         /// The incomplete presence table while a multipart update is arriving.
-        var partial: [ExactString: Payload]?
-        var end: (any Error)??
+        var partialPresence: [ExactString: Payload]?
+        var termination: (any Error)??
     }
 
     private let state = Mutex(State())
-    private let bufferedMax: Int
+    private let bufferedValuesMax: Int
     private let followsPresence: Bool
 
     init(bufferedMax: Int, followsPresence: Bool) {
-        (self.bufferedMax, self.followsPresence) = (bufferedMax, followsPresence)
+        (self.bufferedValuesMax, self.followsPresence) = (bufferedMax, followsPresence)
     }
 
     var identity: (id: ConnectionID, user: String) { state.withLock { $0.identity } }
@@ -48,18 +48,18 @@ final class ConnectionInbox: Sendable {
     // MARK: Reading
 
     func values(of topic: Topic) -> Values {
-        state.withLock { $0.unclaimed.removeValue(forKey: topic) ?? addReader(of: topic, &$0) }
+        state.withLock { $0.unclaimedValues.removeValue(forKey: topic) ?? addReader(of: topic, &$0) }
     }
 
     private func addReader(of topic: Topic, _ state: inout State) -> Values {
         let policy: Values.Continuation.BufferingPolicy =
             switch topic {
-            case .event: .bufferingOldest(bufferedMax)
-            case .signal: .bufferingNewest(bufferedMax)
+            case .event: .bufferingOldest(bufferedValuesMax)
+            case .signal: .bufferingNewest(bufferedValuesMax)
             case .gap, .opened: .bufferingNewest(1)
             }
         let (values, reader) = Values.makeStream(bufferingPolicy: policy)
-        if let end = state.end { reader.finish(throwing: end) }
+        if let end = state.termination { reader.finish(throwing: end) }
         state.readers[topic, default: []].append(reader)
         return values
     }
@@ -68,7 +68,7 @@ final class ConnectionInbox: Sendable {
         let (updates, reader) = PresenceUpdates.makeStream(bufferingPolicy: .bufferingNewest(1))
         state.withLock { state in
             reader.yield(state.presence)
-            if let end = state.end { reader.finish(throwing: end) }
+            if let end = state.termination { reader.finish(throwing: end) }
             state.presenceReaders.append(reader)
         }
         return updates
@@ -95,29 +95,29 @@ final class ConnectionInbox: Sendable {
                 publish(item, to: .signal(text("name") ?? ""), &state)
             case "gap": publish(Item(), to: .gap, &state)
             case "presence":
-                var users = members["reset"] == nil ? state.partial.take() ?? state.presence : [:]
+                var users = members["reset"] == nil ? state.partialPresence.take() ?? state.presence : [:]
                 let changed = payload("users").bytes
                 for (user, value) in JSONSlice.orderedMembers(of: changed.span) {
                     users[user] = value.payload(in: changed.span)
                 }
                 for user in members["left"]?.strings ?? [] { users[user] = nil }
-                if members["more"] == nil { publish(presence: users, &state) } else { state.partial = users }
+                if members["more"] == nil { publish(presence: users, &state) } else { state.partialPresence = users }
             default: break
             }
         }
     }
 
     private func publish(_ item: Item, to topic: Topic, _ state: inout State) {
-        if state.readers[topic]?.isEmpty ?? true, state.unclaimed[topic] == nil {
+        if state.readers[topic]?.isEmpty ?? true, state.unclaimedValues[topic] == nil {
             let values = addReader(of: topic, &state)
-            state.unclaimed[topic] = values
+            state.unclaimedValues[topic] = values
         }
         state.readers[topic]?.removeAll { reader in
             switch reader.yield(item) {
             case .terminated: return true
             case .dropped:
                 guard case .event = topic else { return false }
-                reader.finish(throwing: ClientError.slowConsumer(limit: bufferedMax))
+                reader.finish(throwing: ClientError.slowConsumer(limit: bufferedValuesMax))
                 return true
             default: return false
             }
@@ -125,7 +125,7 @@ final class ConnectionInbox: Sendable {
     }
 
     private func publish(presence: [ExactString: Payload], _ state: inout State) {
-        (state.presence, state.partial) = (presence, nil)
+        (state.presence, state.partialPresence) = (presence, nil)
         state.presenceReaders.removeAll { if case .terminated = $0.yield(presence) { true } else { false } }
         publish(Item(), to: .opened, &state)
     }
@@ -133,7 +133,7 @@ final class ConnectionInbox: Sendable {
     /// Ends all sequences after their buffered values.
     func finish(throwing error: (any Error)?) {
         state.withLock { state in
-            state.end = .some(error)
+            state.termination = .some(error)
             for reader in state.readers.values.joined() { reader.finish(throwing: error) }
             for reader in state.presenceReaders { reader.finish(throwing: error) }
         }

@@ -40,7 +40,7 @@ final class UpgradeRequestHandler: ChannelInboundHandler, RemovableChannelHandle
         if !isUpgraded { owner.socketClosed() }
     }
 
-    func upgraded() { isUpgraded = true }
+    func markUpgraded() { isUpgraded = true }
 }
 
 /// Upgrades a client connection with NIO's handshake, but installs no frame encoder. See `ConnectionSocket`.
@@ -105,7 +105,7 @@ final class ConnectionSocket: ChannelInboundHandler {
             withClientUpgrade: (
                 upgraders: [ClientUpgrader(owner: owner, frameBytesMax: 16 << 20)],
                 completionHandler: { context in
-                    request.value.upgraded()
+                    request.value.markUpgraded()
                     context.pipeline.syncOperations.removeHandler(request.value, promise: nil)
                 }
             ))
@@ -132,7 +132,7 @@ final class ConnectionSocket: ChannelInboundHandler {
         case .ping: write(opcode: 10, Array(frame.data.readableBytesView), context)
         case .pong: break
         case .connectionClose:
-            deliver()
+            deliverFrames()
             write(opcode: 8, Array(frame.data.readableBytesView.prefix(2)), context)
             fail(context)
         default: fail(context)
@@ -143,16 +143,16 @@ final class ConnectionSocket: ChannelInboundHandler {
     /// instead fails only its own request, because resending would produce the same response.
     private func decodeMessage() -> ServerFrame? {
         do throws(FrameError) { return try ServerFrame.decode(message) } catch {
-            return ServerFrame.failure(of: message, error)
+            return ServerFrame.errorFrame(for: message, error)
         }
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
-        deliver()
+        deliverFrames()
         context.fireChannelReadComplete()
     }
 
-    private func deliver() {
+    private func deliverFrames() {
         guard !pendingFrames.isEmpty else { return }
         let frames = pendingFrames
         pendingFrames.removeAll(keepingCapacity: true)

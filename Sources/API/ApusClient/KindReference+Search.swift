@@ -60,7 +60,7 @@ extension KindReference {
         _ filter: ActorFilter = ActorFilter(), sort: ActorSort = ActorSort(), limit: Int = 100,
         after: String? = nil
     ) async throws -> SearchPage<Definition.State> {
-        var search = try listing(filter, sort: sort, limit: limit)
+        var search = try makeSearch(filter, sort: sort, limit: limit)
         if let after { try search.set("after", to: after) }
         return try Self.page(await connection.get(search.path), of: search)
     }
@@ -79,12 +79,12 @@ extension KindReference {
     ) -> AsyncThrowingStream<SearchPage<Definition.State>, any Error> {
         let poller = SearchPoller(connection, interval: interval)
         return AsyncThrowingStream(unfolding: {
-            let search = try listing(filter, sort: sort, limit: limit)
+            let search = try makeSearch(filter, sort: sort, limit: limit)
             return try await poller.nextChange(at: search.path).map { try Self.page($0, of: search) }
         })
     }
 
-    private func listing(_ filter: ActorFilter, sort: ActorSort, limit: Int) throws -> ActorSearch {
+    private func makeSearch(_ filter: ActorFilter, sort: ActorSort, limit: Int) throws -> ActorSearch {
         ActorSearch(try restrictedToKind(filter, fields: ["state", "run"]), sort: sort, limit: limit)
     }
 
@@ -92,15 +92,15 @@ extension KindReference {
         _ document: [UInt8], of search: ActorSearch
     ) throws -> SearchPage<Definition.State> {
         let page = try JSONDecoder().decode(RunsDocument<Run>.self, from: Data(document))
-        try page.confirm(search)
+        try page.checkApplied(search)
         let actors = zip(page.actors, try ActorPage(Payload(document)).actors).map { listed, actor in
             let state = try? PayloadCoding.decode(
                 ListedState<Definition.State>.self,
-                from: StateCoding.updating(Definition.State.self, in: actor.description.bytes))
+                from: StateCoding.migratingState(Definition.State.self, in: actor.description.bytes))
             return SearchPage.Actor(key: actor.address.key, state: state?.state, run: listed.run)
         }
         return SearchPage(
-            actors: actors, next: try page.following?.description, unindexed: page.unindexed ?? 0)
+            actors: actors, next: try page.nextCursor?.description, unindexed: page.unindexed ?? 0)
     }
 
     /// Returns the number of actors of this kind that match a filter.

@@ -64,7 +64,7 @@ extension KindReference {
         repeat {
             let document = try await connection.get(search.path)
             let page = try JSONDecoder().decode(RunsDocument<RunDocument>.self, from: Data(document))
-            try page.confirm(search)
+            try page.checkApplied(search)
             for actor in page.actors {
                 let address = try actor.address
                 guard statuses.isEmpty || statuses.contains(actor.run?.status.rawValue ?? "") else {
@@ -82,8 +82,8 @@ extension KindReference {
                     progress(address.key, .failure(refusal))
                 }
             }
-            search.after = try page.following
-        } while search.after != nil
+            search.cursor = try page.nextCursor
+        } while search.cursor != nil
         return report
     }
 }

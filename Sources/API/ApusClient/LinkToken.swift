@@ -16,8 +16,8 @@ final class LinkToken: Sendable {
     private static let frameID: UInt64 = 0
     /// The maximum time by which a renewal precedes the token's expiry. Short-lived tokens are renewed after
     /// half of their remaining lifetime.
-    private static let leadMax = Duration.seconds(120)
-    private static let remainingMin = Duration.milliseconds(500)
+    private static let renewalLeadTimeMax = Duration.seconds(120)
+    private static let remainingLifetimeMin = Duration.milliseconds(500)
 
     private let provider: @Sendable () async throws -> String
     private let send: @Sendable (ClientFrame) -> Void
@@ -40,13 +40,13 @@ final class LinkToken: Sendable {
     /// Sends the current token to the node, which responds with the token's remaining lifetime.
     func sendCurrentToken() { if let current { send(.renewToken(id: Self.frameID, token: current)) } }
 
-    func received(_ frame: ServerFrame) {
+    func handle(_ frame: ServerFrame) {
         switch frame {
         case .welcome: sendCurrentToken()
         case .reply(Self.frameID, .document(let document)):
             state.withLock { $0.expiry = document["expiresInMs"]?.integer.map { .now + .milliseconds($0) } }
-            schedule()
-        case .error(Self.frameID, _): schedule()
+            scheduleRenewal()
+        case .error(Self.frameID, _): scheduleRenewal()
         default: break
         }
     }
@@ -59,17 +59,17 @@ final class LinkToken: Sendable {
         renewal?.cancel()
     }
 
-    private func schedule() {
+    private func scheduleRenewal() {
         state.withLock { state in
             guard !state.isStopped, let remaining = state.expiry.map({ $0 - .now }),
-                remaining > Self.remainingMin
+                remaining > Self.remainingLifetimeMin
             else { return }
             state.renewal = Task {
                 do {
-                    try await Task.sleep(for: max(remaining / 2, remaining - Self.leadMax))
+                    try await Task.sleep(for: max(remaining / 2, remaining - Self.renewalLeadTimeMax))
                     try await load()
                     sendCurrentToken()
-                } catch { schedule() }
+                } catch { scheduleRenewal() }
             }
         }
     }

@@ -3,16 +3,16 @@ import Foundation
 /// Generates random WebSocket masking keys (RFC 6455, section 5.3). On Linux, it fetches 64 keys at a time to
 /// avoid a system call for each frame.
 struct MaskingKeys {
-    private var unused: [UInt32] = []
+    private var unusedKeys: [UInt32] = []
 
     mutating func next() -> UInt32 {
         #if os(Linux)
-        if unused.isEmpty {
+        if unusedKeys.isEmpty {
             // `getentropy` gives at most 256 bytes.
-            unused = Array(repeating: 0, count: 64)
-            if getentropy(&unused, 256) != 0 { unused = [] }
+            unusedKeys = Array(repeating: 0, count: 64)
+            if getentropy(&unusedKeys, 256) != 0 { unusedKeys = [] }
         }
         #endif
-        return unused.popLast() ?? .random(in: .min ... .max)
+        return unusedKeys.popLast() ?? .random(in: .min ... .max)
     }
 }

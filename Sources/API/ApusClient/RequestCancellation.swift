@@ -13,7 +13,7 @@ final class RequestCancellation: Sendable {
 
     init(connection: ApusConnection) { self.connection = connection }
 
-    func begun(_ id: UInt64) {
+    func setRequestID(_ id: UInt64) {
         let isCancelled = state.withLock { state in
             if case .cancelled = state { return true }
             state = .begun(id)

@@ -5,8 +5,8 @@ import ApusTransport
 actor SearchPoller {
     private let connection: ApusConnection
     private let interval: Duration
-    private var pause: Duration = .zero
-    private var last: [UInt8]?
+    private var nextDelay: Duration = .zero
+    private var lastResponse: [UInt8]?
 
     init(_ connection: ApusConnection, interval: Duration) {
         (self.connection, self.interval) = (connection, interval)
@@ -14,18 +14,18 @@ actor SearchPoller {
 
     /// Returns the next response that differs from the previous one; nil if the task is cancelled.
     func nextChange(at path: String) async throws -> [UInt8]? {
-        while (try? await Task.sleep(for: pause)) != nil {
+        while (try? await Task.sleep(for: nextDelay)) != nil {
             let start = ContinuousClock.now
             // Poll less often if the node responds slowly, so that polling cannot keep it overloaded.
-            defer { pause = max(interval, min(start.duration(to: .now) * 4, .seconds(5))) }
+            defer { nextDelay = max(interval, min(start.duration(to: .now) * 4, .seconds(5))) }
             do {
                 let document = try await connection.get(path)
-                if exchange(&last, with: document) != document { return document }
+                if exchange(&lastResponse, with: document) != document { return document }
             } catch {
                 let rejection = error as? ActorError ?? (error as? ClientError)?.wrappedError
                 let isOutage = error as? ClientError == .timedOut || rejection?.isTransient == true
                 // Report a failure of the first search, which may mean that the URL is wrong.
-                guard Task.isCancelled || isOutage && last != nil else { throw error }
+                guard Task.isCancelled || isOutage && lastResponse != nil else { throw error }
             }
         }
         return nil

@@ -19,7 +19,7 @@ public struct StreamedValue: Hashable, Sendable {
 /// producer. After a failover or a lost connection, the stream resumes if its last value had a position, and
 /// otherwise throws `stream.interrupted`.
 public struct ValueStream<Element: Sendable>: AsyncSequence, Sendable {
-    let start: @Sendable () throws -> StreamReader
+    let makeReader: @Sendable () throws -> StreamReader
     let decode: @Sendable (StreamedValue) throws -> Element
 
     public struct AsyncIterator: AsyncIteratorProtocol {
@@ -34,8 +34,8 @@ public struct ValueStream<Element: Sendable>: AsyncSequence, Sendable {
             guard !hasEnded else { return nil }
             // An error ends the sequence, and dropping the reader cancels the request.
             hasEnded = true
-            let current = try reader.take() ?? stream.start()
-            guard let value = try await unwrapped(current.next) else { return nil }
+            let current = try reader.take() ?? stream.makeReader()
+            guard let value = try await withUnwrappedErrors(current.next) else { return nil }
             let element = try stream.decode(value)
             (reader, hasEnded, position) = (current, false, value.position)
             return element
@@ -54,11 +54,11 @@ public struct BoundStreamAction<Input: Codable & Sendable, Value: Codable & Send
     /// Returns the action's values. Pass `position` to resume after a value that you already have.
     public func callAsFunction(_ input: Input, after position: String? = nil) -> ValueStream<Value> {
         ValueStream(
-            start: {
+            makeReader: {
                 let call = RequestFrame.Operation.call(
                     action: try name.get(), input: Payload(try PayloadCoding.encode(input)))
                 return try StreamReader(
-                    try connection.mapError(\.unwrapped).get(), address, call, after: position, timeout: nil)
+                    try connection.mapError(\.underlyingError).get(), address, call, after: position, timeout: nil)
             }, decode: { try PayloadCoding.decode(Value.self, from: $0.payload.bytes) })
     }
 }
@@ -83,7 +83,7 @@ extension ApusConnection {
         timeout: Duration? = nil
     ) -> ValueStream<StreamedValue> {
         ValueStream(
-            start: {
+            makeReader: {
                 try StreamReader(
                     self, actor, .call(action: action, input: input), after: position, timeout: timeout)
             }, decode: { $0 })
@@ -98,18 +98,18 @@ final class StreamReader: Sendable {
     private let id: UInt64
     private let buffer = StreamBuffer()
     /// The number of values that were read since flow-control credit was last granted to the node.
-    private let ungranted = Atomic<UInt64>(0)
+    private let pendingCredit = Atomic<UInt64>(0)
 
     init(
         _ connection: ApusConnection, _ actor: ActorAddress, _ operation: RequestFrame.Operation,
         after position: String?, timeout: Duration?
     ) throws {
-        if let refusal = operation.refusal { throw refusal }
+        if let refusal = operation.payloadError { throw refusal }
         if let position, !ReplyPart.isValid(position: position) { throw ActorError.invalidPosition }
         self.connection = connection
         let limit = timeout ?? connection.configuration.timeout
         let trace = TraceSpan.outgoingTrace
-        id = try connection.begin { [buffer] core, now, effects in
+        id = try connection.beginRequest { [buffer] core, now, effects in
             core.beginStream(
                 actor, operation, credit: Self.window, after: position, deadline: now + limit, trace: trace,
                 now: now,
@@ -127,9 +127,9 @@ final class StreamReader: Sendable {
         } onCancel: {
             connection.cancel(id)
         }
-        if ungranted.add(1, ordering: .relaxed).newValue == Self.window / 2 {
-            ungranted.store(0, ordering: .relaxed)
-            connection.decide { [id] core, _, effects in core.grant(Self.window / 2, to: id, &effects) }
+        if pendingCredit.add(1, ordering: .relaxed).newValue == Self.window / 2 {
+            pendingCredit.store(0, ordering: .relaxed)
+            connection.updateCore { [id] core, _, effects in core.grant(Self.window / 2, to: id, &effects) }
         }
         return try result.get()
     }
@@ -137,12 +137,12 @@ final class StreamReader: Sendable {
 
 /// Passes values from the connection's event loop to the one task that reads them.
 private final class StreamBuffer: Sendable {
-    typealias Next = Result<StreamedValue?, ClientError>
+    typealias ReadResult = Result<StreamedValue?, ClientError>
 
     private struct State {
         var values: ArraySlice<StreamedValue> = []
-        var end: Next?
-        var waiter: CheckedContinuation<Next, Never>?
+        var finalResult: ReadResult?
+        var waiter: CheckedContinuation<ReadResult, Never>?
     }
 
     private let state = Mutex(State())
@@ -156,19 +156,19 @@ private final class StreamBuffer: Sendable {
     }
 
     func finish(with result: Result<Void, ClientError>) {
-        let end: Next = result.map { nil }
+        let end: ReadResult = result.map { nil }
         state.withLock { state in
-            state.end = end
+            state.finalResult = end
             return state.waiter.take()
         }?.resume(returning: end)
     }
 
-    func next() async -> Next {
+    func next() async -> ReadResult {
         await withCheckedContinuation { continuation in
-            let next = state.withLock { state -> Next? in
+            let next = state.withLock { state -> ReadResult? in
                 if let value = state.values.popFirst() { return .success(value) }
-                if state.end == nil { state.waiter = continuation }
-                return state.end
+                if state.finalResult == nil { state.waiter = continuation }
+                return state.finalResult
             }
             if let next { continuation.resume(returning: next) }
         }

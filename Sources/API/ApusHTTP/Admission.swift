@@ -19,20 +19,20 @@ struct Admission {
     }
 
     private struct Waiter {
-        var request: Int
+        var requestID: Int
         var timeout: Duration
-        var ticks = 0
+        var ticksWaited = 0
     }
 
     let limitMax: Int
     private var limit: Int
-    private(set) var active = 0
+    private(set) var activeCount = 0
     /// The number of active requests in each pool.
-    private var pools: [Int] = []
+    private var activeCountByPool: [Int] = []
     private var waiters = Deque<Waiter>()
-    private var cancelled: Set<Int> = []
+    private var cancelledRequests: Set<Int> = []
     /// The duration of the most recent request.
-    private var latency: Duration?
+    private var lastLatency: Duration?
 
     init(limitMax: Int) {
         self.limitMax = limitMax
@@ -42,49 +42,49 @@ struct Admission {
     /// Whether the caller must keep calling `tick`.
     var hasWaiters: Bool { !waiters.isEmpty }
 
-    mutating func arrive(_ request: Int, timeout: Duration) -> [Decision] {
-        waiters.append(Waiter(request: request, timeout: timeout))
+    mutating func enqueue(_ request: Int, timeout: Duration) -> [Decision] {
+        waiters.append(Waiter(requestID: request, timeout: timeout))
         return admit()
     }
 
     /// Withdraws a request that is waiting.
-    mutating func cancel(_ request: Int) { cancelled.insert(request) }
+    mutating func cancel(_ request: Int) { cancelledRequests.insert(request) }
 
     /// Ends a request and admits waiting requests. `duration` is nil if the request failed.
     mutating func finish(pool: Int, after duration: Duration?) -> [Decision] {
-        pools[pool] -= 1
-        active -= 1
-        latency = duration
-        if active == 0, waiters.isEmpty { limit = min(Self.initialLimit, limitMax) }
+        activeCountByPool[pool] -= 1
+        activeCount -= 1
+        lastLatency = duration
+        if activeCount == 0, waiters.isEmpty { limit = min(Self.initialLimit, limitMax) }
         return admit()
     }
 
     mutating func tick() -> [Decision] {
         var rejected: [Decision] = []
         var remaining = Deque<Waiter>()
-        for var waiter in waiters where !cancelled.contains(waiter.request) {
-            waiter.ticks += 1
-            let isFast = latency.map { $0 < waiter.timeout / 10 } ?? false
-            if Self.tickInterval * waiter.ticks > waiter.timeout / (isFast ? 2 : 10) {
-                rejected.append(.reject(request: waiter.request))
+        for var waiter in waiters where !cancelledRequests.contains(waiter.requestID) {
+            waiter.ticksWaited += 1
+            let isFast = lastLatency.map { $0 < waiter.timeout / 10 } ?? false
+            if Self.tickInterval * waiter.ticksWaited > waiter.timeout / (isFast ? 2 : 10) {
+                rejected.append(.reject(request: waiter.requestID))
             } else {
                 remaining.append(waiter)
             }
         }
         if !rejected.isEmpty || !remaining.isEmpty { limit = min(limit + Self.growthPerTick, limitMax) }
-        (waiters, cancelled) = (remaining, [])
+        (waiters, cancelledRequests) = (remaining, [])
         return rejected + admit()
     }
 
     private mutating func admit() -> [Decision] {
         var decisions: [Decision] = []
-        while active < limit, let waiter = waiters.popFirst() {
-            guard cancelled.remove(waiter.request) == nil else { continue }
-            let pool = pools.firstIndex { $0 < Self.poolSize } ?? pools.count
-            if pool == pools.count { pools.append(0) }
-            pools[pool] += 1
-            active += 1
-            decisions.append(.send(request: waiter.request, pool: pool))
+        while activeCount < limit, let waiter = waiters.popFirst() {
+            guard cancelledRequests.remove(waiter.requestID) == nil else { continue }
+            let pool = activeCountByPool.firstIndex { $0 < Self.poolSize } ?? activeCountByPool.count
+            if pool == activeCountByPool.count { activeCountByPool.append(0) }
+            activeCountByPool[pool] += 1
+            activeCount += 1
+            decisions.append(.send(request: waiter.requestID, pool: pool))
         }
         return decisions
     }

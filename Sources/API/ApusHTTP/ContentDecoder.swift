@@ -10,7 +10,7 @@ final class ContentDecoder {
 
     /// The zlib state. It is allocated on the heap because zlib requires a stable address.
     private let stream: UnsafeMutablePointer<z_stream> = .allocate(capacity: 1)
-    private let allowsRaw: Bool
+    private let allowsRawDeflate: Bool
     private var input: ArraySlice<UInt8> = []
     private var isInsideMember: Bool = false
     private var hasEndedMember: Bool = false
@@ -18,8 +18,8 @@ final class ContentDecoder {
     /// Creates a decoder for `gzip`, `x-gzip` or `deflate`. Returns `nil` for any other content coding.
     init?(coding: String) {
         stream.initialize(to: z_stream())
-        allowsRaw = coding == "deflate"
-        guard allowsRaw || coding == "gzip" || coding == "x-gzip" else { return nil }
+        allowsRawDeflate = coding == "deflate"
+        guard allowsRawDeflate || coding == "gzip" || coding == "x-gzip" else { return nil }
     }
 
     deinit {
@@ -72,7 +72,7 @@ final class ContentDecoder {
         inflateEnd(stream)
         // `inflate` reports a failure of this call. Adding 32 to the window size accepts both gzip and zlib
         // headers.
-        _ = apus_inflate_init(stream, allowsRaw && !isGzip && !isZlib ? -15 : 15 + 32)
+        _ = apus_inflate_init(stream, allowsRawDeflate && !isGzip && !isZlib ? -15 : 15 + 32)
         isInsideMember = true
         return true
     }

@@ -12,7 +12,7 @@ final class HTTP2Monitor: ChannelDuplexHandler {
     typealias InboundOut = HTTP2Frame
     typealias OutboundIn = HTTP2Frame
 
-    private var lastProcessed: HTTP2StreamID = .maxID
+    private var lastProcessedStreamID: HTTP2StreamID = .maxID
     /// The time until which the connection is presumed healthy, based on the last received frame.
     private var aliveUntil: NIODeadline = .distantPast
 
@@ -26,12 +26,12 @@ final class HTTP2Monitor: ChannelDuplexHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         aliveUntil = .now() + .milliseconds(100)
-        if case .goAway(let last, _, _) = unwrapInboundIn(data).payload { lastProcessed = last }
+        if case .goAway(let last, _, _) = unwrapInboundIn(data).payload { lastProcessedStreamID = last }
         context.fireChannelRead(data)
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        guard let closed = event as? StreamClosedEvent, closed.streamID > lastProcessed else {
+        guard let closed = event as? StreamClosedEvent, closed.streamID > lastProcessedStreamID else {
             return context.fireUserInboundEventTriggered(event)
         }
         context.fireUserInboundEventTriggered(

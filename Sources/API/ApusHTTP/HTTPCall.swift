@@ -44,7 +44,7 @@ public struct HTTPCall: Sendable {
         _ method: String, _ url: String, json: some Encodable, headers: [String: String] = [:],
         timeout: Duration? = HTTP.defaultTimeout
     ) throws {
-        do { body = WrittenDate.asText(try PayloadCoding.encode(json)) } catch {
+        do { body = DateMarker.asText(try PayloadCoding.encode(json)) } catch {
             throw Unretryable("cannot encode the body of \(method) \(Self.redacted(url)): \(error)")
         }
         self.method = method

@@ -24,7 +24,7 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
         var failure: HTTPClientFailure?
         var readers: [CheckedContinuation<Void, Never>] = []
         /// Completed when the reader has emptied a full buffer.
-        var pause: EventLoopPromise<Void>?
+        var drainPromise: EventLoopPromise<Void>?
         var lastActivity = NIODeadline.now()
         var deadline: NIODeadline?
         var idleTimeout: TimeAmount?
@@ -80,8 +80,8 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
         try Task.checkCancellation()
         let (bytes, pause, outcome) = state.withLock { state in
             defer { state.buffer = [] }
-            if state.pause != nil { state.lastActivity = .now() }
-            return (state.buffer, state.pause.take(), state.outcome)
+            if state.drainPromise != nil { state.lastActivity = .now() }
+            return (state.buffer, state.drainPromise.take(), state.outcome)
         }
         pause?.succeed()
         guard bytes.isEmpty else { return bytes }
@@ -112,14 +112,14 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
     func cancel() { finish(.failure(CancellationError())) }
 
     /// Cancels the exchange after one second. If the response ends sooner, its connection can be reused.
-    func cancelSoon() {
+    func cancelAfterGracePeriod() {
         state.withLock { $0.deadline = .now() + .seconds(1) }
         checkTimeouts()
     }
 
     private func finish(_ outcome: Result<Void, any Error>) {
         let before: State? = state.withLock { state in
-            defer { (state.task, state.timer, state.pause, state.readers) = (nil, nil, nil, []) }
+            defer { (state.task, state.timer, state.drainPromise, state.readers) = (nil, nil, nil, []) }
             guard state.outcome == nil else { return nil }
             state.outcome = outcome
             return state
@@ -128,7 +128,7 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
         let succeeded = (try? outcome.get()) != nil
         if !succeeded { before.task?.cancel() }
         before.timer?.cancel()
-        before.pause?.succeed()
+        before.drainPromise?.succeed()
         permit.release(succeeded: succeeded)
         span?.end(outcome, status: before.head.map { Int($0.status.code) })
         for reader in before.readers { reader.resume() }
@@ -138,7 +138,7 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
     private func checkTimeouts() {
         let hasExpired = state.withLock { state in
             // Time spent paused for a slow reader does not count toward the idle timeout.
-            let idleSince = state.pause == nil ? state.lastActivity : .now()
+            let idleSince = state.drainPromise == nil ? state.lastActivity : .now()
             let limits = [state.deadline, state.idleTimeout.map { idleSince + $0 }].compactMap { $0 }
             guard state.outcome == nil, let next = limits.min() else { return false }
             guard next > .now() else { return true }
@@ -172,8 +172,8 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
             store(&state)
             state.lastActivity = .now()
             swap(&readers, &state.readers)
-            if state.buffer.count >= Self.bufferBytesMax { state.pause = loop.makePromise() }
-            return state.pause
+            if state.buffer.count >= Self.bufferBytesMax { state.drainPromise = loop.makePromise() }
+            return state.drainPromise
         }
         for reader in readers { reader.resume() }
         return pause?.futureResult ?? loop.makeSucceededVoidFuture()

@@ -5,7 +5,7 @@ import NIOHTTP1
 
 /// Spans in OpenTelemetry's conventions for HTTP clients, without the path, the query and the headers.
 extension TraceSpan {
-    static func httpCall(_ method: String, to server: ServiceAddress.Server) -> TraceSpan? {
+    static func startHTTPCall(_ method: String, to server: ServiceAddress.Server) -> TraceSpan? {
         startChild(method, kind: .client) {
             $0["http.request.method"] = method
             $0["server.address"] = server.host
@@ -23,7 +23,7 @@ extension TraceSpan {
 
 extension HTTPClient.Request {
     /// Adds the W3C trace headers, unless the caller has set its own.
-    func continuing(_ trace: TraceContext?) -> Self {
+    func addingTraceHeaders(_ trace: TraceContext?) -> Self {
         guard let trace, !headers.contains(name: "traceparent") else { return self }
         var request = self
         request.headers.add(name: "traceparent", value: trace.traceparent)

@@ -98,7 +98,7 @@ public final class HTTPStream: Sendable {
     /// it is closed.
     public func discardRemainder() {
         isDiscarded.store(true, ordering: .relaxed)
-        exchange.cancelSoon()
+        exchange.cancelAfterGracePeriod()
     }
 
     private struct Chunks: AsyncSequence, AsyncIteratorProtocol, Sendable {
@@ -116,18 +116,18 @@ public final class HTTPStream: Sendable {
     private struct Events: AsyncSequence, AsyncIteratorProtocol, Sendable {
         let stream: HTTPStream
         var parser: EventStreamParser
-        var parsed: ArraySlice<ServerSentEvent> = []
+        var pendingEvents: ArraySlice<ServerSentEvent> = []
 
         func makeAsyncIterator() -> Self { self }
 
         mutating func next(isolation actor: isolated (any Actor)?) async throws -> ServerSentEvent? {
-            while parsed.isEmpty {
+            while pendingEvents.isEmpty {
                 guard let chunk = try await stream.read() else { return nil }
-                do { parsed = try parser.parse(chunk)[...] } catch {
+                do { pendingEvents = try parser.parse(chunk)[...] } catch {
                     throw Unretryable("a server-sent event exceeds the limit of \(stream.bytesMax) bytes")
                 }
             }
-            return parsed.popFirst()
+            return pendingEvents.popFirst()
         }
     }
 }

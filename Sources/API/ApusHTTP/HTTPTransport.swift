@@ -20,7 +20,7 @@ package final class HTTPTransport: Sendable {
 
     private struct ClientKey: Hashable {
         var proxy: HTTPClient.Configuration.Proxy?
-        var check: HostnameCheck
+        var hostnameCheck: HostnameCheck
         var pool: Int
     }
 
@@ -66,7 +66,7 @@ package final class HTTPTransport: Sendable {
         var resends = call.isRepeatable ? Self.resendsMax : 0
         let ownPool = address.server.isSecure ? HostnameCheck(exactly: address.server.host) : .unnecessary
         var check: HostnameCheck = ownPool == .unnecessary ? .unnecessary : .anyHost
-        if check == .anyHost, clients.withLock({ $0.keys.contains { $0.check == ownPool } }) {
+        if check == .anyHost, clients.withLock({ $0.keys.contains { $0.hostnameCheck == ownPool } }) {
             check = ownPool
         }
         if address.server.isSecure,
@@ -76,23 +76,23 @@ package final class HTTPTransport: Sendable {
         }
         var (refusals, busyPools) = (0, 0)
         while true {
-            let permit = try await gate(for: address.server).enter(timeout: timeout ?? HTTP.defaultTimeout)
+            let permit = try await gate(for: address.server).acquire(timeout: timeout ?? HTTP.defaultTimeout)
             if deadline == nil { deadline = call.timeout.map { .now() + TimeAmount($0) } }
-            let span = TraceSpan.httpCall(call.method, to: address.server)
+            let span = TraceSpan.startHTTPCall(call.method, to: address.server)
             let exchange = HTTPExchange(permit: permit, span: span)
             exchange.start(
-                request.continuing(span?.trace),
-                on: client(ClientKey(proxy: proxy, check: check, pool: permit.pool + busyPools)),
+                request.addingTraceHeaders(span?.trace),
+                on: client(ClientKey(proxy: proxy, hostnameCheck: check, pool: permit.pool + busyPools)),
                 deadline: deadline,
                 idleTimeout: call.idleTimeout)
             do {
                 return HTTPStream(try await exchange.head(), exchange, for: call)
             } catch let failure as HostnameCheck.Failure {
                 guard check == .anyHost, failure.covers(address.server.host) else {
-                    throw HTTPCallError.unreachable(TLSProblem.wrongHost)
+                    throw HTTPCallError.unreachable(TLSProblem.wrongHostMessage)
                 }
                 check = ownPool
-            } catch  where exchange.failure?.isUnprocessed == true && refusals < Self.refusalsMax {
+            } catch  where exchange.failure?.isUnprocessed == true && refusals < Self.unprocessedResendsMax {
                 // A pool has one HTTP/2 connection, so a server that allows few streams needs more pools.
                 if exchange.failure?.isPoolBusy == true { busyPools += 1 }
                 try await Task.sleep(for: .milliseconds(refusals * refusals))
@@ -124,11 +124,11 @@ package final class HTTPTransport: Sendable {
             var configuration = settings.configuration(proxy: key.proxy)
             // Disable async-http-client's own spans, because they record URLs, which can contain secrets.
             configuration.tracing.tracer = nil
-            configuration.http1_1ConnectionDebugInitializer = { key.check.verify($0) }
+            configuration.http1_1ConnectionDebugInitializer = { key.hostnameCheck.verify($0) }
             configuration.http2ConnectionDebugInitializer = { channel in
-                HTTP2Monitor.install(on: channel).flatMap { key.check.verify(channel) }
+                HTTP2Monitor.install(on: channel).flatMap { key.hostnameCheck.verify(channel) }
             }
-            if case .replacing = key.check {
+            if case .replacing = key.hostnameCheck {
                 configuration.tlsConfiguration?.certificateVerification = .noHostnameVerification
             }
             // Use a single event loop. With several, the body is written after a thread hop, and an error
@@ -144,7 +144,7 @@ package final class HTTPTransport: Sendable {
 
     private static let redirectsMax = 10
     private static let resendsMax = 2
-    private static let refusalsMax: Int = 16
+    private static let unprocessedResendsMax: Int = 16
     private static let idleGatesMax = 256
 }
 
@@ -164,7 +164,7 @@ extension HTTPCall {
         do {
             return try HTTPClient.Request(
                 url: address.url, method: HTTPMethod(rawValue: method), headers: fields,
-                body: body.isEmpty ? nil : Self.upload(ByteBuffer(bytes: body)))
+                body: body.isEmpty ? nil : Self.uploadBody(ByteBuffer(bytes: body)))
         } catch { throw Unretryable("\"\(redactedURL)\" is not a valid URL") }
     }
 
@@ -172,7 +172,7 @@ extension HTTPCall {
     ///
     /// After an early response such as 413, async-http-client closes the connection and reports the failed
     /// write before the response has ended. The delay allows the response to complete.
-    private static func upload(_ buffer: ByteBuffer) -> HTTPClient.Body {
+    private static func uploadBody(_ buffer: ByteBuffer) -> HTTPClient.Body {
         .stream(contentLength: Int64(buffer.readableBytes)) { writer in
             writer.write(.byteBuffer(buffer)).flatMapErrorWithEventLoop { error, loop in
                 loop.scheduleTask(in: .milliseconds(100)) { () throws -> Void in throw error }.futureResult
@@ -197,12 +197,12 @@ extension HTTPCall {
             next.headers = headers.filter { !$0.key.lowercased().hasPrefix("content-") }
         }
         if target.server != address.server {
-            next.headers = next.headers.filter { Self.headersForAnyServer.contains($0.key.lowercased()) }
+            next.headers = next.headers.filter { Self.crossOriginHeaders.contains($0.key.lowercased()) }
         }
         return next
     }
 
-    private static let headersForAnyServer: Set = [
+    private static let crossOriginHeaders: Set = [
         "accept", "accept-encoding", "accept-language", "content-encoding", "content-type", "idempotency-key",
         "range", "user-agent",
     ]

@@ -37,7 +37,7 @@ final class ServerGate: Sendable {
 
     private let name: String
     private let state: Mutex<State>
-    private let requests = Atomic<Int>(0)
+    private let requestCounter = Atomic<Int>(0)
 
     init(name: String) {
         self.name = name
@@ -47,16 +47,16 @@ final class ServerGate: Sendable {
         state = Mutex(State(admission: Admission(limitMax: limitMax)))
     }
 
-    var isInUse: Bool { state.withLock { $0.admission.active > 0 } }
+    var isInUse: Bool { state.withLock { $0.admission.activeCount > 0 } }
 
     /// Waits for permission to send a request that has the given timeout.
-    func enter(timeout: Duration) async throws -> Permit {
-        let request = requests.add(1, ordering: .relaxed).newValue
+    func acquire(timeout: Duration) async throws -> Permit {
+        let request = requestCounter.add(1, ordering: .relaxed).newValue
         return try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { continuation in
                 update { state in
                     state.continuations[request] = continuation
-                    return state.admission.arrive(request, timeout: timeout)
+                    return state.admission.enqueue(request, timeout: timeout)
                 }
                 if Task.isCancelled { cancel(request) }
             }

@@ -49,7 +49,7 @@ struct ServiceAddress: Hashable, Sendable {
             throw invalidURLError("the host or port is missing or invalid")
         }
         server = Server(host: host, port: port ?? (isSecure ? 443 : 80), isSecure: isSecure)
-        let target = Self.encoded(rest.prefix { $0 != "#" })
+        let target = Self.percentEncoded(rest.prefix { $0 != "#" })
         self.target = target.hasPrefix("/") ? target : "/" + target
     }
 
@@ -59,7 +59,7 @@ struct ServiceAddress: Hashable, Sendable {
     /// Resolves the value of a `Location` header, or returns `nil` if it is not an HTTP URL.
     func resolve(_ location: String) -> ServiceAddress? {
         if let absolute = try? ServiceAddress(location) { return absolute }
-        let reference = Self.encoded(location.prefix { $0 != "#" })
+        let reference = Self.percentEncoded(location.prefix { $0 != "#" })
         return URL(string: reference, relativeTo: URL(string: url)).flatMap {
             try? ServiceAddress($0.absoluteString)
         }
@@ -95,7 +95,7 @@ struct ServiceAddress: Hashable, Sendable {
     }
 
     /// Percent-encodes each byte that RFC 3986 does not allow in a path or query, and keeps existing escapes.
-    private static func encoded(_ text: Substring) -> String {
+    private static func percentEncoded(_ text: Substring) -> String {
         let digits = Array("0123456789ABCDEF".utf8)
         let source = Array(text.utf8)
         var bytes: [UInt8] = []
@@ -103,7 +103,7 @@ struct ServiceAddress: Hashable, Sendable {
             let isEscape =
                 byte == UInt8(ascii: "%") && index + 2 < source.count
                 && source[(index + 1)...(index + 2)].allSatisfy { Character(Unicode.Scalar($0)).isHexDigit }
-            if isEscape || 0x21...0x7E ~= byte && !reserved.contains(byte) {
+            if isEscape || 0x21...0x7E ~= byte && !reservedBytes.contains(byte) {
                 bytes.append(byte)
             } else {
                 bytes += [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 15)]]
@@ -112,5 +112,5 @@ struct ServiceAddress: Hashable, Sendable {
         return String(decoding: bytes, as: UTF8.self)
     }
 
-    private static let reserved = Array(#""%<>[\]^`{|}"#.utf8)
+    private static let reservedBytes = Array(#""%<>[\]^`{|}"#.utf8)
 }

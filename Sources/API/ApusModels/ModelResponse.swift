@@ -65,7 +65,7 @@ public struct TokenUsage: Hashable, Sendable, Codable {
     public var outputTokens: Int
     /// The part of ``inputTokens`` that was read from the provider's cache.
     public var cachedInputTokens: Int
-    /// The part of ``outputTokens`` that was reasoning, or `nil` if the provider reported none.
+    /// The part of ``outputTokens`` that was withReasoningTokens, or `nil` if the provider reported none.
     public var reasoningTokens: Int?
 
     /// Creates a value from token counts.
@@ -84,11 +84,11 @@ public struct TokenUsage: Hashable, Sendable, Codable {
             inputTokens: left.inputTokens + right.inputTokens,
             outputTokens: left.outputTokens + right.outputTokens,
             cachedInputTokens: left.cachedInputTokens + right.cachedInputTokens
-        ).reasoning((left.reasoningTokens ?? 0) + (right.reasoningTokens ?? 0))
+        ).withReasoningTokens((left.reasoningTokens ?? 0) + (right.reasoningTokens ?? 0))
     }
 
     /// Returns these counts with a number of reasoning tokens.
-    package func reasoning(_ tokens: Int?) -> Self {
+    package func withReasoningTokens(_ tokens: Int?) -> Self {
         var usage = self
         usage.reasoningTokens = tokens == 0 ? nil : tokens
         return usage

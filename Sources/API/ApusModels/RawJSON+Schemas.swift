@@ -1,6 +1,6 @@
 extension RawJSON {
     /// Returns this object with the members of `changes` replaced or appended.
-    package func setting(_ changes: RawJSON) -> RawJSON {
+    package func merging(_ changes: RawJSON) -> RawJSON {
         let extra = changes.members ?? []
         guard !extra.isEmpty else { return self }
         let names = Set(extra.map(\.name))

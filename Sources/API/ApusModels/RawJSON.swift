@@ -93,24 +93,24 @@ public struct RawJSON: Hashable, Sendable, CustomStringConvertible {
 
     /// The elements of an array.
     public var elements: [RawJSON]? {
-        (try? JSONScanner.elements(bytes.span, in: bytes.indices))?.map(part)
+        (try? JSONScanner.elements(bytes.span, in: bytes.indices))?.map(fragment)
     }
 
     /// The members of an object in their original order, or `nil` if a name occurs twice.
     public var members: [(name: String, value: RawJSON)]? {
         (try? JSONSlice.members(of: bytes.span))?
-            .sorted { $0.value.place.lowerBound < $1.value.place.lowerBound }
-            .map { ($0.key, part($0.value.place)) }
+            .sorted { $0.value.range.lowerBound < $1.value.range.lowerBound }
+            .map { ($0.key, fragment($0.value.range)) }
     }
 
     /// Returns a member of an object, or `nil` if the member is absent or `null`.
     /// - Complexity: Linear in the size of the object.
     public subscript(name: String) -> RawJSON? {
         guard let slice = (try? JSONSlice.members(of: bytes.span))?[name] else { return nil }
-        return slice.isNull(in: bytes.span) ? nil : part(slice.place)
+        return slice.isNull(in: bytes.span) ? nil : fragment(slice.range)
     }
 
-    private func part(_ place: Range<Int>) -> RawJSON { RawJSON(trusted: Array(bytes[place])) }
+    private func fragment(_ place: Range<Int>) -> RawJSON { RawJSON(trusted: Array(bytes[place])) }
 }
 
 extension RawJSON: ExpressibleByStringInterpolation, ExpressibleByIntegerLiteral, ExpressibleByFloatLiteral,

@@ -13,9 +13,9 @@ final class SchemaBuilder {
     private(set) var definitions: [String: RawJSON] = [:]
     /// The types with fields that could not be discovered.
     private(set) var incompleteTypes: [String] = []
-    private var enclosing: [ObjectIdentifier] = []
+    private var enclosingTypes: [ObjectIdentifier] = []
     private var recursiveNames: [ObjectIdentifier: String] = [:]
-    private var values: [ObjectIdentifier: Any] = [:]
+    private var sampleValues: [ObjectIdentifier: Any] = [:]
     /// The number of `decode` calls that are still allowed. The limit stops a custom decoder that never
     /// terminates.
     var remainingCalls: Int = 100_000
@@ -23,20 +23,20 @@ final class SchemaBuilder {
     /// Returns a type's schema and a sample value. The enclosing type needs the sample to continue decoding.
     func build<Value: Decodable>(_ type: Value.Type) -> (schema: RawJSON, value: Value?) {
         let id = ObjectIdentifier(type)
-        if let known = builtIn(type) { return (known.schema, known.value as? Value) }
-        guard enclosing.count < 32 else { return ([:], nil) }
-        if enclosing.contains(id) {
+        if let known = builtInSchema(type) { return (known.schema, known.value as? Value) }
+        guard enclosingTypes.count < 32 else { return ([:], nil) }
+        if enclosingTypes.contains(id) {
             let name = recursiveNames[id] ?? "type\(recursiveNames.count + 1)"
             recursiveNames[id] = name
-            return (["$ref": "#/$defs/\(name)"], values[id] as? Value)
+            return (["$ref": "#/$defs/\(name)"], sampleValues[id] as? Value)
         }
-        enclosing.append(id)
-        defer { enclosing.removeLast() }
+        enclosingTypes.append(id)
+        defer { enclosingTypes.removeLast() }
         let earlier = incompleteTypes
         var (schema, value) = derive(type)
         if let first = value, recursiveNames[id] != nil, incompleteTypes != earlier {
             // With a value of the type, decoding can continue past the recursive fields.
-            (values[id], incompleteTypes) = (first, earlier)
+            (sampleValues[id], incompleteTypes) = (first, earlier)
             (schema, value) = derive(type)
         }
         if let described = type as? any SchemaDescribed.Type {
@@ -93,7 +93,7 @@ final class SchemaBuilder {
         return type is any RawRepresentable.Type || type is any CodingKey.Type ? EnumCases.all(of: type) : nil
     }
 
-    private func builtIn(_ type: any Decodable.Type) -> (schema: RawJSON, value: Any)? {
+    private func builtInSchema(_ type: any Decodable.Type) -> (schema: RawJSON, value: Any)? {
         switch type {
         case let container as any SchemaContainer.Type: container.schema(self)
         case let integer as any FixedWidthInteger.Type: (["type": "integer"], integer.init(clamping: 0))

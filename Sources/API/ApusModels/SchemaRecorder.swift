@@ -12,7 +12,7 @@ final class SchemaRecorder: Decoder, SingleValueDecodingContainer, UnkeyedDecodi
     private var descriptions: [String: String] = [:]
     private var isEnumeration: Bool = false
     private var isOpen: Bool = false
-    private var single: RawJSON?
+    private var singleValueSchema: RawJSON?
     private var fields: [(name: String, recorder: SchemaRecorder, isOptional: Bool)] = []
     /// The number of coding keys, if the type has asked for a keyed container.
     private var keyCount: Int?
@@ -40,11 +40,11 @@ final class SchemaRecorder: Decoder, SingleValueDecodingContainer, UnkeyedDecodi
     var hasUnreadFields: Bool { fields.count < keyCount ?? 0 }
 
     var schema: RawJSON {
-        if let single { return single }
+        if let singleValueSchema { return singleValueSchema }
         let properties = fields.map { field -> (name: String, value: RawJSON?) in
             (
                 field.name,
-                field.recorder.schema.setting(["description": descriptions[field.name].map(RawJSON.string)])
+                field.recorder.schema.merging(["description": descriptions[field.name].map(RawJSON.string)])
             )
         }
         return .objectSchema(
@@ -72,7 +72,7 @@ final class SchemaRecorder: Decoder, SingleValueDecodingContainer, UnkeyedDecodi
     }
 
     func unkeyedContainer() -> any UnkeyedDecodingContainer {
-        single = ["type": "array", "items": .object([])]
+        singleValueSchema = ["type": "array", "items": .object([])]
         return SchemaRecorder(builder, variant: variant, example: nil)
     }
 
@@ -88,7 +88,7 @@ final class SchemaRecorder: Decoder, SingleValueDecodingContainer, UnkeyedDecodi
         builder.remainingCalls -= 1
         guard builder.remainingCalls > 0 else { throw NoSample() }
         let (built, sample) = (builder.build(type), ProbeSample.all[variant % ProbeSample.all.count])
-        single = built.schema
+        singleValueSchema = built.schema
         if let example, let value = try? PayloadCoding.decode(type, from: example.bytes) { return value }
         if type == String.self, let text = sample.text as? Value { return text }
         if let integer = type as? any FixedWidthInteger.Type,

@@ -17,7 +17,7 @@ public struct TypedSchema<Value: Codable>: Sendable {
         let schema = builder.build(type).schema
         isWrapped = schema["properties"] == nil
         let definitions = RawJSON.object(builder.definitions.sorted { $0.key < $1.key }.map { ($0, $1) })
-        json = (isWrapped ? .objectSchema([("value", schema)], required: ["value"]) : schema).setting([
+        json = (isWrapped ? .objectSchema([("value", schema)], required: ["value"]) : schema).merging([
             "$defs": builder.definitions.isEmpty ? nil : definitions
         ])
         problem = builder.incompleteTypes.first.map {
@@ -47,7 +47,7 @@ public struct TypedSchema<Value: Codable>: Sendable {
     /// Parses a model's output, and returns both the bare value and the form that the schema describes. The
     /// output may omit the `value` wrapper.
     private func parse(_ text: String) throws(SchemaMismatch) -> (value: RawJSON, whole: RawJSON) {
-        guard let parsed = RawJSON(parsing: text) ?? RawJSON(parsing: Self.unfenced(text)) else {
+        guard let parsed = RawJSON(parsing: text) ?? RawJSON(parsing: Self.strippingCodeFence(text)) else {
             throw SchemaMismatch("the text is not valid JSON")
         }
         guard !parsed.isAmbiguous else { throw .ambiguous }
@@ -63,7 +63,7 @@ public struct TypedSchema<Value: Codable>: Sendable {
         return try decode(call.arguments)
     }
 
-    private static func unfenced(_ text: String) -> String {
+    private static func strippingCodeFence(_ text: String) -> String {
         let lines = text.split(whereSeparator: \.isNewline)
         let fences = lines.indices.filter { lines[$0].drop(while: \.isWhitespace).hasPrefix("```") }
         return fences.count == 2 ? lines[(fences[0] + 1)..<fences[1]].joined(separator: "\n") : ""

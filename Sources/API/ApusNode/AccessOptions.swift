@@ -49,8 +49,8 @@ struct AccessOptions: ParsableArguments {
         return number
     }
 
-    private var file: String? { operatorTokenFile ?? ServeCommand.environment("APUS_OPERATOR_TOKEN_FILE") }
-    private var text: String? { file == nil ? ServeCommand.environment("APUS_OPERATOR_TOKEN") : nil }
+    private var tokenPath: String? { operatorTokenFile ?? ServeCommand.environment("APUS_OPERATOR_TOKEN_FILE") }
+    private var environmentToken: String? { tokenPath == nil ? ServeCommand.environment("APUS_OPERATOR_TOKEN") : nil }
     private var isOpen: Bool { open || ServeCommand.environment("APUS_OPEN") == "1" }
 
     func validate() throws {
@@ -64,7 +64,7 @@ struct AccessOptions: ParsableArguments {
         where operatorTokenFile == nil && getenv(name).map({ $0.pointee == 0 }) ?? false {
             throw ValidationError("\(name) is set but empty")
         }
-        if isOpen, file != nil || text != nil {
+        if isOpen, tokenPath != nil || environmentToken != nil {
             throw ValidationError("--open cannot be combined with --operator-token-file")
         }
     }
@@ -72,12 +72,12 @@ struct AccessOptions: ParsableArguments {
     var policy: AccessPolicy {
         get throws {
             var policy = AccessPolicy()
-            policy.isOpen = isOpen
+            policy.trustsRemoteClients = isOpen
             for name in allowHost.flatMap({ $0.split(separator: ",") }) { policy.hosts.allow(String(name)) }
             policy.callerRate = try Self.number(rateLimit, "APUS_RATE_LIMIT")
             policy.actorRate = try Self.number(actorRateLimit, "APUS_ACTOR_RATE_LIMIT")
-            guard let place = file ?? text.map({ _ in "APUS_OPERATOR_TOKEN" }) else { return policy }
-            guard let text = text ?? file.flatMap(Self.read) else {
+            guard let place = tokenPath ?? environmentToken.map({ _ in "APUS_OPERATOR_TOKEN" }) else { return policy }
+            guard let text = environmentToken ?? tokenPath.flatMap(Self.read) else {
                 throw ValidationError("cannot read the operator token from \(place)")
             }
             let token =
@@ -97,7 +97,7 @@ struct AccessOptions: ParsableArguments {
     /// Returns a startup warning if other machines can reach the node without authentication.
     func warning(listeningOn host: String) -> String? {
         let isLocal = host == "localhost" || host == "::1" || host.hasPrefix("127.")
-        guard !isLocal, !isOpen, file == nil, text == nil else { return nil }
+        guard !isLocal, !isOpen, tokenPath == nil, environmentToken == nil else { return nil }
         return """
             authentication is disabled: anyone who can reach \(host) can call this node's actors. \
             Operator commands (/cluster, `apus runs cancel` and others) are accepted only from this \

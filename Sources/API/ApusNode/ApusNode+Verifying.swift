@@ -36,19 +36,19 @@ extension ApusNode {
     public static func incompatibleRuns(
         of registry: some Registry, file: String
     ) async throws -> [IncompatibleRun] {
-        try await check(registry, file).incompatible
+        try await checkSavedRuns(registry, file).incompatible
     }
 
     /// The former name of ``incompatibleRuns(of:file:)``.
     @available(*, deprecated, renamed: "incompatibleRuns(of:file:)")
     public static func misfits(of registry: some Registry, file: String) async throws -> [RunMisfit] {
-        try await check(registry, file).incompatible.map { RunMisfit(actor: $0.actor, reason: $0.reason) }
+        try await checkSavedRuns(registry, file).incompatible.map { RunMisfit(actor: $0.actor, reason: $0.reason) }
     }
 
     /// The error for a file of saved runs that cannot be read.
     private struct UnreadableRunsFile: Error, CustomStringConvertible { var description: String }
 
-    private static func check(
+    private static func checkSavedRuns(
         _ registry: some Registry, _ file: String
     ) async throws -> (count: Int, incompatible: [IncompatibleRun]) {
         let kinds = try RegistryReader.kinds(of: registry)
@@ -81,7 +81,7 @@ extension ApusNode {
 
     /// Prints the incompatible runs in the file, and returns whether there are none.
     static func verify(_ registry: some Registry, _ file: String) async throws -> Bool {
-        let (count, incompatible) = try await check(registry, file)
+        let (count, incompatible) = try await checkSavedRuns(registry, file)
         for mismatch in incompatible { print(mismatch) }
         // `apus runs verify` looks for this line in the output.
         let summary = incompatible.isEmpty ? "all compatible" : "\(incompatible.count) incompatible"

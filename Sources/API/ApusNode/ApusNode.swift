@@ -46,11 +46,11 @@ public enum ApusNode {
                 exit(0)
             }
         } catch {
-            report("\(error)")
+            printError("\(error)")
             exit(1)
         }
         do { try await serve(registry, command) } catch {
-            report("cannot start: \(error)")
+            printError("cannot start: \(error)")
             exit(1)
         }
     }
@@ -72,10 +72,10 @@ public enum ApusNode {
         configuration.gateway.origins = try command.origins
         configuration.mcpKinds = command.mcp
         configuration.gateway.servesInspector = !command.noInspector
-        configuration.gateway.secure = try command.secure.listener(isOnlyPort: command.listen.address == nil)
+        configuration.gateway.tlsListener = try command.secure.listener(isOnlyPort: command.listen.address == nil)
         configuration.gateway.access = try command.access.policy
         try await configuration.gateway.access.accept(try command.jwt.issuers, logger: logger)
-        let hosts = [listen.host, configuration.gateway.secure?.host].compactMap { $0 }
+        let hosts = [listen.host, configuration.gateway.tlsListener?.host].compactMap { $0 }
         if let warning = hosts.lazy.compactMap(command.access.warning(listeningOn:)).first {
             logger.warning("\(warning)")
         }
@@ -85,21 +85,21 @@ public enum ApusNode {
         let signals = StopSignals()
         let data = "data in \(command.data)"
         let (port, securePort, stop) = try await start(registry, configuration, logger)
-        announce("listening on \(listen.host):\(port), \(data)")
-        if let secure = configuration.gateway.secure, let securePort {
-            announce(
+        printLine("listening on \(listen.host):\(port), \(data)")
+        if let secure = configuration.gateway.tlsListener, let securePort {
+            printLine(
                 "with TLS on \(secure.host):\(securePort)\(secure.isOnlyPort ? ", no plain-text port" : "")")
         }
         let name = await signals.next()
-        announce("\(name): stopping")
+        printLine("\(name): stopping")
         try await stop()
-        announce("stopped")
+        printLine("stopped")
     }
 
     private static func pausedKinds(of registry: some Registry, _ names: [String]) throws -> Set<String> {
         let known = try RegistryReader.kinds(of: registry).map(\.name)
         for name in names where name != "*" && !known.contains(name) {
-            throw UnknownKind(name: name, known: known)
+            throw UnknownKind(name: name, knownNames: known)
         }
         return Set(names)
     }
@@ -109,15 +109,15 @@ public enum ApusNode {
     ) async throws -> (port: Int, securePort: Int?, stop: () async throws -> Void) {
         guard let cluster = configuration.cluster else {
             let node = try await Node.start(registry, configuration: configuration, logger: logger) { error in
-                report("stopping after a fatal error: \(error)")
+                printError("stopping after a fatal error: \(error)")
                 _exit(74)
             }
             return (node.port, node.securePort, node.stop)
         }
         let node = try await MemberNode.start(
-            registry, configuration: configuration, cluster: cluster, logger: logger, announce: announce
+            registry, configuration: configuration, cluster: cluster, logger: logger, announce: printLine
         ) { failure in
-            report("stopping after a fatal error: \(failure)")
+            printError("stopping after a fatal error: \(failure)")
             _exit(failure.exitCode)
         }
         return (node.port, node.securePort, node.stop)
@@ -125,13 +125,13 @@ public enum ApusNode {
 
     /// Writes a line to the standard output at once. Unlike `print`, this does not wait for the stream's
     /// lock, which user code may hold indefinitely.
-    private static func announce(_ text: String) {
+    private static func printLine(_ text: String) {
         apus_process_flush_output()
         let line = Array("\(text)\n".utf8)
         _ = line.withUnsafeBytes { write(STDOUT_FILENO, $0.baseAddress, $0.count) }
     }
 
-    private static func report(_ text: String) {
+    private static func printError(_ text: String) {
         let line = Array("apus: \(text)\n".utf8)
         _ = line.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
     }
@@ -139,9 +139,9 @@ public enum ApusNode {
 
 private struct UnknownKind: Error, CustomStringConvertible {
     var name: String
-    var known: [String]
+    var knownNames: [String]
 
     var description: String {
-        "unknown kind \"\(name)\" in --pause; expected one of: \(known.sorted().joined(separator: ", "))"
+        "unknown kind \"\(name)\" in --pause; expected one of: \(knownNames.sorted().joined(separator: ", "))"
     }
 }

@@ -34,7 +34,7 @@ struct CapacityOptions: ParsableArguments {
 
     func apply(to settings: inout HostSettings) throws {
         let size = maxMemory ?? ServeCommand.environment("APUS_MAX_MEMORY")
-        settings.fit(memoryBytes: try size.map(Self.bytes) ?? ProcessMemory().limit)
+        settings.fit(memoryBytes: try size.map(Self.bytes) ?? ProcessMemory().limitBytes)
         settings.followsMemoryLimit = size == nil
         if let count = try Self.count(maxRunningSteps, "APUS_MAX_RUNNING_STEPS") {
             settings.runningStepsMax = count

@@ -85,7 +85,7 @@ struct ClusterOptions: ParsableArguments {
         if let text = ServeCommand.environment("APUS_JOURNAL_MIB"), Int(text) == nil {
             throw ValidationError("APUS_JOURNAL_MIB is \"\(text)\"; expected a number")
         }
-        guard journalMibs.map({ 1...65_536 ~= $0 }) ?? true else {
+        guard resolvedJournalMiB.map({ 1...65_536 ~= $0 }) ?? true else {
             throw ValidationError("--journal-mib must be between 1 and 65536")
         }
         for name in ["APUS_ADVERTISE_CLIENTS", "APUS_JOIN"] {
@@ -104,7 +104,7 @@ struct ClusterOptions: ParsableArguments {
             else { throw ValidationError("cluster options require --mesh HOST:PORT") }
             return
         }
-        guard (seed == nil) == (file == nil) else {
+        guard (seed == nil) == (tokenPath == nil) else {
             throw ValidationError("--join and --token-file must be used together")
         }
         if let validationError = configuration.validationError { throw ValidationError(validationError) }
@@ -115,27 +115,27 @@ struct ClusterOptions: ParsableArguments {
         guard let mesh = mesh ?? Self.address("APUS_MESH") else { return nil }
         var cluster = ClusterConfiguration(mesh: mesh.meshAddress)
         cluster.advertisedMesh = (advertise ?? Self.address("APUS_ADVERTISE"))?.meshAddress
-        cluster.journalBytesMax = journalMibs.map { $0 << 20 }
-        cluster.dialFrom = dialFrom ?? ServeCommand.environment("APUS_DIAL_FROM")
+        cluster.journalBytesMax = resolvedJournalMiB.map { $0 << 20 }
+        cluster.sourceAddress = dialFrom ?? ServeCommand.environment("APUS_DIAL_FROM")
         let clients = advertiseClients ?? Self.url("APUS_ADVERTISE_CLIENTS")
-        cluster.advertisedClients = clients.map {
+        cluster.advertisedClientAddress = clients.map {
             MeshAddress(host: $0.address.host, port: UInt16($0.address.port))
         }
         cluster.advertisesTLS = clients.flatMap { $0.hasScheme ? $0.address.isSecure : nil }
         cluster.caFile = caFile ?? ServeCommand.environment("APUS_CA_FILE")
         cluster.zone = zone ?? ServeCommand.environment("APUS_ZONE") ?? ""
-        if let seed, let file {
-            cluster.join = UnattendedJoin(seed: seed.address.description, tokenFile: file)
+        if let seed, let tokenPath {
+            cluster.join = UnattendedJoin(seed: seed.address.description, tokenFile: tokenPath)
         }
         return cluster
     }
 
-    private var journalMibs: Int? {
+    private var resolvedJournalMiB: Int? {
         journalMib ?? ServeCommand.environment("APUS_JOURNAL_MIB").flatMap { Int($0) }
     }
 
     private var seed: ClientURL? { join ?? Self.url("APUS_JOIN") }
-    private var file: String? { tokenFile ?? ServeCommand.environment("APUS_TOKEN_FILE") }
+    private var tokenPath: String? { tokenFile ?? ServeCommand.environment("APUS_TOKEN_FILE") }
 
     private static func address(_ name: String) -> ListenAddress? {
         ServeCommand.environment(name).flatMap { ListenAddress(argument: $0) }

@@ -95,18 +95,18 @@ extension ApusNode {
         var node = NodeConfiguration(
             dataDirectory: configuration.data, host: configuration.host, port: configuration.port,
             stopTimeout: configuration.stopTimeout)
-        node.useProcessors()
+        node.sizeThreadPools()
         node.settings.idleOverride = configuration.idle
         node.settings.handlesTraps = configuration.handlesTraps
         node.settings.tunesAllocator = false
         if let bytes = configuration.memoryBytesMax { node.settings.fit(memoryBytes: bytes) }
         if let count = configuration.runningStepsMax { node.settings.runningStepsMax = count }
-        node.gateway.access.isOpen = configuration.isOpen
+        node.gateway.access.trustsRemoteClients = configuration.isOpen
         if let token = configuration.operatorToken { try node.gateway.access.require(operatorToken: token) }
         try await node.gateway.access.accept(configuration.jwtIssuers, logger: configuration.logger)
         for name in configuration.allowedHosts { node.gateway.access.hosts.allow(name) }
         node.diskReserveBytes = configuration.diskReserveBytes
-        node.gateway.secure = try configuration.tls.map {
+        node.gateway.tlsListener = try configuration.tls.map {
             try .init(
                 ListenAddress(host: configuration.host, port: configuration.port),
                 certificate: $0.certificate,
@@ -141,18 +141,18 @@ public final class EmbeddedNode: Service {
     public let address: String
     private let node: Node
     private let failures: AsyncStream<any Error>
-    private let failure: AsyncStream<any Error>.Continuation
-    private let reporting: Task<Void, Never>?
-    private let stopping = Mutex<Task<Void, any Error>?>(nil)
+    private let failureContinuation: AsyncStream<any Error>.Continuation
+    private let metricsTask: Task<Void, Never>?
+    private let stopTask = Mutex<Task<Void, any Error>?>(nil)
 
     fileprivate init(
         _ node: Node, host: String, failures: AsyncStream<any Error>,
         failure: AsyncStream<any Error>.Continuation, reporting: Task<Void, Never>?
     ) {
         self.node = node
-        self.reporting = reporting
+        self.metricsTask = reporting
         self.failures = failures
-        self.failure = failure
+        self.failureContinuation = failure
         address = NodeAddress(host: host, port: node.port, isSecure: node.securePort != nil).url
     }
 
@@ -165,22 +165,22 @@ public final class EmbeddedNode: Service {
                 Task { try? await stop() }
                 throw failure
             }
-        } onGracefulShutdown: { [failure] in
-            failure.finish()
+        } onGracefulShutdown: { [failureContinuation] in
+            failureContinuation.finish()
         }
         try await stop()
     }
 
     /// Finishes pending requests, stops every actor and closes the files. A second call waits for the first.
     public func stop() async throws {
-        let task = stopping.withLock { stopping in
+        let task = stopTask.withLock { stopping in
             let task =
                 stopping
-                ?? Task { [node, failure, reporting] in
-                    defer { failure.finish() }
+                ?? Task { [node, failureContinuation, metricsTask] in
+                    defer { failureContinuation.finish() }
                     // Finish the final metrics report first, because a stopped node cannot provide metrics.
-                    reporting?.cancel()
-                    await reporting?.value
+                    metricsTask?.cancel()
+                    await metricsTask?.value
                     try await node.stop()
                 }
             stopping = task

@@ -9,7 +9,7 @@ final class MetricsReporter: Sendable {
         var labels: [NodeMetric.Label]
     }
 
-    private struct Polled {
+    private struct PolledMetrics {
         var counters: [Series: (counter: FloatingPointCounter, total: Double)] = [:]
         var gauges: [Series: Gauge] = [:]
     }
@@ -17,7 +17,7 @@ final class MetricsReporter: Sendable {
     private let factory: any MetricsFactory
     private let dimensions: [(String, String)]
     private let timers = Mutex<[String: [String: CoreMetrics.Timer]]>([:])
-    private let polled = Mutex(Polled())
+    private let polledMetrics = Mutex(PolledMetrics())
 
     /// Creates a reporter, or returns `nil` if no metrics backend is installed.
     init?(dimensions: [String: String]) {
@@ -53,7 +53,7 @@ final class MetricsReporter: Sendable {
     }
 
     private func report(_ metrics: [NodeMetric]) {
-        polled.withLock { polled in
+        polledMetrics.withLock { polled in
             var previous = exchange(&polled.gauges, with: [:])
             for sample in metrics {
                 let series = Series(name: sample.name, labels: sample.labels)

@@ -14,13 +14,13 @@ import Darwin
 /// The command-line flags of a node. Most can also be set by environment variables.
 struct ServeCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: program, abstract: "Serve this program's actors until SIGTERM or SIGINT.",
+        commandName: programName, abstract: "Serve this program's actors until SIGTERM or SIGINT.",
         discussion:
             "You can put the word `serve` before the options. Options override environment variables.",
-        version: "\(program), on Apus \(Release.version)")
+        version: "\(programName), on Apus \(Release.version)")
 
     /// The name under which the program was invoked.
-    private static var program: String {
+    private static var programName: String {
         CommandLine.arguments.first?.split(separator: "/").last.map(String.init) ?? "serve"
     }
 

@@ -14,61 +14,61 @@ import Darwin
 
 /// The certificate that a node presents to clients, loaded from files that can be replaced at run time.
 package final class ServerCertificate: ListenerCertificate {
-    private struct Loaded {
+    private struct LoadedCertificate {
         var context: NIOSSLContext
-        var start: Double
+        var notBefore: Double
         var expiry: Double
         var stamps: [FileStamp?]
         /// The time at which to reload a certificate that was rejected because it was not valid yet.
         var retryAt: Double = .infinity
     }
 
-    private let chain: String
-    private let key: String
-    private let loaded: Mutex<Loaded>
+    private let chainPath: String
+    private let keyPath: String
+    private let loadedCertificate: Mutex<LoadedCertificate>
 
     /// Loads a certificate and its private key.
     /// - Parameter chain: A PEM file with the certificate, followed by any intermediate certificates.
     /// - Parameter key: A PEM file with the unencrypted private key.
     package init(chain: String, key: String) throws(UnusableCertificate) {
-        self.chain = chain
-        self.key = key
-        loaded = Mutex(try Self.load(chain: chain, key: key))
+        self.chainPath = chain
+        self.keyPath = key
+        loadedCertificate = Mutex(try Self.load(chain: chain, key: key))
     }
 
-    package var expiry: Double { loaded.withLock { $0.expiry } }
+    package var expiry: Double { loadedCertificate.withLock { $0.expiry } }
 
     package func secure(_ channel: any Channel, within limit: Duration) throws {
         try channel.pipeline.syncOperations.addHandlers(
-            NIOSSLServerHandler(context: loaded.withLock { $0.context }), HandshakeDeadline(limit))
+            NIOSSLServerHandler(context: loadedCertificate.withLock { $0.context }), HandshakeDeadline(limit))
     }
 
-    package func renew(_ logger: Logger) { renew(logger, now: Double(time(nil))) }
+    package func renew(_ logger: Logger) { reloadIfChanged(logger, now: Double(time(nil))) }
 
     /// Reloads the files if they have changed. Keeps the previous certificate if the new files are unusable,
     /// expired or not valid yet. `now` is in seconds since 1970.
-    package func renew(_ logger: Logger, now: Double) {
-        let stamps = [FileStamp(chain), FileStamp(key)]
-        guard loaded.withLock({ $0.stamps != stamps || $0.retryAt <= now }) else { return }
+    package func reloadIfChanged(_ logger: Logger, now: Double) {
+        let stamps = [FileStamp(chainPath), FileStamp(keyPath)]
+        guard loadedCertificate.withLock({ $0.stamps != stamps || $0.retryAt <= now }) else { return }
         var retryAt = Double.infinity
         do throws(UnusableCertificate) {
-            let new = try Self.load(chain: chain, key: key)
+            let new = try Self.load(chain: chainPath, key: keyPath)
             guard now <= new.expiry else {
-                throw UnusableCertificate(description: "the certificate in \(chain) has expired")
+                throw UnusableCertificate(description: "the certificate in \(chainPath) has expired")
             }
-            guard new.start <= now else {
-                retryAt = new.start
-                throw UnusableCertificate(description: "the certificate in \(chain) is not valid yet")
+            guard new.notBefore <= now else {
+                retryAt = new.notBefore
+                throw UnusableCertificate(description: "the certificate in \(chainPath) is not valid yet")
             }
-            loaded.withLock { $0 = new }
-            logger.notice("loaded a new certificate from \(chain) for new connections")
+            loadedCertificate.withLock { $0 = new }
+            logger.notice("loaded a new certificate from \(chainPath) for new connections")
         } catch {
-            loaded.withLock { ($0.stamps, $0.retryAt) = (stamps, retryAt) }
+            loadedCertificate.withLock { ($0.stamps, $0.retryAt) = (stamps, retryAt) }
             logger.warning("\(error); continuing with the previous certificate")
         }
     }
 
-    private static func load(chain: String, key: String) throws(UnusableCertificate) -> Loaded {
+    private static func load(chain: String, key: String) throws(UnusableCertificate) -> LoadedCertificate {
         let stamps = [FileStamp(chain), FileStamp(key)]
         func cause(_ path: String) -> String {
             access(path, R_OK) == 0 ? "" : ": \(String(cString: strerror(errno)))"
@@ -87,8 +87,8 @@ package final class ServerCertificate: ListenerCertificate {
             // Only the leaf and its issuer determine the expiry, because clients often replace the rest of
             // the chain with their own roots.
             let expiry = certificates.prefix(2).map(\.notValidAfter).min() ?? leaf.notValidAfter
-            return Loaded(
-                context: try NIOSSLContext(configuration: configuration), start: Double(leaf.notValidBefore),
+            return LoadedCertificate(
+                context: try NIOSSLContext(configuration: configuration), notBefore: Double(leaf.notValidBefore),
                 expiry: Double(expiry),
                 stamps: stamps)
         } catch {
@@ -107,14 +107,14 @@ package struct UnusableCertificate: Error, Hashable, Sendable, CustomStringConve
 /// Closes a connection whose handshake takes too long.
 private final class HandshakeDeadline: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
-    private let limit: TimeAmount
+    private let timeout: TimeAmount
     private var timer: Scheduled<Void>?
 
-    init(_ limit: Duration) { self.limit = TimeAmount(limit) }
+    init(_ limit: Duration) { self.timeout = TimeAmount(limit) }
 
     func handlerAdded(context: ChannelHandlerContext) {
         let channel = context.channel
-        timer = context.eventLoop.scheduleTask(in: limit) { channel.close(promise: nil) }
+        timer = context.eventLoop.scheduleTask(in: timeout) { channel.close(promise: nil) }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) { timer.take()?.cancel() }
@@ -134,7 +134,7 @@ private final class HandshakeDeadline: ChannelInboundHandler {
 
 /// A file's inode, size and modification time, for detecting changes.
 private struct FileStamp: Equatable {
-    private var numbers: [Int]
+    private var statFields: [Int]
 
     init?(_ path: String) {
         var fileStatus = stat()
@@ -144,7 +144,7 @@ private struct FileStamp: Equatable {
         #else
         let time = fileStatus.st_mtim
         #endif
-        numbers = [
+        statFields = [
             Int(truncatingIfNeeded: fileStatus.st_ino), Int(fileStatus.st_size), Int(time.tv_sec),
             Int(time.tv_nsec),
         ]

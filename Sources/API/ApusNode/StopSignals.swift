@@ -18,7 +18,7 @@ final class StopSignals: @unchecked Sendable {
 
     /// The deadline for a graceful stop, excluding any extra time that steps request. It exceeds the sum of
     /// the shutdown timeouts, and is below the 45 seconds that the deployment files allow.
-    private static let secondsMax: UInt32 = 40
+    private static let stopSecondsMax: UInt32 = 40
 
     init() {
         // A serial queue gets a thread even if user code blocks the shared ones.
@@ -34,7 +34,7 @@ final class StopSignals: @unchecked Sendable {
                 count += 1
                 if count > 1 { _exit(130) }
                 continuation.yield(name)
-                apus_process_set_deadline(Self.secondsMax + StepAttempt.longestHandoverDelaySeconds)
+                apus_process_set_deadline(Self.stopSecondsMax + StepAttempt.longestHandoverDelaySeconds)
                 DispatchQueue(label: "apus-deadline").async { apus_process_await_deadline() }
             }
             source.resume()

@@ -36,19 +36,19 @@ struct TLSOptions: ParsableArguments {
             return address
         }
     }
-    private var certificate: String? { tlsCertificate ?? ServeCommand.environment("APUS_TLS_CERTIFICATE") }
-    private var key: String? { tlsKey ?? ServeCommand.environment("APUS_TLS_KEY") }
+    private var certificatePath: String? { tlsCertificate ?? ServeCommand.environment("APUS_TLS_CERTIFICATE") }
+    private var keyPath: String? { tlsKey ?? ServeCommand.environment("APUS_TLS_KEY") }
 
     func validate() throws {
         let isWanted = try address != nil
-        guard isWanted == (certificate != nil), isWanted == (key != nil) else {
+        guard isWanted == (certificatePath != nil), isWanted == (keyPath != nil) else {
             throw ValidationError("--listen-tls, --tls-certificate and --tls-key must be used together")
         }
     }
 
     func listener(isOnlyPort: Bool) throws -> GatewayConfiguration.SecureListener? {
-        guard let address = try address, let certificate, let key else { return nil }
-        return try .init(address, certificate: certificate, key: key, isOnlyPort: isOnlyPort)
+        guard let address = try address, let certificatePath, let keyPath else { return nil }
+        return try .init(address, certificate: certificatePath, key: keyPath, isOnlyPort: isOnlyPort)
     }
 }
 

@@ -37,12 +37,12 @@ struct ThreadOptions: ParsableArguments {
     }
 
     func apply(to configuration: inout NodeConfiguration) throws {
-        configuration.useProcessors()
-        configuration.settings.polls =
-            !noPolling && configuration.cluster == nil && GatewayConfiguration.processors > 1
+        configuration.sizeThreadPools()
+        configuration.settings.usesBusyPolling =
+            !noPolling && configuration.cluster == nil && GatewayConfiguration.processorCount > 1
         if let shards = try Self.number(shards, "APUS_SHARDS") { configuration.settings.shards = shards }
         if let threads = try Self.number(clientThreads, "APUS_CLIENT_THREADS") {
-            configuration.gateway.threads = threads
+            configuration.gateway.threadCount = threads
         }
     }
 }
@@ -50,9 +50,9 @@ struct ThreadOptions: ParsableArguments {
 extension NodeConfiguration {
     /// Sizes the thread pools for the available processors. There are at least two shards, so that slow user
     /// code on one shard does not delay all actors.
-    mutating func useProcessors() {
-        let processors = GatewayConfiguration.processors
+    mutating func sizeThreadPools() {
+        let processors = GatewayConfiguration.processorCount
         settings.shards = min(16, max(2, processors))
-        gateway.threads = min(8, max(1, processors / 2))
+        gateway.threadCount = min(8, max(1, processors / 2))
     }
 }

@@ -67,9 +67,9 @@ struct ProviderEndpoint: Sendable {
             let chunk: [UInt8]?
             do { chunk = try await chunks.next(isolation: #isolation) } catch let error as HTTPCallError {
                 // If the finish reason has arrived, only the usage is missing, so keep the response.
-                guard let response = try? decoder.response() else { throw Self.translated(error) }
+                guard let response = try? decoder.response() else { throw Self.mapError(error) }
                 return response
-            } catch { throw Self.translated(error) }
+            } catch { throw Self.mapError(error) }
             guard let chunk else { break }
             guard let events = try? parser.parse(chunk) else {
                 throw ModelError(
@@ -96,10 +96,10 @@ struct ProviderEndpoint: Sendable {
             throw ModelError(
                 .invalidResponse, "expected an event stream but received \(type); check the base URL",
                 retryAdvice: .never)
-        } catch { throw Self.translated(error) }
+        } catch { throw Self.mapError(error) }
     }
 
-    private static func translated(_ error: any Error) -> any Error {
+    private static func mapError(_ error: any Error) -> any Error {
         switch error {
         case let error as HTTPStatusError:
             let answer = error.answer

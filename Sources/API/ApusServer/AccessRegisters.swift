@@ -25,7 +25,7 @@ final class AccessFile: TokenRegistry {
 
     func add(_ grant: AccessGrant) async throws(ActorError) {
         try change { table in
-            for old in table.expired(at: grant.createdAt) { table.remove(old.digest) }
+            for old in table.expiredGrants(at: grant.createdAt) { table.remove(old.digest) }
             return table.add(grant)
         }
     }
@@ -82,7 +82,7 @@ final class ClusterAccess: TokenRegistry {
                 shortly
                 """)
         }
-        guard map.constants.formats.hasAccess else { throw .upgradePending("managing tokens", needs: .v2) }
+        guard map.constants.formats.supportsAccessTokens else { throw .upgradePending("managing tokens", needs: .v2) }
         // Older nodes would ignore the newer scopes, and so reject the token.
         for case .grantAccess(let grant) in commands where !AccessScopes.all.isSuperset(of: grant.scopes) {
             guard map.constants.formats.version < .v3 else { continue }

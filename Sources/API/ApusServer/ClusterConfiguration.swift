@@ -8,9 +8,9 @@ package struct ClusterConfiguration: Sendable {
     /// The mesh address that other nodes connect to, if it differs from `mesh`.
     package var advertisedMesh: MeshAddress?
     /// The local IP address for outgoing mesh connections, on a machine that has several.
-    package var dialFrom: String?
+    package var sourceAddress: String?
     /// The client port's address as clients and other nodes see it, if it differs from the bound address.
-    package var advertisedClients: MeshAddress?
+    package var advertisedClientAddress: MeshAddress?
     /// Whether the advertised client address uses TLS. If nil, it uses TLS only if the node has no plain-text
     /// port.
     package var advertisesTLS: Bool?
@@ -32,7 +32,7 @@ package struct ClusterConfiguration: Sendable {
     ) {
         self.mesh = mesh
         self.advertisedMesh = advertisedMesh
-        self.advertisedClients = advertisedClients
+        self.advertisedClientAddress = advertisedClients
         self.zone = zone
         self.weight = weight
         self.journalBytesMax = journalBytesMax
@@ -51,9 +51,9 @@ package struct ClusterConfiguration: Sendable {
         guard mesh.port != 0, address.port != 0 else {
             return "the mesh needs a fixed port, not 0; set it with --mesh HOST:PORT"
         }
-        guard advertisedClients?.isUnspecified != true else {
+        guard advertisedClientAddress?.isUnspecified != true else {
             return """
-                clients cannot connect to \(advertisedClients?.host ?? ""); set this node's address \
+                clients cannot connect to \(advertisedClientAddress?.host ?? ""); set this node's address \
                 with --advertise-clients HOST:PORT
                 """
         }
@@ -65,7 +65,7 @@ package struct ClusterConfiguration: Sendable {
     /// - Parameter isSecure: Whether that port uses TLS.
     package func profile(clients: MeshAddress, isSecure: Bool = false) -> NodeProfile {
         let address = advertisedMesh ?? mesh
-        var reachable = advertisedClients ?? clients
+        var reachable = advertisedClientAddress ?? clients
         if reachable.isUnspecified { reachable.host = address.host }
         let scheme = advertisesTLS ?? isSecure ? "https://" : ""
         return NodeProfile(

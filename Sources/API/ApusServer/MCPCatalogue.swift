@@ -21,7 +21,7 @@ enum MCPCatalogue {
     ) async throws -> MCPServer? {
         guard !names.isEmpty else { return nil }
         let known = kinds.map(\.name)
-        let names = names.map { name in kinds.first { $0.names.label == name }?.name ?? name }
+        let names = names.map { name in kinds.first { $0.storedNames.label == name }?.name ?? name }
         if let name = names.first(where: { $0 != "*" && !known.contains($0) }) {
             throw UnknownName(name, in: "the kinds to serve over MCP", known: known)
         }
@@ -29,9 +29,9 @@ enum MCPCatalogue {
         var all: [MCPTool] = []
         for kind in await KindReader.read(chosen) {
             guard let source = chosen.first(where: { $0.name == kind.name }) else { continue }
-            let described = Mirror(reflecting: registry).descendant(source.names.label) as? any MCPDescribed
+            let described = Mirror(reflecting: registry).descendant(source.storedNames.label) as? any MCPDescribed
             let queries = Set(
-                kind.actions.map(\.name).filter { source.queries.contains(source.names.action($0)) })
+                kind.actions.map(\.name).filter { source.queries.contains(source.storedNames.action($0)) })
             all += try tools(of: kind, queries: queries, described?.toolDescriptions ?? [:])
         }
         return MCPServer(tools: all, version: Release.version)

@@ -38,7 +38,7 @@ package final class MemberNode: Sendable {
         var cluster: ClusterConfiguration
         var kinds: [any ActorKindDefinition]
         var logger: Logger
-        var announce: @Sendable (String) -> Void
+        var printLine: @Sendable (String) -> Void
         var onFailure: @Sendable (NodeFailure) -> Void
     }
 
@@ -48,7 +48,7 @@ package final class MemberNode: Sendable {
     package var securePort: Int? { gateway.securePort }
 
     /// Accepts requests for any actor in the cluster, like the client port.
-    package var requests: any ActorService { service }
+    package var actorService: any ActorService { service }
 
     /// The host of this node's actors, for tests; nil until the node is a member.
     package var host: ActorHost? { startedHost.withLock { $0 } }
@@ -87,12 +87,12 @@ package final class MemberNode: Sendable {
         onFailure: @escaping @Sendable (NodeFailure) -> Void
     ) async throws -> MemberNode {
         let kinds = try RegistryReader.kinds(of: registry)
-        for diagnostic in NearMisses.all(in: registry, kinds: kinds) { logger.warning("\(diagnostic)") }
-        let configuration = try await configuration.auditing(logger).servingTools(of: kinds, in: registry)
+        for diagnostic in NearMisses.warnings(in: registry, kinds: kinds) { logger.warning("\(diagnostic)") }
+        let configuration = try await configuration.withAuditLog(logger).withMCPTools(of: kinds, in: registry)
         let directory = try MemberDirectory.open(configuration.dataDirectory)
         let service = DeferredActorService(directory.membership == nil ? .notMember : .startingInCluster)
         func profile(_ port: Int) -> NodeProfile {
-            let only = configuration.gateway.secure.flatMap { $0.isOnlyPort ? $0 : nil }
+            let only = configuration.gateway.tlsListener.flatMap { $0.isOnlyPort ? $0 : nil }
             let address = MeshAddress(host: only?.host ?? configuration.host, port: UInt16(clamping: port))
             return cluster.profile(clients: address, isSecure: only != nil)
         }
@@ -103,7 +103,7 @@ package final class MemberNode: Sendable {
         let gateway = try await ClientGateway.start(
             service: service, cluster: administrator, access: access, backups: backups,
             host: configuration.host,
-            port: configuration.port, configuration: try configuration.clientGateway(kinds, logger),
+            port: configuration.port, configuration: try configuration.gatewayConfiguration(kinds, logger),
             logger: logger)
         administrator.advertise(clientAddress: profile(gateway.port).clientAddress)
         let node = MemberNode(
@@ -111,13 +111,13 @@ package final class MemberNode: Sendable {
             backups: backups,
             settings: Settings(
                 configuration: configuration, cluster: cluster, kinds: kinds, logger: logger,
-                announce: announce,
+                printLine: announce,
                 onFailure: onFailure))
-        node.begin()
+        node.startJoining()
         return node
     }
 
-    private func begin() {
+    private func startJoining() {
         phase.withLock { phase in
             phase = .waiting(
                 Task { [self] in
@@ -133,13 +133,13 @@ package final class MemberNode: Sendable {
     private func becomeMember() async throws(NodeFailure) {
         if let join = settings.cluster.join, administrator.directory.membership == nil {
             do {
-                try await join.run(administrator, announce: settings.announce) {
+                try await join.run(administrator, announce: settings.printLine) {
                     try await Task.sleep(for: $0)
                 }
             } catch { throw NodeFailure(error) }
         }
         guard let membership = await administrator.membership() else { return }
-        service.wait(for: .startingInCluster)
+        service.rejectRequests(with: .startingInCluster)
         let member: ClusterMember
         do { member = try await start(membership) } catch { throw NodeFailure(error) }
         await member.renewCertificates(in: administrator.directory, logger: settings.logger)
@@ -153,7 +153,7 @@ package final class MemberNode: Sendable {
         let control = MemberControl(member)
         administrator.attach(control)
         access.attach(control, table: { member.control.maps.map?.access })
-        service.begin(member.service)
+        service.setService(member.service)
         peerSaver.withLock { $0 = Task { [self] in await savePeers(member) } }
     }
 
@@ -162,9 +162,9 @@ package final class MemberNode: Sendable {
         guard var storage = directory.storeConfiguration else { throw MembershipError.busy }
         if let limit = settings.cluster.journalBytesMax { storage.journalBytesMax = limit }
         let host = settings.configuration.settings
-        storage.fit(
+        storage.raiseOpenStoreLimit(
             spareFiles: OpenFiles.raiseLimit() - settings.configuration.gateway.connectionsMax,
-            memoryBytes: host.memoryBytesMax ?? host.memory.limit)
+            memoryBytes: host.memoryBytesMax ?? host.memory.limitBytes)
         storage.diskReserveBytes = settings.configuration.diskReserveBytes
         let store = try PartitionStore.open(storage, holding: directory.lock)
         if let warning = administrator.certificateWarning { settings.logger.warning("\(warning)") }
@@ -172,7 +172,7 @@ package final class MemberNode: Sendable {
             credentials: membership.credentials, listen: settings.cluster.mesh,
             profile: administrator.profile, peers: membership.peers,
             consensusDirectory: directory.consensusDirectory)
-        member.dialFrom = settings.cluster.dialFrom
+        member.sourceAddress = settings.cluster.sourceAddress
         member.formats = membership.constants.formats
         member.automaticFormatVersion = settings.configuration.formatVersion
         let settings = settings
@@ -191,7 +191,7 @@ package final class MemberNode: Sendable {
                     settings: settings.configuration.settings, carrier: carrier, logger: settings.logger,
                     onFailure: { settings.onFailure(.member(.store($0))) })
                 startedHost.withLock { $0 = host }
-                backups.begin(
+                backups.attach(
                     NodeBackups(
                         host, store, directory.path, access: access, continuous: backup,
                         meshExpiry: { [weak directory] in
@@ -210,7 +210,7 @@ package final class MemberNode: Sendable {
             version = map.version
             do throws(MembershipError) {
                 try administrator.directory.savePeers(of: map)
-                try administrator.directory.remember(map)
+                try administrator.directory.saveMap(map)
             } catch {
                 settings.logger.error("cannot store the partition map: \(error)")
             }
@@ -226,17 +226,17 @@ package final class MemberNode: Sendable {
         // node's records.
         await backup?.flush(within: settings.configuration.backupTimeout)
         let end = ContinuousClock.now + settings.configuration.stopTimeout
-        gateway.beginDeparture()
+        gateway.beginDraining()
         if case .member(let member) = phase.withLock({ $0 }) {
             let left = await member.handOff(within: settings.configuration.stopTimeout)
             if left > 0 {
-                settings.announce(
+                settings.printLine(
                     """
                     no other node could take over \(left) partitions; they are unavailable until this \
                     node restarts
                     """)
             }
-            await gateway.awaitDeparture(within: end - .now)
+            await gateway.awaitDrain(within: end - .now)
         }
         await gateway.stop(within: settings.configuration.stopTimeout)
         await backup?.flush(within: settings.configuration.backupTimeout)
@@ -244,7 +244,7 @@ package final class MemberNode: Sendable {
     }
 
     /// Simulates a crash for tests: the node hands nothing over and notifies no other node.
-    package func abandon() async {
+    package func simulateCrash() async {
         await endMembership()?.abandon()
         await gateway.stop(within: .zero)
     }

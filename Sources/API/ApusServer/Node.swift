@@ -50,14 +50,14 @@ package struct NodeConfiguration: Sendable {
 }
 
 extension NodeConfiguration {
-    func servingTools(of kinds: [any ActorKindDefinition], in registry: some Registry) async throws -> Self {
+    func withMCPTools(of kinds: [any ActorKindDefinition], in registry: some Registry) async throws -> Self {
         var configuration = self
         configuration.gateway.mcp = try await MCPCatalogue.server(for: mcpKinds, of: kinds, in: registry)
         return configuration
     }
 
     /// Returns a copy in which the gateway and the actors share one audit log.
-    func auditing(_ logger: Logger) -> Self {
+    func withAuditLog(_ logger: Logger) -> Self {
         var configuration = self
         let trail = AuditTrail(path: dataDirectory + "/audit.jsonl", logger: logger)
         configuration.gateway.audit = trail
@@ -67,24 +67,24 @@ extension NodeConfiguration {
 
     /// The gateway settings, plus the API documents, webhooks, allowed hosts and `authorize`
     /// hooks.
-    func clientGateway(_ kinds: [any ActorKindDefinition], _ logger: Logger) throws -> GatewayConfiguration {
-        var gateway = gateway.withDescriptions(of: kinds)
+    func gatewayConfiguration(_ kinds: [any ActorKindDefinition], _ logger: Logger) throws -> GatewayConfiguration {
+        var gateway = gateway.withAPIDocuments(of: kinds)
         gateway.webhooks = try WebhookRoute.all(of: kinds, logger: logger)
         for name in [
-            host, gateway.secure?.host, cluster?.advertisedClients?.host, cluster?.advertisedMesh?.host,
+            host, gateway.tlsListener?.host, cluster?.advertisedClientAddress?.host, cluster?.advertisedMesh?.host,
         ] {
             if let name { gateway.access.hosts.allow(name) }
         }
         for kind in kinds {
-            if kind.names.label != kind.name {
-                gateway.kindAliases.storedNames[kind.names.label] = try ActorKind(kind.name)
+            if kind.storedNames.label != kind.name {
+                gateway.kindAliases.storedNames[kind.storedNames.label] = try ActorKind(kind.name)
             }
             if let authorizer = SearchAuthorizer(kind, logger: logger) {
                 gateway.access.searchAuthorizers[kind.name] = { await authorizer.permission(for: $0) }
             }
             guard let authorizer = Authorizer(kind, logger: logger) else { continue }
             logger.info("kind \(kind.name) uses a custom `authorize` method")
-            gateway.access.authorizers[kind.name] = { authorizer.ask($0, $1, $2) }
+            gateway.access.authorizers[kind.name] = { authorizer.authorize($0, $1, $2) }
         }
         return gateway
     }
@@ -106,7 +106,7 @@ package final class Node: Sendable {
     package var committedBytes: UInt64 { store.committedBytes }
 
     /// The number of open state stores.
-    package var openTables: Int { store.openTablesCount }
+    package var openStateStoreCount: Int { store.openTablesCount }
 
     /// The port that clients connect to.
     package var port: Int { gateway.port }
@@ -135,10 +135,10 @@ package final class Node: Sendable {
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) async throws -> Node {
         let kinds = try RegistryReader.kinds(of: registry)
-        for diagnostic in NearMisses.all(in: registry, kinds: kinds) { logger.warning("\(diagnostic)") }
-        let configuration = try await configuration.auditing(logger).servingTools(of: kinds, in: registry)
+        for diagnostic in NearMisses.warnings(in: registry, kinds: kinds) { logger.warning("\(diagnostic)") }
+        let configuration = try await configuration.withAuditLog(logger).withMCPTools(of: kinds, in: registry)
         var storage = StoreConfiguration(directory: configuration.dataDirectory)
-        storage.polls = configuration.settings.polls
+        storage.spinsBeforeSleep = configuration.settings.usesBusyPolling
         storage.formatVersion = configuration.formatVersion
         storage.diskReserveBytes = configuration.diskReserveBytes
         storage.indexesJournal = configuration.backup != nil
@@ -152,14 +152,14 @@ package final class Node: Sendable {
             clock: configuration.clock, settings: configuration.settings, logger: logger, onFailure: onFailure
         )
         do {
-            await host.ready()
+            await host.waitUntilReady()
             let access = try AccessFile(directory: configuration.dataDirectory)
             let backups = NodeBackups(
                 host, store, configuration.dataDirectory, access: access, continuous: backup)
             let gateway = try await ClientGateway.start(
                 service: host, access: access, backups: backups, host: configuration.host,
                 port: configuration.port,
-                configuration: try configuration.clientGateway(kinds, logger), logger: logger)
+                configuration: try configuration.gatewayConfiguration(kinds, logger), logger: logger)
             backup?.start { (access.table, nil) }
             return Node(
                 host: host, gateway: gateway, store: store, backup: backup, configuration: configuration)
@@ -181,7 +181,7 @@ package final class Node: Sendable {
     }
 
     /// Simulates a crash for tests: actors are not saved and pending requests get no response.
-    package func abandon() async {
+    package func simulateCrash() async {
         backup?.stop()
         host.abandon()
         await gateway.stop(within: .zero)

@@ -15,7 +15,7 @@ import Synchronization
 /// delivery (`flow`) and then downloads the snapshots (`read`).
 final class NodeBackups: BackupSource {
     /// The longest pause of message delivery, in case the client never resumes it.
-    private static let holdMax = Duration.seconds(20)
+    private static let deliveryPauseMax = Duration.seconds(20)
     /// The idle time after which a backup is considered abandoned and its snapshots are released.
     private static let idleTimeout = Duration.seconds(120)
     /// The duration of a backup's lease. If the client does not renew it, another backup may take over.
@@ -24,11 +24,11 @@ final class NodeBackups: BackupSource {
     private struct State {
         /// The client whose backup is in progress.
         var session: Payload?
-        var heldSince: ContinuousClock.Instant?
+        var pausedAt: ContinuousClock.Instant?
         /// Incremented when a backup ends, so that a snapshot that opens late is released.
-        var number = 0
+        var generation = 0
         var readers: [PartitionID: SnapshotReader] = [:]
-        var usedAt = ContinuousClock.now
+        var lastUsedAt = ContinuousClock.now
         var expiryTask: Task<Void, Never>?
     }
 
@@ -38,7 +38,7 @@ final class NodeBackups: BackupSource {
 
     private let directory: String
     private let access: any TokenRegistry
-    private let continuous: ContinuousBackup?
+    private let continuousBackup: ContinuousBackup?
     /// Returns the expiry of the mesh certificate, in seconds since 1970.
     private let meshExpiry: @Sendable () -> Double?
 
@@ -48,11 +48,11 @@ final class NodeBackups: BackupSource {
         meshExpiry: @escaping @Sendable () -> Double? = { nil }
     ) {
         (self.host, self.store, self.directory, self.meshExpiry) = (host, store, directory, meshExpiry)
-        (self.access, self.continuous) = (access, continuous)
+        (self.access, self.continuousBackup) = (access, continuous)
     }
 
     func metrics() -> [NodeMetric] {
-        StoreMetrics(store: store, directory: directory, continuous: continuous).all()
+        StoreMetrics(store: store, directory: directory, continuousBackup: continuousBackup).collect()
             + (meshExpiry().map { [.certificateExpiry("mesh", $0)] } ?? [])
     }
 
@@ -66,20 +66,20 @@ final class NodeBackups: BackupSource {
             guard operation.returnsBytes || state.session ?? .null == session else {
                 throw Self.backupError("its lease has expired, or another backup has taken over")
             }
-            if operation != .tokens { state.usedAt = .now }
+            if operation != .tokens { state.lastUsedAt = .now }
         }
         switch operation {
-        case .hold: return try await hold(session)
+        case .hold: return try await pauseDelivery(session)
         case .renew: return Payload("{}")
-        case .mark: return try await mark()
+        case .mark: return try await openSnapshots()
         case .flow:
-            let since = state.withLock { $0.heldSince.take() }
-            _ = await host.holdMessages(for: .zero)
-            return try Self.json(BackupFlow(held: since.map { .now - $0 < Self.holdMax } ?? false))
+            let since = state.withLock { $0.pausedAt.take() }
+            _ = await host.pauseIncomingMessages(for: .zero)
+            return try Self.json(BackupFlow(held: since.map { .now - $0 < Self.deliveryPauseMax } ?? false))
         case .end, .done:
-            if operation == .done { BackupTimeFile(directory: directory).set() }
-            end()
-            _ = await host.holdMessages(for: .zero)
+            if operation == .done { BackupTimeFile(directory: directory).storeCurrentTime() }
+            endBackup()
+            _ = await host.pauseIncomingMessages(for: .zero)
             return Payload("{}")
         case .tokens:
             guard let table = access.table else { throw Self.backupError("the node is still starting") }
@@ -88,23 +88,23 @@ final class NodeBackups: BackupSource {
         }
     }
 
-    private func hold(_ session: Payload) async throws(ActorError) -> Payload {
+    private func pauseDelivery(_ session: Payload) async throws(ActorError) -> Payload {
         let since = ContinuousClock.now
-        end { $0.session != .some(.null) && since - $0.usedAt > Self.leaseTime }
+        endBackup { $0.session != .some(.null) && since - $0.lastUsedAt > Self.leaseTime }
         try state.withLock { (state) throws(ActorError) in
             if let other = state.session {
                 let time = other == .null ? "two minutes" : "five seconds"
                 throw ActorError(
                     .backupBusy, "another backup is in progress; an abandoned backup expires after \(time)")
             }
-            (state.session, state.heldSince, state.usedAt) = (session, since, since)
+            (state.session, state.pausedAt, state.lastUsedAt) = (session, since, since)
         }
-        _ = await host.holdMessages(for: Self.holdMax)
+        _ = await host.pauseIncomingMessages(for: Self.deliveryPauseMax)
         state.withLock { state in
             state.expiryTask = Task { [weak self] in
                 while !Task.isCancelled {
                     try? await Task.sleep(for: .seconds(10))
-                    guard let self, !self.end(if: { .now - $0.usedAt > Self.idleTimeout }) else { return }
+                    guard let self, !self.endBackup(if: { .now - $0.lastUsedAt > Self.idleTimeout }) else { return }
                 }
             }
         }
@@ -118,16 +118,16 @@ final class NodeBackups: BackupSource {
 
     /// Opens the snapshots, after all nodes have paused delivery. Every delivered message was sent by a turn
     /// that is already in its sender's log, so each snapshot must include the whole log.
-    private func mark() async throws(ActorError) -> Payload {
-        let (held, number) = state.withLock { ($0.heldSince, $0.number) }
+    private func openSnapshots() async throws(ActorError) -> Payload {
+        let (held, number) = state.withLock { ($0.pausedAt, $0.generation) }
         guard let since = held else {
             throw Self.backupError("message delivery must be paused first")
         }
-        var ends = await host.holdMessages(for: Self.holdMax - (.now - since))
+        var ends = await host.pauseIncomingMessages(for: Self.deliveryPauseMax - (.now - since))
         store.requestApply(Array(ends.keys))
         while ends.contains(where: { store.appliedPosition(of: $0.key) < $0.value }) {
             // Omit partitions that cannot commit, so that the others can be backed up.
-            if .now - since > Self.holdMax * 3 / 4 {
+            if .now - since > Self.deliveryPauseMax * 3 / 4 {
                 ends = ends.filter { store.appliedPosition(of: $0.key) >= $0.value }
             }
             try? await Task.sleep(for: .milliseconds(5))
@@ -146,7 +146,7 @@ final class NodeBackups: BackupSource {
                     partition: partition.rawValue, position: mark.position.rawValue,
                     hash: String(mark.hash, radix: 16), bytes: header.byteCount))
             let isWanted = state.withLock { state in
-                guard state.number == number else { return false }
+                guard state.generation == number else { return false }
                 state.readers[partition] = reader
                 return true
             }
@@ -187,8 +187,8 @@ final class NodeBackups: BackupSource {
 
     /// Releases the current backup if the condition holds, and returns whether it did.
     @discardableResult
-    private func end(if condition: (State) -> Bool = { _ in true }) -> Bool {
-        let ended = state.withLock { condition($0) ? exchange(&$0, with: State(number: $0.number + 1)) : nil }
+    private func endBackup(if condition: (State) -> Bool = { _ in true }) -> Bool {
+        let ended = state.withLock { condition($0) ? exchange(&$0, with: State(generation: $0.generation + 1)) : nil }
         guard let ended else { return false }
         ended.expiryTask?.cancel()
         for reader in ended.readers.values { Self.releaseSnapshot(reader) }
@@ -197,7 +197,7 @@ final class NodeBackups: BackupSource {
 
     private static func releaseSnapshot(_ reader: SnapshotReader) {
         reader.end()
-        reader.journal.release()
+        reader.journalPin.release()
     }
 
     private static func backupError(_ sentence: String) -> ActorError {
@@ -213,7 +213,7 @@ final class NodeBackups: BackupSource {
 final class DeferredBackups: BackupSource {
     private let source = Mutex<any BackupSource>(NoBackups())
 
-    func begin(_ source: any BackupSource) { self.source.withLock { $0 = source } }
+    func attach(_ source: any BackupSource) { self.source.withLock { $0 = source } }
 
     func metrics() -> [NodeMetric] { source.withLock { $0 }.metrics() }
 

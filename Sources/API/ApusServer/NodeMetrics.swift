@@ -7,9 +7,9 @@ import Foundation
 struct StoreMetrics: Sendable {
     let store: PartitionStore
     let directory: String
-    let continuous: ContinuousBackup?
+    let continuousBackup: ContinuousBackup?
 
-    func all() -> [NodeMetric] {
+    func collect() -> [NodeMetric] {
         var metrics = [
             NodeMetric(
                 "apus_commits_total", .counter, "Journal group commits. Each commit syncs the disk once.",
@@ -43,8 +43,8 @@ struct StoreMetrics: Sendable {
             NodeMetric(
                 "apus_backup_last_success_timestamp_seconds", .gauge,
                 "Time of this node's last successful backup, as a Unix timestamp, or 0 if there was none.",
-                max(BackupTimeFile(directory: directory).time ?? 0, continuous?.lastSuccess ?? 0)))
-        return metrics + (continuous?.metrics() ?? [])
+                max(BackupTimeFile(directory: directory).time ?? 0, continuousBackup?.lastSuccess ?? 0)))
+        return metrics + (continuousBackup?.metrics() ?? [])
     }
 
     private static func databaseSize(_ path: String) -> Int { size(path) + size(path + "-wal") }
@@ -67,5 +67,5 @@ struct BackupTimeFile: Sendable {
     }
 
     /// Stores the current time. Errors are ignored, because they only make the last backup appear older.
-    func set() { try? Data("\(Int(Date().timeIntervalSince1970))".utf8).write(to: URL(filePath: path)) }
+    func storeCurrentTime() { try? Data("\(Int(Date().timeIntervalSince1970))".utf8).write(to: URL(filePath: path)) }
 }

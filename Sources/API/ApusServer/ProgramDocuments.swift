@@ -6,7 +6,7 @@ import Synchronization
 
 extension GatewayConfiguration {
     /// Returns a copy that also serves the OpenAPI document and TypeScript types of these kinds.
-    func withDescriptions(of kinds: [any ActorKindDefinition]) -> GatewayConfiguration {
+    func withAPIDocuments(of kinds: [any ActorKindDefinition]) -> GatewayConfiguration {
         var configuration = self
         configuration.documents = ProgramDocuments.all(of: kinds)
         return configuration
@@ -25,15 +25,15 @@ private final class ProgramDocuments: Sendable {
         let program = ProgramDocuments(kinds)
         return [
             "/api/openapi.json": GatewayDocument(type: "application/json") {
-                OpenAPIText.write(await program.declared())
+                OpenAPIText.write(await program.declaredKinds())
             },
             "/api/actors.d.ts": GatewayDocument(type: "text/plain; charset=utf-8") {
-                Array(TypeScriptText.write(await program.declared()).utf8)
+                Array(TypeScriptText.render(await program.declaredKinds()).utf8)
             },
         ]
     }
 
-    private func declared() async -> [DeclaredKind] {
+    private func declaredKinds() async -> [DeclaredKind] {
         let task = declarationsTask.withLock { declarationsTask in
             if let declarationsTask { return declarationsTask }
             let task = Task { [kinds] in await KindReader.read(kinds) }

@@ -5,7 +5,7 @@ import NIOHTTP1
 /// Sends a node's join request to a member, over HTTP or HTTPS.
 package struct SeedHTTPCaller: SeedCaller {
     /// The maximum size of a join response, which contains two certificates and a list of addresses.
-    static let answerBytesMax = 256 << 10
+    static let responseBytesMax = 256 << 10
 
     private let caFile: String?
 
@@ -16,13 +16,13 @@ package struct SeedHTTPCaller: SeedCaller {
         guard let address = NodeAddress(seed) else { throw InvalidAddress(text: seed) }
         // A new dialer reads the file again, so a corrected file takes effect at the next attempt.
         let reply = try await NodeDialer(caFile: caFile).send(
-            .POST, path, to: address, json: body, responseBytesMax: Self.answerBytesMax, timeout: .seconds(10)
+            .POST, path, to: address, json: body, responseBytesMax: Self.responseBytesMax, timeout: .seconds(10)
         )
         return SeedReply(status: reply.status, body: reply.body)
     }
 
     private struct InvalidAddress: Error, CustomStringConvertible {
         var text: String
-        var description: String { "\"\(text)\" is not a valid address; expected \(NodeAddress.forms)" }
+        var description: String { "\"\(text)\" is not a valid address; expected \(NodeAddress.acceptedForms)" }
     }
 }

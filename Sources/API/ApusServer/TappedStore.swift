@@ -43,9 +43,9 @@ final class TappedStore: StoreOnDisk {
                 for event in events {
                     switch event {
                     case .lead(let partition, let epoch, let end):
-                        tap.lead(partition, epoch, after: end.position)
+                        tap.beginEpoch(partition, epoch, after: end.position)
                     case .serve(let partition, let epoch): tap.serve(partition, epoch)
-                    case .standDown(let partition, let epoch): tap.standDown(partition, epoch)
+                    case .standDown(let partition, let epoch): tap.endOwnership(partition, epoch)
                     case .committed(let partition, let position): tap.commit(partition, through: position)
                     }
                 }

@@ -5,14 +5,14 @@ final class CrashPlan: Sendable {
     /// The plan for the current test.
     @TaskLocal static var current: CrashPlan?
 
-    let records: Int
-    private let reached = Atomic<Bool>(false)
+    let recordsBeforeCrash: Int
+    private let reachedFlag = Atomic<Bool>(false)
 
-    init(records: Int) { self.records = records }
+    init(records: Int) { self.recordsBeforeCrash = records }
 
     /// Whether any node reached the crash point.
-    var isReached: Bool { reached.load(ordering: .relaxed) }
-    func reach() { reached.store(true, ordering: .relaxed) }
+    var isReached: Bool { reachedFlag.load(ordering: .relaxed) }
+    func markReached() { reachedFlag.store(true, ordering: .relaxed) }
 }
 
 #if canImport(Testing)

@@ -6,7 +6,7 @@ struct IdleWaiter {
     let clock: ManualClock
     let timeout: Duration
     /// The number of step attempts that the test is delaying.
-    let sleeping: @Sendable () -> Int
+    let delayedAttemptCount: @Sendable () -> Int
     /// Returns the combined activity of all hosts, or nil if a host stopped during the call.
     let currentActivity: @Sendable () async -> HostActivity?
 
@@ -18,16 +18,16 @@ struct IdleWaiter {
         repeat {
             let activity = await currentActivity()
             let isStillIdle =
-                activity.map { $0.isQuiescent(but: sleeping()) && $0.done == last.done } ?? false
+                activity.map { $0.isQuiescent(exceptAttempts: delayedAttemptCount()) && $0.progressCount == last.progressCount } ?? false
             idleStreak = isStillIdle ? idleStreak + 1 : 0
             last = activity ?? last
             // Undelivered messages may be in flight or blocked by a full queue, so observe them for longer.
             if idleStreak >= (last.hasMessagesInFlight ? 200 : 3) { return last }
             if idleStreak == 0 { try await Task.sleep(for: .microseconds(100)) } else { await Task.yield() }
         } while ContinuousClock.now < end
-        let isAtStep = last.attempts != sleeping()
-        let work = isAtStep ? last.effect ?? "a step" : "undelivered messages"
-        throw NodeIsBusy(with: last.busiest ?? work, after: timeout)
+        let isAtStep = last.runningAttemptCount != delayedAttemptCount()
+        let work = isAtStep ? last.runningStep ?? "a step" : "undelivered messages"
+        throw NodeIsBusy(with: last.busyActor ?? work, after: timeout)
     }
 
     /// Advances time from one deadline to the next, and waits for the hosts to become idle at each.
@@ -37,7 +37,7 @@ struct IdleWaiter {
     func advance(by duration: Duration, due: () -> UInt64?, move: (UInt64) -> Void) async throws {
         let end = (clock.reading().wall + duration).rawValue
         while true {
-            let next = [try await wait().next, due()].compactMap { $0 }.min()
+            let next = [try await wait().nextDeadline, due()].compactMap { $0 }.min()
             let now = clock.reading().wall.rawValue
             guard now < end else { return }
             move(min(end, max(next ?? end, now + 1)))

@@ -48,7 +48,7 @@ final class RestartableHost: ActorService {
     private let settings: HostSettings
     private let logger: Logger
     private let state: Mutex<State>
-    private let plan = CrashPlan.current
+    private let crashPlan = CrashPlan.current
     let faults: StepFaults
 
     init(
@@ -59,15 +59,15 @@ final class RestartableHost: ActorService {
         self.clock = clock
         self.settings = settings
         self.logger = logger
-        let store = MemoryStore(crashAfter: plan?.records)
-        let host = Self.host(definitions, store, clock, settings, logger, faults, incarnation: 0)
+        let store = MemoryStore(crashAfter: crashPlan?.recordsBeforeCrash)
+        let host = Self.makeHost(definitions, store, clock, settings, logger, faults, incarnation: 0)
         state = Mutex(
             State(instance: HostInstance(number: 0, store: store, host: host), definitions: definitions))
         clock.onAdvance { [weak self] in self?.instance.host.clockDidAdvance() }
-        watch(instance)
+        armCrashPoint(instance)
     }
 
-    private static func host(
+    private static func makeHost(
         _ definitions: [any ActorKindDefinition], _ store: MemoryStore, _ clock: ManualClock,
         _ settings: HostSettings, _ logger: Logger, _ faults: StepFaults, incarnation: Int
     ) -> ActorHost {
@@ -83,7 +83,7 @@ final class RestartableHost: ActorService {
     // MARK: Crashes
 
     /// Crashes this incarnation when its store reaches the planned crash point.
-    private func watch(_ instance: HostInstance) {
+    private func armCrashPoint(_ instance: HostInstance) {
         instance.store.onCrash { [weak self] in
             // Crash in a new task, because this thread belongs to the host that is about to be abandoned.
             Task.detached { self?.crash(instance.number) }
@@ -101,7 +101,7 @@ final class RestartableHost: ActorService {
             )? in
             let old = state.instance
             guard old.number >= 0, number == nil || number == old.number else { return nil }
-            if old.store.hasCrashedAsChosen { plan?.reach() }
+            if old.store.hasReachedCrashPoint { crashPlan?.markReached() }
             old.host.abandon()
             faults.begin(incarnation: old.number + 1)
             state.definitions = program ?? state.definitions
@@ -109,7 +109,7 @@ final class RestartableHost: ActorService {
             var settings = settings
             settings.isFirstProgram = !state.hasDeployed
             let store = old.store.reopened()
-            let host = Self.host(
+            let host = Self.makeHost(
                 state.definitions, store, clock, settings, logger, faults, incarnation: old.number + 1)
             state.instance = HostInstance(number: old.number + 1, store: store, host: host)
             for call in state.calls.keys { state.calls[call]?.token = nil }
@@ -121,7 +121,7 @@ final class RestartableHost: ActorService {
         guard let made else { return }
         for waiter in made.activityWaiters { waiter.resume(returning: nil) }
         made.old.crash()
-        watch(made.new)
+        armCrashPoint(made.new)
         for subscription in made.lost {
             subscription.deliver(
                 EventDelivery(ending: .moved, event: subscription.event, of: subscription.actor))
@@ -129,7 +129,7 @@ final class RestartableHost: ActorService {
         for call in state.withLock({ $0.calls.keys.sorted() }) { send(call) }
     }
 
-    func end() {
+    func shutDown() {
         let (instance, activityWaiters) = state.withLock { state in
             // -1 prevents a restart when the store reports the crash below.
             defer { (state.instance.number, state.activityWaiters) = (-1, [:]) }

@@ -35,7 +35,7 @@ public final class ScriptedModel: ChatModel {
     }
 
     private struct Fault {
-        var words: Int
+        var wordCount: Int
         /// The error to throw, or `nil` to wait until the attempt is cancelled.
         var error: (any Error)?
     }
@@ -62,11 +62,11 @@ public final class ScriptedModel: ChatModel {
 
     /// Makes each of the next `times` attempts stream `words` words and then throw `error`.
     public func fail(with error: any Error, afterWords words: Int = 0, times: Int = 1) {
-        state.withLock { $0.faults += Array(repeating: Fault(words: words, error: error), count: times) }
+        state.withLock { $0.faults += Array(repeating: Fault(wordCount: words, error: error), count: times) }
     }
 
     /// Makes the next attempt stream some words and then wait until it is cancelled, for example by a stop.
-    public func stall(afterWords words: Int) { state.withLock { $0.faults.append(Fault(words: words)) } }
+    public func stall(afterWords words: Int) { state.withLock { $0.faults.append(Fault(wordCount: words)) } }
 
     /// Streams the scripted reply. The reported usage counts one token per input message and one per output
     /// word.
@@ -82,7 +82,7 @@ public final class ScriptedModel: ChatModel {
             return MessagePart.toolCall(call)
         }
         let deltas = parts.flatMap(Self.deltas)
-        for delta in deltas.prefix(fault?.words ?? .max) { try await onDelta(delta) }
+        for delta in deltas.prefix(fault?.wordCount ?? .max) { try await onDelta(delta) }
         if let fault {
             if let error = fault.error { throw error }
             try await onDelta(.keepAlive)

@@ -44,11 +44,11 @@ final class SharedHosts: ActorService {
         var lastNumber: UInt64 = 0
 
         /// The running nodes.
-        var running: [Int] { nodes.indices.filter { nodes[$0] != nil } }
+        var runningNodes: [Int] { nodes.indices.filter { nodes[$0] != nil } }
     }
 
     let clock: ManualClock
-    private let records = MemoryStore(partitions: 16)
+    private let sharedStore = MemoryStore(partitions: 16)
     private let definitions: [any ActorKindDefinition]
     private let logger: Logger
     private let carrier = DirectCarrier()
@@ -60,26 +60,26 @@ final class SharedHosts: ActorService {
         self.definitions = definitions
         self.clock = clock
         self.logger = logger
-        let partitions = records.identity.ring.partitionCount
+        let partitions = sharedStore.identity.ring.partitionCount
         var random = SplitMix64(seed: seed)
         let owners = (0..<partitions).map { $0 % count }.shuffled(using: &random)
         state = Mutex(State(nodes: Array(repeating: nil, count: count), owners: owners, random: random))
-        carrier.owners.withLock { $0.find = { [weak self] partition in self?.host(of: partition) } }
-        for node in 0..<count { run(node, owners.indices.filter { owners[$0] == node }, Epoch(rawValue: 1)) }
+        carrier.ownerLookup.withLock { $0.find = { [weak self] partition in self?.host(of: partition) } }
+        for node in 0..<count { startHost(node, owners.indices.filter { owners[$0] == node }, Epoch(rawValue: 1)) }
         clock.onAdvance { [weak self] in
             for host in self?.hosts ?? [] { host.clockDidAdvance() }
         }
     }
 
-    private func run(_ number: Int, _ partitions: [Int], _ epoch: Epoch) {
-        let store = NodeStore(records, holds: false)
+    private func startHost(_ number: Int, _ partitions: [Int], _ epoch: Epoch) {
+        let store = NodeStore(sharedStore, holds: false)
         let host = ActorHost(
             kinds: definitions, store: store, clock: clock, settings: .forTests, carrier: carrier,
             logger: logger
         ) { _ in }
         host.setRouter(self)
         state.withLock { $0.nodes[number] = Node(store: store, host: host) }
-        for partition in partitions { store.take(PartitionID(partition), epoch) }
+        for partition in partitions { store.grantOwnership(PartitionID(partition), epoch) }
     }
 
     private var hosts: [ActorHost] { state.withLock { $0.nodes.compactMap { $0?.host } } }
@@ -89,7 +89,7 @@ final class SharedHosts: ActorService {
     }
 
     func owner(of actor: ActorAddress) -> Int {
-        let partition = records.identity.ring.partition(of: actor)
+        let partition = sharedStore.identity.ring.partition(of: actor)
         return state.withLock { $0.owners[Int(partition.rawValue)] }
     }
 
@@ -98,14 +98,14 @@ final class SharedHosts: ActorService {
     func kill(_ number: Int) {
         let killed = state.withLock {
             state -> (node: Node, endedSubscriptions: [Subscription], moved: [Int])? in
-            guard state.nodes.indices.contains(number), state.running.count > 1,
+            guard state.nodes.indices.contains(number), state.runningNodes.count > 1,
                 let node = state.nodes[number]
             else { return nil }
             state.nodes[number] = nil
             let moved = state.owners.indices.filter { state.owners[$0] == number }
             // Fence the node, so that its later writes are discarded.
-            for partition in moved { node.store.lose(PartitionID(partition)) }
-            assignPartitions(moved, to: state.running, &state)
+            for partition in moved { node.store.revokeOwnership(PartitionID(partition)) }
+            assignPartitions(moved, to: state.runningNodes, &state)
             let endedSubscriptions = state.subscriptions.filter { $0.value.node == number }
             for key in endedSubscriptions.keys { state.subscriptions[key] = nil }
             return (node, Array(endedSubscriptions.values), moved)
@@ -120,12 +120,12 @@ final class SharedHosts: ActorService {
 
     func start(_ number: Int) {
         guard state.withLock({ $0.nodes.indices.contains(number) && $0.nodes[number] == nil }) else { return }
-        run(number, [], Epoch(rawValue: 0))
+        startHost(number, [], Epoch(rawValue: 0))
         let (moved, endedSubscriptions) = state.withLock { state -> ([Int], [Subscription]) in
             let share = state.owners.indices.shuffled(using: &state.random)
-                .prefix(state.owners.count / state.running.count)
+                .prefix(state.owners.count / state.runningNodes.count)
             for partition in share {
-                state.nodes[state.owners[partition]]?.store.lose(PartitionID(partition))
+                state.nodes[state.owners[partition]]?.store.revokeOwnership(PartitionID(partition))
             }
             assignPartitions(Array(share), to: [number], &state)
             let endedSubscriptions = state.subscriptions.filter {
@@ -139,7 +139,7 @@ final class SharedHosts: ActorService {
     }
 
     private func partition(of actor: ActorAddress) -> Int {
-        Int(records.identity.ring.partition(of: actor).rawValue)
+        Int(sharedStore.identity.ring.partition(of: actor).rawValue)
     }
 
     private func assignPartitions(_ partitions: [Int], to nodes: [Int], _ state: inout State) {
@@ -147,7 +147,7 @@ final class SharedHosts: ActorService {
         for partition in partitions {
             let next = nodes[Int.random(in: nodes.indices, using: &state.random)]
             state.owners[partition] = next
-            state.nodes[next]?.store.take(PartitionID(partition), Epoch(rawValue: state.epoch))
+            state.nodes[next]?.store.grantOwnership(PartitionID(partition), Epoch(rawValue: state.epoch))
         }
     }
 
@@ -162,7 +162,7 @@ final class SharedHosts: ActorService {
         for host in hosts { for partition in partitions { host.retryMessages(to: PartitionID(partition)) } }
     }
 
-    func end() {
+    func shutDown() {
         let nodes = state.withLock { state in
             defer { state.nodes = state.nodes.map { _ in nil } }
             return state.nodes
@@ -297,14 +297,14 @@ extension SharedHosts: ActorSearching {
 /// Delivers messages between actors directly to the host that owns the destination partition.
 private final class DirectCarrier: PartitionCarrier {
     /// Holds the lookup closure. A closure stored directly in a `Mutex` would gain a thunk on each access.
-    struct Owners {
+    struct OwnerLookup {
         var find: @Sendable (PartitionID) -> ActorHost? = { _ in nil }
     }
 
-    let owners = Mutex(Owners())
+    let ownerLookup = Mutex(OwnerLookup())
 
-    func carry(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
-        guard let host = owners.withLock({ $0 }).find(batch.destination) else { return done(.unavailable) }
+    func sendBatch(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
+        guard let host = ownerLookup.withLock({ $0 }).find(batch.destination) else { return done(.unavailable) }
         host.deliver(batch, done)
     }
 }

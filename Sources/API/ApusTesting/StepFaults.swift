@@ -7,13 +7,13 @@ final class StepFaults: Sendable {
     private struct Failure {
         var step: String
         var error: any Error
-        var times: Int
+        var remainingCount: Int
     }
 
     private struct Sleeper {
         var number: UInt64
-        var until: UInt64
-        var wake: CheckedContinuation<Void, any Error>
+        var deadline: UInt64
+        var continuation: CheckedContinuation<Void, any Error>
     }
 
     private struct State {
@@ -28,14 +28,14 @@ final class StepFaults: Sendable {
     private let state = Mutex(State())
 
     func fail(_ step: String, _ error: any Error, times: Int) {
-        state.withLock { $0.failures.append(Failure(step: step, error: error, times: times)) }
+        state.withLock { $0.failures.append(Failure(step: step, error: error, remainingCount: times)) }
     }
 
     func delay(_ step: String, by duration: Duration) { state.withLock { $0.delays[step] = duration } }
 
     /// The number of attempts that are waiting for virtual time to pass.
-    var sleeping: Int { state.withLock { $0.sleepers.count } }
-    var nextWake: UInt64? { state.withLock { $0.sleepers.map(\.until).min() } }
+    var delayedAttemptCount: Int { state.withLock { $0.sleepers.count } }
+    var nextWake: UInt64? { state.withLock { $0.sleepers.map(\.deadline).min() } }
 
     /// Starts a new incarnation, and cancels the delayed attempts of the previous one.
     func begin(incarnation: Int) {
@@ -43,16 +43,16 @@ final class StepFaults: Sendable {
             defer { (state.sleepers, state.incarnation) = ([], incarnation) }
             return state.sleepers
         }
-        for sleeper in lost { sleeper.wake.resume(throwing: CancellationError()) }
+        for sleeper in lost { sleeper.continuation.resume(throwing: CancellationError()) }
     }
 
     func wake(at time: UInt64) {
         let due = state.withLock { state in
-            let due = state.sleepers.filter { $0.until <= time }
-            state.sleepers.removeAll { $0.until <= time }
+            let due = state.sleepers.filter { $0.deadline <= time }
+            state.sleepers.removeAll { $0.deadline <= time }
             return due
         }
-        for sleeper in due { sleeper.wake.resume() }
+        for sleeper in due { sleeper.continuation.resume() }
     }
 
     /// Applies the delay and the failure that the test has injected for the current step. The host calls this
@@ -62,9 +62,9 @@ final class StepFaults: Sendable {
         let name = path.split(separator: "/").last.map(String.init) ?? path
         let (delay, error) = state.withLock { state -> (Duration?, (any Error)?) in
             let delay = state.delays[path] ?? state.delays[name]
-            let place = state.failures.firstIndex { ($0.step == path || $0.step == name) && $0.times > 0 }
+            let place = state.failures.firstIndex { ($0.step == path || $0.step == name) && $0.remainingCount > 0 }
             guard let place else { return (delay, nil) }
-            state.failures[place].times -= 1
+            state.failures[place].remainingCount -= 1
             return (delay, state.failures[place].error)
         }
         if let delay { try await sleep(until: (now + delay).rawValue, in: incarnation) }
@@ -79,7 +79,7 @@ final class StepFaults: Sendable {
         try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { continuation in
                 let isLate = state.withLock { state in
-                    state.sleepers.append(Sleeper(number: number, until: time, wake: continuation))
+                    state.sleepers.append(Sleeper(number: number, deadline: time, continuation: continuation))
                     return state.incarnation != incarnation
                 }
                 if isLate || Task.isCancelled { cancel(number) }
@@ -93,6 +93,6 @@ final class StepFaults: Sendable {
         let sleeper = state.withLock { state in
             state.sleepers.firstIndex { $0.number == number }.map { state.sleepers.remove(at: $0) }
         }
-        sleeper?.wake.resume(throwing: CancellationError())
+        sleeper?.continuation.resume(throwing: CancellationError())
     }
 }

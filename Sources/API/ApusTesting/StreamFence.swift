@@ -6,12 +6,12 @@ import Synchronization
 /// The threads of a host keep running for a moment after a simulated crash. Without the fence, they could
 /// deliver a value that the next host delivers again.
 final class StreamFence: Sendable {
-    private let latest = Mutex(0)
+    private let latestAttempt = Mutex(0)
 
     /// Returns the request for an attempt, and blocks the attempts with lower numbers.
     func prepare(_ request: ActorRequest, attempt: Int) -> ActorRequest {
         guard let stream = request.stream else { return request }
-        latest.withLock { $0 = max($0, attempt) }
+        latestAttempt.withLock { $0 = max($0, attempt) }
         var request = request
         request.prepareRetry(after: stream.progress)
         request.stream = Writer(fence: self, stream: stream, attempt: attempt)
@@ -31,9 +31,9 @@ final class StreamFence: Sendable {
         var progress: StreamProgress { stream.progress }
 
         func attach(_ signal: @escaping @Sendable (StreamSignal) -> Void) -> StreamStart {
-            fence.latest.withLock { $0 == attempt ? stream.attach(signal) : StreamStart(credit: 0) }
+            fence.latestAttempt.withLock { $0 == attempt ? stream.attach(signal) : StreamStart(credit: 0) }
         }
 
-        func yield(_ part: ReplyPart) { fence.latest.withLock { if $0 == attempt { stream.yield(part) } } }
+        func yield(_ part: ReplyPart) { fence.latestAttempt.withLock { if $0 == attempt { stream.yield(part) } } }
     }
 }

@@ -44,7 +44,7 @@ public final class TestCluster<R: Registry>: Sendable {
             logger: logger)
         self.hosts = hosts
         idleWaiter = IdleWaiter(
-            clock: clock, timeout: timeout, sleeping: { 0 }, currentActivity: { await hosts.activity() })
+            clock: clock, timeout: timeout, delayedAttemptCount: { 0 }, currentActivity: { await hosts.activity() })
         gateway = try await ClientGateway.start(service: hosts, host: "127.0.0.1", port: 0, logger: logger)
         client = try Client(R.self, node: "http://127.0.0.1:\(gateway.port)", logger: logger)
     }
@@ -62,18 +62,18 @@ public final class TestCluster<R: Registry>: Sendable {
     }
 
     deinit {
-        Task { [client, gateway, hosts] in await Self.end(client, gateway, hosts) }
+        Task { [client, gateway, hosts] in await Self.shutDown(client, gateway, hosts) }
     }
 
-    private static func end(_ client: Client<R>, _ gateway: ClientGateway, _ hosts: SharedHosts) async {
+    private static func shutDown(_ client: Client<R>, _ gateway: ClientGateway, _ hosts: SharedHosts) async {
         await client.close()
         await gateway.stop(within: .zero)
-        hosts.end()
+        hosts.shutDown()
     }
 
     /// Stops the nodes immediately. If you do not call this method, they stop when the cluster is
     /// deallocated.
-    public func stop() async { await Self.end(client, gateway, hosts) }
+    public func stop() async { await Self.shutDown(client, gateway, hosts) }
 
     /// The current virtual time.
     public var now: Date { Date(hosts.clock.reading().wall) }

@@ -83,7 +83,7 @@ public final class TestNode<R: Registry>: Sendable {
     public var url: String { "http://127.0.0.1:\(gateway.port)" }
 
     /// Stops the node immediately. If you do not call this method, the node stops when it is deallocated.
-    public func stop() async { await lifetime.end() }
+    public func stop() async { await lifetime.runCleanups() }
 
     // MARK: Time
 
@@ -109,7 +109,7 @@ public final class TestNode<R: Registry>: Sendable {
 
     private var idleWaiter: IdleWaiter {
         IdleWaiter(
-            clock: restartableHost.clock, timeout: timeout, sleeping: { [faults] in faults.sleeping },
+            clock: restartableHost.clock, timeout: timeout, delayedAttemptCount: { [faults] in faults.delayedAttemptCount },
             currentActivity: { [restartableHost] in
                 let instance = restartableHost.instance
                 guard let activity = await restartableHost.activity(of: instance), !instance.store.isCrashed,
@@ -176,7 +176,7 @@ public final class TestNode<R: Registry>: Sendable {
 private final class NodeLifetime: Sendable {
     private let cleanups: Mutex<[@Sendable () async -> Void]>
 
-    init(_ host: RestartableHost) { cleanups = Mutex([{ host.end() }]) }
+    init(_ host: RestartableHost) { cleanups = Mutex([{ host.shutDown() }]) }
 
     deinit {
         Task { [all = cleanups.withLock { $0 }] in for cleanup in all { await cleanup() } }
@@ -186,5 +186,5 @@ private final class NodeLifetime: Sendable {
         cleanups.withLock { $0.insert(cleanup, at: 0) }
     }
 
-    func end() async { for cleanup in cleanups.withLock({ $0 }) { await cleanup() } }
+    func runCleanups() async { for cleanup in cleanups.withLock({ $0 }) { await cleanup() } }
 }

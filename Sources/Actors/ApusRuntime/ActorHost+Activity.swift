@@ -7,33 +7,33 @@ import Synchronization
 package struct HostActivity: Sendable {
     package var isBusy = false
     /// The address of one busy actor, for diagnostics.
-    package var busiest: String?
+    package var busyActor: String?
     /// A description of one running step, for diagnostics.
-    package var effect: String?
+    package var runningStep: String?
     /// The number of running step attempts.
-    package var attempts = 0
+    package var runningAttemptCount = 0
     /// Whether any message between actors is in transit.
     package var hasMessagesInFlight = false
     /// The total number of records, requests and step attempts. A change indicates progress.
-    package var done: UInt64 = 0
+    package var progressCount: UInt64 = 0
     /// The earliest timer deadline, in microseconds since 1970.
-    package var next: UInt64?
+    package var nextDeadline: UInt64?
 
     package init() {}
 
     /// Merges the activity of another host or shard.
     package mutating func add(_ other: HostActivity) {
         isBusy = isBusy || other.isBusy
-        busiest = busiest ?? other.busiest
-        effect = effect ?? other.effect
-        attempts += other.attempts
+        busyActor = busyActor ?? other.busyActor
+        runningStep = runningStep ?? other.runningStep
+        runningAttemptCount += other.runningAttemptCount
         hasMessagesInFlight = hasMessagesInFlight || other.hasMessagesInFlight
-        done += other.done
-        next = [next, other.next].compactMap { $0 }.min()
+        progressCount += other.progressCount
+        nextDeadline = [nextDeadline, other.nextDeadline].compactMap { $0 }.min()
     }
 
     /// Whether the host is idle, apart from exactly `sleeping` step attempts.
-    package func isQuiescent(but sleeping: Int) -> Bool { !isBusy && attempts == sleeping }
+    package func isQuiescent(exceptAttempts sleeping: Int) -> Bool { !isBusy && runningAttemptCount == sleeping }
 }
 
 extension ActorHost {
@@ -47,20 +47,20 @@ extension ActorHost {
 extension Shard {
     fileprivate var activity: HostActivity {
         var activity = HostActivity()
-        let actors = live.values
+        let actors = liveActors.values
         let busy = actors.first { !$0.isQuiescent }
-        activity.busiest = busy.map { "\($0.address)" }
-        activity.next = timers.next()
-        let isDue = min(activity.next ?? .max, partitions.sweeps.due) <= time.clock.reading().wall.rawValue
+        activity.busyActor = busy.map { "\($0.address)" }
+        activity.nextDeadline = timers.nextDeadline()
+        let isDue = min(activity.nextDeadline ?? .max, partitions.sweeps.nextDueTime) <= time.clock.reading().wall.rawValue
         let isStarting = partitions.pendingStartCount.load(ordering: .relaxed) > 0
         activity.isBusy =
             busy != nil || isDue || isStarting || partitions.hasUnprocessedWork
             || partitions.values.contains { $0.dispatcher.isBusy || $0.sweeper.isStepping }
-        activity.effect = actors.lazy.flatMap(\.run.runningSteps).first?
+        activity.runningStep = actors.lazy.flatMap(\.run.runningSteps).first?
             .describe(isTurn: false)
-        activity.attempts = actors.reduce(0) { $0 + $1.run.attempts }
-        activity.hasMessagesInFlight = !courier.busy.isEmpty
-        activity.done = counters.records + counters.requests + counters.steps
+        activity.runningAttemptCount = actors.reduce(0) { $0 + $1.run.runningAttemptCount }
+        activity.hasMessagesInFlight = !courier.busyPartitions.isEmpty
+        activity.progressCount = counters.records + counters.requests + counters.steps
         return activity
     }
 }
@@ -68,7 +68,7 @@ extension Shard {
 extension LiveActor {
     /// Whether the actor has no work in progress other than running step attempts.
     fileprivate var isQuiescent: Bool {
-        lifecycle.isActive && turn == nil && slot.queue.afterTurn.isEmpty && parts.actions.running.isEmpty
+        lifecycle.isActive && turnSite == nil && slot.queue.afterTurn.isEmpty && parts.actions.runningActions.isEmpty
             && (run.isStopped || run.isQuiescent)
     }
 }

@@ -8,11 +8,11 @@ import ApusBase
 extension ActorHost {
     /// Pauses the delivery of incoming messages for the given time. Senders retry.
     /// - Returns: the last log position of each partition that this node serves.
-    package func holdMessages(for time: Duration) async -> [PartitionID: LogPosition] {
+    package func pauseIncomingMessages(for time: Duration) async -> [PartitionID: LogPosition] {
         var ends: [PartitionID: LogPosition] = [:]
         for shard in shards {
             let own = await shard.executor.run {
-                shard.courier.heldUntil = ContinuousClock.now + time
+                shard.courier.pausedUntil = ContinuousClock.now + time
                 return shard.partitions.values.filter(\.isServing).map { ($0.id, $0.position) }
             }
             ends.merge(own) { $1 }

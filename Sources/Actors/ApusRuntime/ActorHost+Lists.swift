@@ -37,7 +37,7 @@ extension ActorHost {
             found.formUnion(await shard.executor.run { shard.recentlyCreated(kind: kind, after: after) })
         }
         do {
-            found.formUnion(try await stored(in: partitions, kind: kind, count: limit + 1, after: after))
+            found.formUnion(try await storedAddresses(in: partitions, kind: kind, count: limit + 1, after: after))
         } catch { throw listingError(error) }
         guard await confirmReads(partitions) else { throw .moved }
         return (Array(found.sorted().prefix(limit)), found.count > limit)
@@ -72,7 +72,7 @@ extension ActorHost {
     ///
     /// Hashing spreads actors evenly, so each partition is first read for a proportional share. A partition
     /// is read again only if it may have more addresses within the first `count`.
-    private func stored(
+    private func storedAddresses(
         in partitions: [PartitionID], kind: String?, count: Int, after: ActorAddress?
     ) async throws(StoreError) -> [ActorAddress] {
         let share = min(count, 2 * count / max(1, partitions.count) + 2)
@@ -82,7 +82,7 @@ extension ActorHost {
         while !read.isEmpty {
             var next: [(partition: PartitionID, last: ActorAddress?)] = []
             for (partition, last) in read {
-                let page = try store.heads(in: partition, kind: kind, limit: share, after: last)
+                let page = try store.actorHeaders(in: partition, kind: kind, limit: share, after: last)
                 // Skip the tombstones of destroyed actors.
                 found += page.filter { !$0.isTombstone }.map(\.address)
                 if page.count == share { next.append((partition, page.last?.address)) }
@@ -151,9 +151,9 @@ extension Shard {
                 let isGone = actor.run.record.status == .destroyed
                 text =
                     isGone ? nil : ActorFilter.project(Payload(encoding: ActorDocument(actor)), to: fields)
-            } else if !owned.actors.unreadable.isEmpty || !owned.actors.undeliverable.isEmpty {
+            } else if !owned.actors.unreadableActors.isEmpty || !owned.actors.incompatibleActors.isEmpty {
                 // Only the shard knows which hibernated actors this program cannot read.
-                text = try? store.listing(of: address, in: owned.id, fields: fields, owned.actors.problem)
+                text = try? store.listing(of: address, in: owned.id, fields: fields, owned.actors.statusOverride)
             } else {
                 continue
             }

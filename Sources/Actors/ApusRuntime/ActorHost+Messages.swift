@@ -7,7 +7,7 @@ extension ActorHost {
     ///
     /// `done` is called on any thread after the commit. A duplicate batch has no effect.
     package func deliver(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
-        guard isWellAddressed(batch) else { return done(.unavailable) }
+        guard hasValidTargets(batch) else { return done(.unavailable) }
         let shard = shard(of: batch.destination)
         shard.executor.post {
             guard let partition = shard.partitions[batch.destination] else { return done(.unavailable) }
@@ -21,7 +21,7 @@ extension ActorHost {
     }
 
     /// Routes a batch to a local shard, or through `carrier` to another node.
-    func carry(
+    func route(
         _ batch: MessageBatch, by carrier: (any PartitionCarrier)?,
         _ done: @escaping @Sendable (BatchResult) -> Void
     ) {
@@ -31,7 +31,7 @@ extension ActorHost {
                 // A partition that is not serving yet triggers a resend when it starts.
                 partition.inbox.receive(batch, done)
             } else if let carrier {
-                carrier.carry(batch, done)
+                carrier.sendBatch(batch, done)
             } else {
                 done(.unavailable)
             }
@@ -39,7 +39,7 @@ extension ActorHost {
     }
 
     /// Validates a batch from another node, so that no actor is created in the wrong partition.
-    private func isWellAddressed(_ batch: MessageBatch) -> Bool {
+    private func hasValidTargets(_ batch: MessageBatch) -> Bool {
         guard Int(batch.destination.rawValue) < ring.partitionCount else { return false }
         return batch.messages.allSatisfy { ring.partition(of: $0.target) == batch.destination }
     }

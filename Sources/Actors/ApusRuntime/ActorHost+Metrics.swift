@@ -5,11 +5,11 @@ import ApusWorkflowCore
 extension ActorHost {
     package func metrics() async -> [NodeMetric] {
         let now = shards[0].time.clock.reading().wall
-        return await counts() + delays() + flowControlMetrics()
+        return await countMetrics() + delayMetrics() + flowControlMetrics()
             + runCounts.metrics(of: servedPartitions(), in: store, kinds: shards[0].kinds, at: now)
     }
 
-    private func delays() async -> [NodeMetric] {
+    private func delayMetrics() async -> [NodeMetric] {
         var all = Shard.Delays()
         for shard in shards {
             let own = await shard.executor.run { shard.delays }
@@ -31,17 +31,17 @@ extension ActorHost {
         ]
     }
 
-    private func counts() async -> [NodeMetric] {
+    private func countMetrics() async -> [NodeMetric] {
         var total = HostCounters()
         var (live, timers, stalled, unreadable) = ([String: Int](), 0, 0, 0)
         var connections = 0
         for shard in shards {
             let own = await shard.executor.run {
                 var kinds: [String: Int] = [:]
-                for actor in shard.live.values { kinds[actor.address.kind.name, default: 0] += 1 }
+                for actor in shard.liveActors.values { kinds[actor.address.kind.name, default: 0] += 1 }
                 let actors = shard.partitions.values.map(\.actors)
-                let stalled = actors.reduce(0) { $0 + $1.stalled.union($1.undeliverable.keys).count }
-                let unreadable = actors.reduce(0) { $0 + $1.unreadable.count }
+                let stalled = actors.reduce(0) { $0 + $1.stalledRuns.union($1.incompatibleActors.keys).count }
+                let unreadable = actors.reduce(0) { $0 + $1.unreadableActors.count }
                 let connections = shard.partitions.values.reduce(0) { $0 + $1.connections.connectionCount }
                 return (shard.counters, kinds, shard.partitions.timerCount, stalled, unreadable, connections)
             }
@@ -134,9 +134,9 @@ extension Shard {
         var delays = Delays()
         let now = reading.wall.rawValue
         // An immediate wake has no deadline, so it does not count as late.
-        if case .at(let due) = WakeTime(stored: timers.next()), due < now { delays.timerMicros = now - due }
+        if case .at(let due) = WakeTime(stored: timers.nextDeadline()), due < now { delays.timerMicros = now - due }
         for partition in partitions.values where !partition.isCommitted {
-            delays.records += partition.position.rawValue - partition.committed.rawValue
+            delays.records += partition.position.rawValue - partition.committedPosition.rawValue
             delays.commitMicros = max(
                 delays.commitMicros, reading.monotonic - min(reading.monotonic, partition.waitingSince))
         }

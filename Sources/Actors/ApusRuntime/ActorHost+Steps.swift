@@ -22,14 +22,14 @@ extension ActorHost {
 
     /// The earliest timer deadline, in microseconds since 1970 on the host's clock.
     package func nextDeadline() -> UInt64? {
-        shards.compactMap { $0.timers.next() }.min()
+        shards.compactMap { $0.timers.nextDeadline() }.min()
     }
 
     /// The earliest timer deadline, converted to microseconds of the monotonic clock. The host's time may
     /// drift from the machine's, so the result can be early, but it is never late.
-    package func nextDue() -> UInt64? {
+    package func nextMonotonicDeadline() -> UInt64? {
         shards.compactMap { shard in
-            guard let next = shard.timers.next() else { return nil }
+            guard let next = shard.timers.nextDeadline() else { return nil }
             let (wall, monotonic) = (shard.reading.wall.rawValue, shard.reading.monotonic)
             return next > wall ? monotonic + (next - wall) : monotonic - min(monotonic, wall - next)
         }.min()
@@ -37,15 +37,15 @@ extension ActorHost {
 
     /// Begins a graceful stop by recording the status of every run.
     package func beginStop() {
-        for shard in shards { shard.executor.post { shard.stop.settleActors(of: shard) } }
+        for shard in shards { shard.executor.post { shard.gracefulStop.recordRunStatuses(of: shard) } }
     }
 
     /// Simulates a crash. No further record, reply or message is sent, and the tasks of runs, actions and
     /// steps are cancelled to free their memory.
-    package func dissolve() {
+    package func crashAndTearDown() {
         for shard in shards {
             shard.executor.post {
-                shard.stop.isStopping = true
+                shard.gracefulStop.isStopping = true
                 shard.partitions.handle(
                     shard.partitions.values.sorted { $0.id < $1.id }.map { .standDown($0.id, $0.epoch) },
                     on: shard)
@@ -56,7 +56,7 @@ extension ActorHost {
         for shard in shards { shard.executor.endStepped() }
     }
 
-    /// Bounds `dissolve` in case user code ignores errors and loops forever.
+    /// Bounds `crashAndTearDown` in case user code ignores errors and loops forever.
     private static let teardownRoundsMax = 1_000
 
     /// Returns the idempotency key of the step that a history entry records.

@@ -23,13 +23,13 @@ package final class ActorHost: ActorService {
     let logger: Logger
     let runCounts = RunCountCache()
     let searchGate = SearchGate()
-    private let backfill: AsyncStream<PartitionID>.Continuation?
+    private let backfillRequests: AsyncStream<PartitionID>.Continuation?
     private let stateUpdates: AsyncStream<PartitionID>.Continuation?
     /// The action and queue renames, by kind. Kinds without renames are omitted.
     private let renames: [String: StoredNames]
     let scheduleReviews: [ScheduleReview]
-    private let zonePolling: Task<Void, any Error>?
-    private let memoryWatch: Task<Void, any Error>?
+    private let timeZonePollTask: Task<Void, any Error>?
+    private let memoryMonitorTask: Task<Void, any Error>?
     private let startedAt: Timestamp
     private let stepStopTimeout: Duration
     private let requestedStopDelay = Mutex(Duration.zero)
@@ -61,25 +61,25 @@ package final class ActorHost: ActorService {
         }
         self.shards = shards
         ring = store.identity.ring
-        backfill = AttributeBackfill.start(on: shards)
+        backfillRequests = AttributeBackfill.start(on: shards)
         stateUpdates = StateUpdater.start(on: shards)
-        renames = definitions.mapValues(\.names).filter { !$1.actions.isEmpty || !$1.queues.isEmpty }
+        renames = definitions.mapValues(\.storedNames).filter { !$1.actions.isEmpty || !$1.queues.isEmpty }
         scheduleReviews = shards.map(ScheduleReview.init)
-        zonePolling = clock.isReal ? ScheduleReview.poll(scheduleReviews) : nil
-        memoryWatch = MemoryWatch.start(shards, settings, logger)
+        timeZonePollTask = clock.isRealTime ? ScheduleReview.poll(scheduleReviews) : nil
+        memoryMonitorTask = MemoryMonitor.start(shards, settings, logger)
         for (shard, review) in zip(shards, scheduleReviews) {
-            shard.courier.carry = { [weak self] batch, done in
+            shard.courier.sendBatch = { [weak self] batch, done in
                 guard let self else { return done(.unavailable) }
-                carry(batch, by: carrier, done)
+                route(batch, by: carrier, done)
             }
             shard.partitions.onServing = { [weak self] partition in
                 self?.retryMessages(to: partition)
                 review.add(partition)
                 self?.stateUpdates?.yield(partition)
             }
-            shard.partitions.requestBackfill = { [weak self] in self?.backfill?.yield($0) }
+            shard.partitions.requestBackfill = { [weak self] in self?.backfillRequests?.yield($0) }
             shard.courier.service = { [weak self] in self?.router() ?? self }
-            shard.ask = { [weak self] request, reply in
+            shard.sendRequest = { [weak self] request, reply in
                 guard let self else { return reply(.failure(.stopping)) }
                 (router() ?? self).submit(request, reply: reply)
             }
@@ -103,10 +103,10 @@ package final class ActorHost: ActorService {
     }
 
     deinit {
-        zonePolling?.cancel()
-        backfill?.finish()
+        timeZonePollTask?.cancel()
+        backfillRequests?.finish()
         stateUpdates?.finish()
-        memoryWatch?.cancel()
+        memoryMonitorTask?.cancel()
     }
 
     /// Groups the items by shard, and runs `body` on each shard with its group.
@@ -131,7 +131,7 @@ package final class ActorHost: ActorService {
     private func router() -> (any ActorService)? { service.withLock { $0 } }
 
     /// Waits until each shard has processed its startup work. Due actors then wake in small batches.
-    package func ready() async {
+    package func waitUntilReady() async {
         for shard in shards { await shard.executor.run {} }
     }
 
@@ -142,7 +142,7 @@ package final class ActorHost: ActorService {
 
     /// Makes the shards check their timers after a test has advanced the clock.
     package func clockDidAdvance() {
-        for shard in shards { shard.executor.nudge() }
+        for shard in shards { shard.executor.wakeUp() }
     }
 
     func shard(of address: ActorAddress) -> (Shard, PartitionID) {
@@ -222,7 +222,7 @@ package final class ActorHost: ActorService {
         guard let kind = definitions[actor.kind.name] else {
             throw .kindNotFound(actor.kind.name, known: kinds)
         }
-        guard kind.events.contains(event) || event == ClientWire.changes else {
+        guard kind.events.contains(event) || event == ClientWire.changesEvent else {
             throw .eventUnknown(event, kind: actor.kind, known: Array(kind.events))
         }
         let id = SubscriptionID(rawValue: nextToken.add(1, ordering: .relaxed).oldValue)
@@ -230,7 +230,7 @@ package final class ActorHost: ActorService {
         subscriptions.withLock { $0[id] = actor }
         shard.executor.post {
             let subscriber = Subscriber(
-                id: id, address: actor, event: event, after: position, deliver: deliver)
+                id: id, address: actor, event: event, resumePosition: position, deliver: deliver)
             guard let owned = shard.partitions[partition] else { return subscriber.end(.notOwner) }
             owned.subscriptions.subscribe(subscriber)
         }
@@ -252,7 +252,7 @@ package final class ActorHost: ActorService {
         var served = 0
         for shard in shards {
             let (counters, count, due, own) = await shard.executor.run {
-                (shard.counters, shard.live.count, shard.partitions.timerCount, shard.partitions.served.count)
+                (shard.counters, shard.liveActors.count, shard.partitions.timerCount, shard.partitions.servedIDs.count)
             }
             served += own
             total.add(counters)
@@ -279,13 +279,13 @@ package final class ActorHost: ActorService {
     /// Returns the partitions that this node serves, sorted.
     package func servedPartitions() async -> [PartitionID] {
         var served: [PartitionID] = []
-        for shard in shards { served += await shard.executor.run { shard.partitions.served } }
+        for shard in shards { served += await shard.executor.run { shard.partitions.servedIDs } }
         return served.sorted()
     }
 
     /// Stops the shard threads without saving anything, to simulate a crash in tests.
     package func abandon() {
-        backfill?.finish()
+        backfillRequests?.finish()
         stateUpdates?.finish()
         for shard in shards { shard.executor.stop() }
     }
@@ -293,10 +293,10 @@ package final class ActorHost: ActorService {
     /// Stops gracefully: waits for running steps (`HostSettings.stepStopTimeout`), records the status of
     /// every run, waits for the last commits, and closes the store. No accepted work is lost (A7).
     package func stop() async throws {
-        backfill?.finish()
+        backfillRequests?.finish()
         stateUpdates?.finish()
         await endSteps(within: stepStopTimeout)
-        for shard in shards { await shard.executor.run { shard.stop.settleActors(of: shard) } }
+        for shard in shards { await shard.executor.run { shard.gracefulStop.recordRunStatuses(of: shard) } }
         for shard in shards {
             await withUnsafeContinuation { (continuation: UnsafeContinuation<Void, Never>) in
                 shard.executor.post { shard.whenAllCommitted { _ in continuation.resume() } }
@@ -314,7 +314,7 @@ extension ActorHost {
     private func endSteps(within limit: Duration) async {
         guard limit > .zero else { return }
         let (ended, continuation) = AsyncStream<Void>.makeStream()
-        for shard in shards { shard.executor.post { shard.stop.endSteps { continuation.yield() } } }
+        for shard in shards { shard.executor.post { shard.gracefulStop.endSteps { continuation.yield() } } }
         let start = ContinuousClock.now
         let watch = Task {
             try await Task.sleep(for: limit)
@@ -325,10 +325,10 @@ extension ActorHost {
                     shard.executor.post { [self] in
                         // Update the stop state first, because a busy shard may not have done so since the
                         // stop began.
-                        shard.stop.advance(shard.live)
-                        let delay = shard.stop.delay
+                        shard.gracefulStop.advance(shard.liveActors)
+                        let delay = shard.gracefulStop.requestedDelay
                         requestedStopDelay.withLock { $0 = max($0, delay) }
-                        if delay <= waited { shard.stop.stopWaitingForSteps() }
+                        if delay <= waited { shard.gracefulStop.stopWaitingForSteps() }
                     }
                 }
                 try await Task.sleep(for: .milliseconds(100))

@@ -11,13 +11,13 @@ import Darwin
 package protocol HostClock: Sendable {
     func reading() -> ClockReading
     /// Whether the clock follows real time. If not, its owner must wake the shards when it advances.
-    var isReal: Bool { get }
+    var isRealTime: Bool { get }
 }
 
 /// The machine's clocks.
 package struct SystemClock: HostClock {
     package init() {}
-    package var isReal: Bool { true }
+    package var isRealTime: Bool { true }
 
     package func reading() -> ClockReading {
         ClockReading(
@@ -33,7 +33,7 @@ package struct SystemClock: HostClock {
     #endif
 
     /// Microseconds of uptime, excluding system suspend. Used to measure how long code has run.
-    static var awake: UInt64 {
+    static var uptimeMicros: UInt64 {
         #if canImport(Darwin)
         micros(CLOCK_UPTIME_RAW)
         #else
@@ -56,7 +56,7 @@ package final class ManualClock: HostClock {
     /// Creates a clock that starts at `start`, in microseconds since 1970.
     package init(start: UInt64 = 1_800_000_000_000_000) { micros = Mutex(start) }
 
-    package var isReal: Bool { false }
+    package var isRealTime: Bool { false }
 
     package func reading() -> ClockReading {
         let now = micros.withLock { $0 }

@@ -10,13 +10,13 @@ package struct HostRules: OptionSet, Hashable, Sendable {
     /// W60: a new owner restores the delivery position of each incoming message stream.
     package static let inboxPositions = Self(rawValue: 1 << 2)
     /// A13: an actor restores its deduplication entries when it wakes.
-    package static let rememberedRequests = Self(rawValue: 1 << 3)
+    package static let restoresDeduplication = Self(rawValue: 1 << 3)
     /// W30: a timer never fires early.
-    package static let timersInTime = Self(rawValue: 1 << 4)
+    package static let noEarlyTimers = Self(rawValue: 1 << 4)
     /// W10: a step whose result is recorded is not performed again.
     package static let recordedSteps = Self(rawValue: 1 << 5)
     /// W31: a message is removed from its queue in the same record that consumes it.
-    package static let takenWithRecord = Self(rawValue: 1 << 6)
+    package static let atomicDequeue = Self(rawValue: 1 << 6)
     /// W30: a partition's new owner restores the wake timers of its actors.
     package static let wakesDueActors = Self(rawValue: 1 << 7)
     /// D43: the host's wall clock follows jumps of the system clock at a limited rate.

@@ -14,7 +14,7 @@ package struct HostSettings: Sendable {
     package var waitersMax: Int
     /// The maximum number of requests and subscriptions that wait for a partition to start serving. Further
     /// ones fail with `node.overloaded`.
-    package var arrivalsMax: Int
+    package var deferredRequestsMax: Int
     /// The maximum number of concurrent step attempts, divided evenly among the shards. Further steps wait on
     /// disk.
     package var runningStepsMax = 10_000
@@ -31,7 +31,7 @@ package struct HostSettings: Sendable {
     package var idleOverride: Duration?
 
     /// How long user code may block a shard's thread before this is logged.
-    package var blockedLimit: Duration
+    package var blockedThreadThreshold: Duration
     /// How long a message from another actor waits for room in a full queue before it is returned as
     /// undelivered. It blocks later messages from the same partition meanwhile.
     package var fullQueueTimeout: Duration
@@ -40,7 +40,7 @@ package struct HostSettings: Sendable {
     /// The kinds whose runs this host pauses until an operator resumes them; `*` matches all kinds.
     package var pausedKinds: Set<String> = []
     /// Whether one shard and the journal of a single node busy-poll, which trades CPU time for latency.
-    package var polls: Bool = false
+    package var usesBusyPolling: Bool = false
     /// Whether the host installs the process-wide signal handlers that confine a trap to its actor.
     package var handlesTraps = true
     /// Whether the host changes the process-wide settings of the memory allocator.
@@ -82,9 +82,9 @@ package struct HostSettings: Sendable {
         self.liveActorsMax = max(1, liveActorsMax)
         self.backlogBytesMax = backlogBytesMax
         self.waitersMax = waitersMax
-        self.arrivalsMax = arrivalsMax
+        self.deferredRequestsMax = arrivalsMax
         self.idleOverride = idleOverride
-        self.blockedLimit = blockedLimit
+        self.blockedThreadThreshold = blockedLimit
         self.fullQueueTimeout = fullQueueTimeout
         self.stepStopTimeout = stepStopTimeout
     }

@@ -40,7 +40,7 @@ package protocol HostStore: AnyObject, Sendable {
         from: [UInt8], through: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem]
     /// Returns up to `limit` deduplication entries of an actor, starting at the identifier `from`.
-    func requests(
+    func deduplicationItems(
         from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
     ) throws(StoreError) -> [StoredItem]
     /// Returns the body of one item. Callable from any thread.
@@ -53,7 +53,7 @@ package protocol HostStore: AnyObject, Sendable {
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor]
     /// Like `actors`, but omits states and inputs, which may be large.
-    func heads(
+    func actorHeaders(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor]
     /// Returns the search index of a partition. Callable from any thread.
@@ -95,7 +95,7 @@ extension HostStore {
     package func isLowOnDisk(_ partition: PartitionID) -> Bool { false }
 
     /// Reads all entries after `from` and truncates the result, which is adequate for in-memory stores.
-    package func requests(
+    package func deduplicationItems(
         from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
     ) throws(StoreError) -> [StoredItem] {
         Array(
@@ -104,7 +104,7 @@ extension HostStore {
     }
 
     /// Falls back to reading complete actors, which is adequate for in-memory stores.
-    package func heads(
+    package func actorHeaders(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor] {
         try actors(in: partition, kind: kind, limit: limit, after: after)

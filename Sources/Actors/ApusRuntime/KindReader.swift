@@ -47,7 +47,7 @@ extension ActorKindDefinition {
     fileprivate func clientDeclaration(_ shape: (any (Codable & Sendable).Type) -> TypeShape) -> DeclaredKind
     {
         var declared = declaration(shape)
-        declared.actions.removeAll { internalActions.contains(names.action($0.name)) }
+        declared.actions.removeAll { internalActions.contains(storedNames.action($0.name)) }
         return declared
     }
 }

@@ -7,7 +7,7 @@ package enum ReplyRecord {
     /// The maximum number of error metadata entries that are stored.
     static let metadataMax = 1_000
     /// The stored reply to the request that created the actor.
-    package static let creation: [UInt8] = [version, 4]
+    package static let creationReply: [UInt8] = [version, 4]
 
     package static func encode(_ result: Result<ActorReply, ActorError>) -> [UInt8] {
         switch result {

@@ -24,7 +24,7 @@ actor RunCountCache {
     private static let waitLimit = Duration.seconds(1)
 
     private var countsByPartition: [PartitionID: PartitionCounts] = [:]
-    private var cost = Duration.zero
+    private var lastRefreshDuration = Duration.zero
     private var validUntil = ContinuousClock.now
     private var refreshTask: Task<Void, Never>?
 
@@ -41,11 +41,11 @@ actor RunCountCache {
                         $0[$1] = try? Self.partitionCounts($1, store, kinds, known[$1])
                     }
                 }
-                (countsByPartition, cost) = (found ?? [:], .now - began)
-                (validUntil, refreshTask) = (.now + cost * Self.cacheDurationFactor, nil)
+                (countsByPartition, lastRefreshDuration) = (found ?? [:], .now - began)
+                (validUntil, refreshTask) = (.now + lastRefreshDuration * Self.cacheDurationFactor, nil)
             }
         }
-        if cost < Self.waitLimit { await refreshTask?.value }
+        if lastRefreshDuration < Self.waitLimit { await refreshTask?.value }
         return gauges(at: now.rawValue)
     }
 
@@ -56,7 +56,7 @@ actor RunCountCache {
         var partitionCounts = PartitionCounts(position: store.appliedPosition(of: partition))
         if let last, last.position == partitionCounts.position { return last }
         let index = try store.index(of: partition)
-        partitionCounts.runs = try index.counts(with: []).counts.statuses
+        partitionCounts.runs = try index.counts(with: []).counts.byStatus
         for kind in partitionCounts.runs.keys {
             for reason in AttentionReason.allCases {
                 let count = try AttentionFilter(reason: reason, kinds: kinds).actors(of: kind, in: index)

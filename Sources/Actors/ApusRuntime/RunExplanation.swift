@@ -17,21 +17,21 @@ enum RunExplanation {
             text += " Step \"\(diagnosis.step)\" last failed with \(error.type) (\(error.message))."
         }
         if !diagnosis.waits.isEmpty {
-            let waits = diagnosis.waits + more(diagnosis.omittedWaits)
+            let waits = diagnosis.waits + more(diagnosis.omittedWaitCount)
             text += " Its branches are waiting for: \(waits.joined(separator: "; "))."
         }
         if !diagnosis.failedBranches.isEmpty {
             let branches = diagnosis.failedBranches.map {
                 "\"\($0.path)\" with \($0.failure.type) (\($0.failure.message))"
             }
-            let list = (branches + more(diagnosis.omittedBranches)).joined(separator: "; ")
+            let list = (branches + more(diagnosis.omittedBranchCount)).joined(separator: "; ")
             text += " \(branches.count == 1 ? "A branch has" : "Branches have") failed: \(list)."
         }
         return text
     }
 
     private static func statusText(_ run: RunRecord, _ parking: Parking?, next: UInt64?) -> String {
-        let since = time(run.since)
+        let since = formatTime(run.statusChangedAt)
         if let parking {
             if parking.hasUnreadableState {
                 return "The actor is parked until you deploy compatible code: \(parking.reason)"
@@ -40,7 +40,7 @@ enum RunExplanation {
                 return "Some of the actor's work waits for compatible code: \(parking.reason)"
             }
             return
-                "The actor has been parked since \(time(parking.since)) and runs no code until it is "
+                "The actor has been parked since \(formatTime(parking.parkedAt)) and runs no code until it is "
                 + "released: \(parking.reason)"
         }
         switch run.status {
@@ -48,12 +48,12 @@ enum RunExplanation {
         case .running:
             return run.detail.isEmpty
                 ? "The run is executing." : "The run has been executing \(run.detail) since \(since)."
-        case .sleeping: return "The run has been sleeping since \(since) and wakes at \(time(next))."
+        case .sleeping: return "The run has been sleeping since \(since) and wakes at \(formatTime(next))."
         case .retrying:
-            return "The run has been retrying since \(since); \(run.detail) starts at \(time(next))."
+            return "The run has been retrying since \(since); \(run.detail) starts at \(formatTime(next))."
         case .waiting:
             var text = "The run has been waiting for \(run.detail) since \(since)"
-            if let next { text += " (timeout at \(time(next)))" }
+            if let next { text += " (timeout at \(formatTime(next)))" }
             return text + (run.detail.hasPrefix("a message") ? ". Send a message to continue the run." : ".")
         case .rollingBack:
             if let command = run.pendingCommand {
@@ -78,7 +78,7 @@ enum RunExplanation {
         }
     }
 
-    private static func time(_ micros: UInt64?) -> String {
+    private static func formatTime(_ micros: UInt64?) -> String {
         micros.flatMap { $0.instant.text } ?? "an unknown time"
     }
 }

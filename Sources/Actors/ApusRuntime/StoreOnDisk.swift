@@ -51,14 +51,14 @@ extension StoreOnDisk {
     package func index(of partition: PartitionID) throws(StoreError) -> any PartitionIndex {
         if let index = try base.index(of: partition) { index } else { try ScannedIndex(self, partition) }
     }
-    package func requests(
+    package func deduplicationItems(
         from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
     ) throws(StoreError) -> [StoredItem] {
-        try base.requests(from: from, limit: limit, of: actor, in: partition)
+        try base.deduplicationEntries(from: from, limit: limit, of: actor, in: partition)
     }
-    package func heads(
+    package func actorHeaders(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor] {
-        try base.heads(in: partition, kind: kind, limit: limit, after: after)
+        try base.actorHeaders(in: partition, kind: kind, limit: limit, after: after)
     }
 }

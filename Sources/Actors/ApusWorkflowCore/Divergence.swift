@@ -69,8 +69,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         case .kind(let recorded, let asked):
             "at \(place) the history has a \(recorded) and the code asks for a \(asked)"
         case .unexpected(let asked, let recorded):
-            "at \(place) the code asks for a new \(asked), but the history has \(Self.list(recorded)) next"
-        case .unvisited(let recorded): "\(place) ended, but the history also has \(Self.list(recorded))"
+            "at \(place) the code asks for a new \(asked), but the history has \(Self.quotedList(recorded)) next"
+        case .unvisited(let recorded): "\(place) ended, but the history also has \(Self.quotedList(recorded))"
         case .attemptRemoved(let successor):
             """
             the removed step \(place) was interrupted and may have had its effect; if "\(successor)" \
@@ -78,8 +78,8 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
             `removed`
             """
         case .branches(let recorded, let asked):
-            "the history of \(place) has the branches \(Self.list(recorded)), "
-                + "and the code has \(Self.list(asked))"
+            "the history of \(place) has the branches \(Self.quotedList(recorded)), "
+                + "and the code has \(Self.quotedList(asked))"
         case .nameReused:
             """
             the name \(place) is used twice in its scope\(locationDetails); give each \
@@ -89,7 +89,7 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    private static func list(_ names: [String]) -> String {
+    private static func quotedList(_ names: [String]) -> String {
         names.map { "\"\($0)\"" }.joined(separator: ", ")
     }
 }

@@ -31,7 +31,7 @@ extension FailureRecord {
     package var isCommitPending: Bool { type == Self.commitPending }
 
     var leavesOutcomeUnknown: Bool {
-        [Self.interrupted, Self.timedOut, Self.unstorableResult, RunCore.processDied].contains(type)
+        [Self.interrupted, Self.timedOut, Self.unstorableResult, RunCore.crashFailureType].contains(type)
     }
 }
 

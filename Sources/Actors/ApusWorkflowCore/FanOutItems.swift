@@ -6,10 +6,10 @@ import ApusBase
 /// were recorded, so later code can add properties.
 package struct FanOutItems: Hashable, Sendable {
     fileprivate struct Identity: Hashable, Sendable {
-        var exact: UInt64
+        var exactHash: UInt64
         /// A hash that ignores the order of array elements, because a set encodes as an array in arbitrary
         /// order.
-        var unordered: UInt64
+        var unorderedHash: UInt64
     }
 
     /// Describes where changed items are, compared with the recorded items.
@@ -40,10 +40,10 @@ package struct FanOutItems: Hashable, Sendable {
     ///   - values: the compact JSON of each item.
     ///   - ids: the compact JSON of each item's ID, if the items have unique IDs.
     package init(_ values: [[UInt8]], ids: [[UInt8]]? = nil) {
-        var hasher = JSONHasher(covered: nil)
+        var hasher = JSONHasher(coveredPaths: nil)
         usesIDs = ids != nil
         identities = (ids ?? values).map { hasher.identity(of: $0) }
-        members = hasher.seen.count <= Self.membersMax ? hasher.seen : nil
+        members = hasher.seenPaths.count <= Self.membersMax ? hasher.seenPaths : nil
         let all = Self.columns(of: values.lazy.map(Self.row))
         for path in all.keys.sorted().prefix(Self.membersMax) { columns[path] = all[path] }
     }
@@ -58,11 +58,11 @@ package struct FanOutItems: Hashable, Sendable {
 
     /// Returns the index in `items` of each recorded item that is still present, by branch.
     func matches(in items: [[UInt8]]) -> [Int: Int] {
-        var hasher = JSONHasher(covered: members)
+        var hasher = JSONHasher(coveredPaths: members)
         let found: [Identity] = items.map { hasher.identity(of: $0) }
         var order: [Int: Int] = [:]
         var unmatched = Array(items.indices)
-        for hash in [\Identity.exact, \Identity.unordered] where !unmatched.isEmpty {
+        for hash in [\Identity.exactHash, \Identity.unorderedHash] where !unmatched.isEmpty {
             var candidates = Dictionary(grouping: unmatched.sorted(by: >)) { found[$0][keyPath: hash] }
             for branch in identities.indices where order[branch] == nil {
                 order[branch] = candidates[identities[branch][keyPath: hash]]?.popLast()
@@ -77,7 +77,7 @@ package struct FanOutItems: Hashable, Sendable {
         guard values.count >= count else { return .unknown }
         let rows = values.prefix(count).map(Self.row)
         var stablePaths: Set<UInt64> = []
-        for (path, column) in Self.columns(of: rows) where column.unordered == columns[path]?.unordered {
+        for (path, column) in Self.columns(of: rows) where column.unorderedHash == columns[path]?.unorderedHash {
             if column == columns[path] {
                 stablePaths.insert(path)
             } else if Set(rows.map { $0[path] }).count == count {
@@ -93,7 +93,7 @@ package struct FanOutItems: Hashable, Sendable {
     }
 
     private static func row(of json: [UInt8]) -> Row {
-        var hasher = JSONHasher(covered: nil, scalars: [:])
+        var hasher = JSONHasher(coveredPaths: nil, scalars: [:])
         _ = hasher.identity(of: json)
         hasher.scalars?[offsetPath] = nil
         return hasher.scalars ?? [:]
@@ -103,9 +103,9 @@ package struct FanOutItems: Hashable, Sendable {
         var columns: [UInt64: Identity] = [:]
         for (index, row) in rows.enumerated() {
             for (path, hash) in row {
-                var column = columns[path] ?? Identity(exact: 0, unordered: 0)
-                column.exact &+= XXH64.hash(InputDigest(rawValue: hash).bytes, seed: UInt64(index))
-                column.unordered &+= hash
+                var column = columns[path] ?? Identity(exactHash: 0, unorderedHash: 0)
+                column.exactHash &+= XXH64.hash(InputDigest(rawValue: hash).bytes, seed: UInt64(index))
+                column.unorderedHash &+= hash
                 columns[path] = column
             }
         }
@@ -120,12 +120,12 @@ package struct FanOutItems: Hashable, Sendable {
         }
         writer.varint(identities.count)
         for identity in identities {
-            writer.fixed(identity.exact)
-            writer.fixed(identity.unordered)
+            writer.fixed(identity.exactHash)
+            writer.fixed(identity.unorderedHash)
         }
         writer.varint(columns.count)
         for (path, column) in columns.sorted(by: { $0.key < $1.key }) {
-            for word in [path, column.exact, column.unordered] { writer.fixed(word) }
+            for word in [path, column.exactHash, column.unorderedHash] { writer.fixed(word) }
         }
     }
 
@@ -140,12 +140,12 @@ package struct FanOutItems: Hashable, Sendable {
         }
         var identities: [Identity] = []
         for _ in 0..<(try reader.count("items", limit: BranchRecord.countMax)) {
-            identities.append(Identity(exact: try reader.fixed(), unordered: try reader.fixed()))
+            identities.append(Identity(exactHash: try reader.fixed(), unorderedHash: try reader.fixed()))
         }
         self.identities = identities
         for _ in 0..<(try reader.count("item members", limit: Self.membersMax)) {
             let path: UInt64 = try reader.fixed()
-            columns[path] = Identity(exact: try reader.fixed(), unordered: try reader.fixed())
+            columns[path] = Identity(exactHash: try reader.fixed(), unorderedHash: try reader.fixed())
         }
     }
 }
@@ -153,54 +153,54 @@ package struct FanOutItems: Hashable, Sendable {
 /// Hashes compact JSON, ignoring the order of object members. The hashes are stored in histories, so the
 /// algorithm must not change.
 private struct JSONHasher {
-    let covered: Set<UInt64>?
+    let coveredPaths: Set<UInt64>?
     /// Hashes of the paths of all members so far.
-    var seen: Set<UInt64> = []
+    var seenPaths: Set<UInt64> = []
     /// The sum of the hashes of the scalar values at each path; nil to skip collecting them.
     var scalars: [UInt64: UInt64]?
 
     mutating func identity(of json: [UInt8]) -> FanOutItems.Identity {
         var rest = json[...]
-        return value(&rest, at: 0)
+        return consumeValue(&rest, at: 0)
     }
 
-    private mutating func value(_ json: inout ArraySlice<UInt8>, at path: UInt64) -> FanOutItems.Identity {
+    private mutating func consumeValue(_ json: inout ArraySlice<UInt8>, at path: UInt64) -> FanOutItems.Identity {
         let isObject = json.first == UInt8(ascii: "{")
         guard isObject || json.first == UInt8(ascii: "[") else {
-            let hash = XXH64.hash(Self.scalar(&json))
+            let hash = XXH64.hash(Self.consumeScalar(&json))
             scalars?[path, default: 0] &+= hash
-            return .init(exact: hash, unordered: hash)
+            return .init(exactHash: hash, unorderedHash: hash)
         }
-        var (sum, count) = (FanOutItems.Identity(exact: 0, unordered: 0), UInt64(0))
+        var (sum, count) = (FanOutItems.Identity(exactHash: 0, unorderedHash: 0), UInt64(0))
         // Each round consumes the opening bracket, a comma or the closing bracket.
-        while let separator = json.popFirst(), !Self.closes(separator) {
-            if json.first.map(Self.closes) == true { continue }
+        while let separator = json.popFirst(), !Self.isClosingBracket(separator) {
+            if json.first.map(Self.isClosingBracket) == true { continue }
             var inner = path
             if isObject {
-                inner = XXH64.hash(Self.scalar(&json), seed: path)
+                inner = XXH64.hash(Self.consumeScalar(&json), seed: path)
                 json = json.dropFirst()
-                seen.insert(inner)
+                seenPaths.insert(inner)
             }
-            let part = value(&json, at: inner)
-            if isObject, covered?.contains(inner) == false { continue }
+            let part = consumeValue(&json, at: inner)
+            if isObject, coveredPaths?.contains(inner) == false { continue }
             count += 1
-            sum.exact &+= XXH64.hash(InputDigest(rawValue: part.exact).bytes, seed: isObject ? inner : count)
-            sum.unordered &+= XXH64.hash(InputDigest(rawValue: part.unordered).bytes, seed: inner)
+            sum.exactHash &+= XXH64.hash(InputDigest(rawValue: part.exactHash).bytes, seed: isObject ? inner : count)
+            sum.unorderedHash &+= XXH64.hash(InputDigest(rawValue: part.unorderedHash).bytes, seed: inner)
         }
         return sum
     }
 
-    private static func closes(_ byte: UInt8) -> Bool {
+    private static func isClosingBracket(_ byte: UInt8) -> Bool {
         byte == UInt8(ascii: "}") || byte == UInt8(ascii: "]")
     }
 
     /// Consumes a string, a number or a literal.
-    private static func scalar(_ json: inout ArraySlice<UInt8>) -> [UInt8] {
+    private static func consumeScalar(_ json: inout ArraySlice<UInt8>) -> [UInt8] {
         var (isQuoted, isEscaped) = (false, false)
         let text = json.prefix { byte in
             if byte == UInt8(ascii: "\""), !isEscaped { isQuoted.toggle() }
             isEscaped = byte == UInt8(ascii: "\\") && !isEscaped
-            return isQuoted || !(closes(byte) || byte == UInt8(ascii: ",") || byte == UInt8(ascii: ":"))
+            return isQuoted || !(isClosingBracket(byte) || byte == UInt8(ascii: ",") || byte == UInt8(ascii: ":"))
         }
         json = json.dropFirst(text.count)
         return Array(text)

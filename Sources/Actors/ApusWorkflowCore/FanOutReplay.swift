@@ -39,17 +39,17 @@ extension WorkflowCore {
 
     /// Returns the recorded items of a `forEach` that the code is about to visit.
     package func recordedItems(of name: String, in scope: Node) -> FanOutReplay? {
-        guard let fork = node(named: name, in: scope), !items[Int(fork.index)].visited,
+        guard let fork = node(named: name, in: scope), !items[Int(fork.index)].isVisited,
             let index = items[Int(fork.index)].children[Self.itemsComponent],
             case .items(let fanOut)? = items[Int(index)].entry?.operation
         else { return nil }
-        if case .join(let branches)? = recorded(at: fork), lastRollback(under: fork) == nil {
+        if case .join(let branches)? = recordedOperation(at: fork), lastRollback(under: fork) == nil {
             let differ = branches.contains { $0.outcome != branches[0].outcome }
             return FanOutReplay(items: fanOut, progress: .finished(hasDistinctResults: differ))
         }
         // A crash may have interrupted an attempt that has no entry yet.
         let started =
-            crashes(at: scope) > 0 || recorded(at: fork) != nil
+            crashCount(at: scope) > 0 || recordedOperation(at: fork) != nil
             ? Set(0..<fanOut.count) : Set(recordedBranches(of: fork).compactMap { Int($0) })
         return FanOutReplay(items: fanOut, progress: .started(started))
     }

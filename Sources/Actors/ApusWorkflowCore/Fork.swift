@@ -29,24 +29,24 @@ package struct Fork: Sendable {
     }
 
     /// The number of branches that have started but not finished.
-    package var running: Int { startedCount - finishedCount }
+    package var runningCount: Int { startedCount - finishedCount }
 
-    package mutating func begin() -> [Effect] { next() }
+    package mutating func begin() -> [Effect] { advance() }
 
     /// Records the outcome of a branch that returned or threw.
-    package mutating func settle(_ branch: Int, _ outcome: BranchOutcome) -> [Effect] {
+    package mutating func finishBranch(_ branch: Int, _ outcome: BranchOutcome) -> [Effect] {
         outcomes[branch] = outcome
         finishedCount += 1
         switch (rule, outcome) {
         case (.first, .completed), (.all(failFast: true), .failed): return [.end]
-        default: return next()
+        default: return advance()
         }
     }
 
-    private mutating func next() -> [Effect] {
+    private mutating func advance() -> [Effect] {
         guard finishedCount < outcomes.count else { return [.end] }
         var effects: [Effect] = []
-        while startedCount < outcomes.count, running < limit {
+        while startedCount < outcomes.count, runningCount < limit {
             effects.append(.begin(startedCount))
             startedCount += 1
         }

@@ -33,22 +33,22 @@ package struct TakenMessage: Hashable, Sendable {
     /// The message's priority, from 0 to 9, which is needed if the message is requeued.
     package var priority: UInt8
     /// The delivery count, starting at 1.
-    package var delivery: UInt64
+    package var deliveryCount: UInt64
     /// A hash of the message's deduplication or idempotency key, or 0 if it has none.
     package var keyHash: UInt64
     /// The encoded `RequestContext` of the client that sent the message, if any.
     package var sender: [UInt8]?
     /// The message's number before its first move to or from a dead-letter queue, or nil if it never moved.
-    package var origin: UInt64?
+    package var originalNumber: UInt64?
 
     /// Identifies the message across moves to and from a dead-letter queue.
-    package var firstNumber: UInt64 { origin ?? number }
+    package var firstNumber: UInt64 { originalNumber ?? number }
 
     package init(
         number: UInt64, queue: String, body: [UInt8], requester: [UInt8]?, priority: UInt8 = 0,
         delivery: UInt64 = 1, keyHash: UInt64 = 0, sender: [UInt8]? = nil, origin: UInt64? = nil
     ) {
-        self.origin = origin
+        self.originalNumber = origin
         self.sender = sender
         self.keyHash = keyHash
         self.number = number
@@ -56,7 +56,7 @@ package struct TakenMessage: Hashable, Sendable {
         self.body = body
         self.requester = requester
         self.priority = priority
-        self.delivery = delivery
+        self.deliveryCount = delivery
     }
 }
 
@@ -210,7 +210,7 @@ package struct HistoryEntry: Hashable, Sendable {
         guard 1...Self.version ~= version else {
             throw .version(what: "history entry", found: UInt64(version), newest: UInt64(Self.version))
         }
-        let sequence = try reader.varint().countable("an entry's sequence")
+        let sequence = try reader.varint().validatedCounter("an entry's sequence")
         let path = try HistoryPath.read(&reader)
         let recordedAt = try reader.varint()
         let inputDigest = version > 8 ? InputDigest(rawValue: try reader.fixed()) : .empty
@@ -243,9 +243,9 @@ extension HistoryOperation {
     /// The oldest format version that can represent this operation.
     fileprivate var version: UInt8 {
         switch self {
-        case .next(_, let taken?) where taken.contains(where: { $0.origin != nil }): 11
+        case .next(_, let taken?) where taken.contains(where: { $0.originalNumber != nil }): 11
         case .next(_, let taken?) where taken.contains(where: { $0.sender != nil }): 10
-        case .next(_, let taken?): taken.contains { $0.priority != 0 || $0.delivery != 1 } ? 2 : 1
+        case .next(_, let taken?): taken.contains { $0.priority != 0 || $0.deliveryCount != 1 } ? 2 : 1
         case .step(.retrying(_, let interruptions), _, _, _): interruptions > 0 ? 4 : 1
         case .step(.uncommitted, _, _, _), .rollback(.uncommitted, _, _, _): 6
         case .step(.failed(let failure, _), _, _, _), .rollback(.failed(let failure, _), _, _, _),
@@ -346,7 +346,7 @@ extension HistoryOperation {
             }
             return .next(deadline: deadline, taken: taken)
         case .loop:
-            let iteration = try reader.varint().countable("an iteration")
+            let iteration = try reader.varint().validatedCounter("an iteration")
             let state = try reader.blob()
             let result = try reader.optional { reader throws(WireError) in try reader.blob() }
             return .loop(iteration: iteration, state: state, result: result)
@@ -371,7 +371,7 @@ extension HistoryOperation {
         case .iteration:
             let startedAt = try reader.varint()
             return .iteration(startedAt: startedAt, state: try reader.blob())
-        case .version: return .version(try reader.varint().countable("a version of the code"))
+        case .version: return .version(try reader.varint().validatedCounter("a version of the code"))
         }
     }
 
@@ -380,7 +380,7 @@ extension HistoryOperation {
     ) throws(WireError) -> (
         state: StepState, attempts: UInt64, failures: [AttemptRecord], startedAt: UInt64
     ) {
-        let attempts = try reader.varint().countable("a step's attempts")
+        let attempts = try reader.varint().validatedCounter("a step's attempts")
         let startedAt = try reader.varint()
         let count = try reader.count("failed attempts", limit: HistoryEntry.failuresMax)
         var failures: [AttemptRecord] = []
@@ -395,7 +395,7 @@ extension HistoryOperation {
         case 0: state = .completed(value: try reader.blob())
         case 1:
             let at = try reader.varint()
-            let interruptions = version > 3 ? try reader.varint().countable("a step's interruptions") : 0
+            let interruptions = version > 3 ? try reader.varint().validatedCounter("a step's interruptions") : 0
             state = .retrying(at: at, interruptions: interruptions)
         case 2:
             let failure = try FailureRecord.read(&reader)
@@ -458,10 +458,10 @@ extension TakenMessage {
         writer.optional(requester) { $0.blob($1) }
         guard version > 1 else { return }
         writer.byte(priority)
-        writer.varint(delivery)
+        writer.varint(deliveryCount)
         if version > 8 { writer.varint(keyHash) }
         if version > 9 { writer.optional(sender) { $0.blob($1) } }
-        if version > 10 { writer.optional(origin) { $0.varint($1) } }
+        if version > 10 { writer.optional(originalNumber) { $0.varint($1) } }
     }
 
     fileprivate static func read(
@@ -474,14 +474,14 @@ extension TakenMessage {
         var message = TakenMessage(number: number, queue: queue, body: body, requester: requester)
         if version > 1 {
             message.priority = try reader.byte()
-            message.delivery = try reader.varint()
+            message.deliveryCount = try reader.varint()
         }
         if version > 8 { message.keyHash = try reader.varint() }
         if version > 9 {
             message.sender = try reader.optional { reader throws(WireError) in try reader.blob() }
         }
         if version > 10 {
-            message.origin = try reader.optional { reader throws(WireError) in try reader.varint() }
+            message.originalNumber = try reader.optional { reader throws(WireError) in try reader.varint() }
         }
         return message
     }

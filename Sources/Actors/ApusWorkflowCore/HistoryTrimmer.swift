@@ -13,7 +13,7 @@ package enum HistoryTrimmer {
             let loop = history.node(Int32(index))
             let firstNeeded = history.firstIterationToCompensate(of: loop) ?? current
             for case (.iteration(let number), let child) in item.children where number < firstNeeded {
-                finished.append((history.first(under: child), loop, number))
+                finished.append((history.firstSequence(under: child), loop, number))
             }
         }
         // An iteration precedes the iterations of its inner loops, which can begin with the same entry.
@@ -21,7 +21,7 @@ package enum HistoryTrimmer {
         finished.sort { ($0.sequence, depth($0.loop)) < ($1.sequence, depth($1.loop)) }
         let target = max(capacity / 2, capacity - removalsMax)
         var removed: [UInt64] = []
-        for (_, loop, number) in finished where history.entryCount > target && history.holds(loop) {
+        for (_, loop, number) in finished where history.entryCount > target && history.isValid(loop) {
             removed += history.prune(loop, before: number + 1)
         }
         return removed

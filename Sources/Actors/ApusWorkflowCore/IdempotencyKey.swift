@@ -30,7 +30,7 @@ package enum StableNames {
 
 extension HistoryEntry {
     /// The idempotency key of this step or compensation.
-    /// - Parameter run: the result of `RunLineage.stepName` for this entry.
+    /// - Parameter run: the result of `RunLineage.stepKeySeed` for this entry.
     package func idempotencyKey(run: [UInt8]) -> String {
         StableNames.idempotencyKey(run: inputDigest.qualifying(run), path: path)
     }

@@ -36,7 +36,7 @@ extension WorkflowCore {
     }
 
     /// Adds messages to the digest of the branch that is about to record them.
-    package mutating func digest(_ messages: [TakenMessage], at node: Node) {
+    package mutating func addToDigest(_ messages: [TakenMessage], at node: Node) {
         let digest = messages.reduce(inputDigest(in: branch(of: node))) { digest, message in
             digest.adding(InputDigest(rawValue: message.keyHash).bytes + message.queue.utf8).adding(
                 message.body)
@@ -50,7 +50,7 @@ extension WorkflowCore {
     }
 
     /// Adds the messages of finished branches to the digest of the code that continues after their fork.
-    package mutating func digest(branches: [Node], at fork: Node) {
+    package mutating func addToDigest(branches: [Node], at fork: Node) {
         let before = inputDigest(in: branch(of: fork))
         let changed = branches.map(inputDigest(in:)).filter { $0 != before }
         setInputDigest(changed.reduce(before) { $0.adding($1.bytes) }, at: fork.index)

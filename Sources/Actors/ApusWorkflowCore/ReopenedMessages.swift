@@ -1,14 +1,14 @@
 /// Finds the completed messages that a recovery or a rewind causes the run to process again.
 package struct ReopenedMessages {
     private let history: WorkflowCore
-    private let deleted: Set<UInt64>
-    private let changed: [UInt64: HistoryOperation]
+    private let deletedSequences: Set<UInt64>
+    private let changedOperations: [UInt64: HistoryOperation]
 
     /// Creates a query over `history`, which must be the full history before `recovery` is applied.
     package init(in history: WorkflowCore, by recovery: RunRecovery) {
         self.history = history
-        deleted = recovery.deleted
-        changed = Dictionary(recovery.changed.map { ($0.sequence, $0.operation) }) { $1 }
+        deletedSequences = recovery.deletedSequences
+        changedOperations = Dictionary(recovery.changedEntries.map { ($0.sequence, $0.operation) }) { $1 }
     }
 
     /// Returns each message with the entry that records its completion or release. If the run has taken a
@@ -24,7 +24,7 @@ package struct ReopenedMessages {
         }
         return last.values.compactMap { taking in
             let item = history.items[taking.node]
-            guard deleted.contains(taking.sequence) || continues(in: item.parent),
+            guard deletedSequences.contains(taking.sequence) || continues(in: item.parent),
                 let place = item.children[.iteration(UInt64(taking.index))]
             else { return nil }
             return history.items[Int(place)].entry.map { (taking.message, $0) }
@@ -50,18 +50,18 @@ package struct ReopenedMessages {
     /// Returns whether no later operation follows `scope`. One follows if the workflow caught the scope's
     /// error and continued.
     private func isLastOperation(_ scope: Int32) -> Bool {
-        let began = history.first(under: scope)
+        let began = history.firstSequence(under: scope)
         return history.items[Int(history.items[Int(scope)].parent)].children.values.allSatisfy {
-            let first = history.first(under: $0)
-            return first <= began || first == .max || deleted.contains(first)
+            let first = history.firstSequence(under: $0)
+            return first <= began || first == .max || deletedSequences.contains(first)
         }
     }
 
     /// The operation of a node after the recovery.
     private func operation(of index: Int32) -> HistoryOperation? {
-        guard let entry = history.items[Int(index)].entry, !deleted.contains(entry.sequence) else {
+        guard let entry = history.items[Int(index)].entry, !deletedSequences.contains(entry.sequence) else {
             return nil
         }
-        return changed[entry.sequence] ?? entry.operation
+        return changedOperations[entry.sequence] ?? entry.operation
     }
 }

@@ -6,7 +6,7 @@ extension WorkflowCore {
         var replayTime: UInt64
         var inputDigest = InputDigest.empty
         /// The number of consecutive crashes without progress (W13).
-        var crashes: UInt64 = 0
+        var crashCount: UInt64 = 0
         /// Whether the code only replays recorded operations, to register their compensations.
         var isReplayOnly = false
         /// The branch's sort key, which follows the order of declaration in the code.
@@ -20,7 +20,7 @@ extension WorkflowCore {
     ) throws(Divergence) -> Node {
         let component = PathComponent.name(name)
         if let child = items[Int(fork.index)].children[component] {
-            guard !items[Int(child)].visited else {
+            guard !items[Int(child)].isVisited else {
                 throw Divergence(path: path(of: node(child)), reason: .nameReused)
             }
         } else {
@@ -63,12 +63,12 @@ extension WorkflowCore {
     }
 
     /// Returns whether the node is still valid, meaning that it has not been pruned.
-    package func holds(_ node: Node) -> Bool { items[Int(node.index)].generation == node.generation }
+    package func isValid(_ node: Node) -> Bool { items[Int(node.index)].generation == node.generation }
 
     /// Returns whether code may still use the node: it is valid, and its branch is not closed.
     package func isOpen(_ node: Node) -> Bool {
         let branch = items[Int(node.index)].branch
-        return holds(node) && (branch == 0 || branches[branch] != nil)
+        return isValid(node) && (branch == 0 || branches[branch] != nil)
     }
 
     /// Returns the branch that contains a node, or the root for top-level code.
@@ -95,7 +95,7 @@ extension WorkflowCore {
     // MARK: Replay-only mode
 
     /// Restricts the top-level code to replaying recorded operations.
-    package mutating func replayOnly() { rootProgress.isReplayOnly = true }
+    package mutating func restrictToReplay() { rootProgress.isReplayOnly = true }
 
     /// Returns whether the code may proceed with an operation. In replay-only mode, new and unfinished
     /// operations are not allowed.
@@ -118,19 +118,19 @@ extension WorkflowCore {
     // MARK: Crashes
 
     /// Sets the number of consecutive crashes that have interrupted the run.
-    package mutating func noteCrashes(_ count: UInt64) { rootProgress.crashes = count }
+    package mutating func setCrashCount(_ count: UInt64) { rootProgress.crashCount = count }
 
     /// Returns the crash count of a node's branch. A crash cannot be attributed to one branch, so it counts
     /// for all of them.
-    package func crashes(at node: Node) -> UInt64 { progress(of: items[Int(node.index)].branch).crashes }
+    package func crashCount(at node: Node) -> UInt64 { progress(of: items[Int(node.index)].branch).crashCount }
 
     /// Whether the replay has yet to reach an operation that a crash may have interrupted.
     package var hasUncountedCrash: Bool {
-        rootProgress.crashes > 0 || branches.values.contains { $0.crashes > 0 }
+        rootProgress.crashCount > 0 || branches.values.contains { $0.crashCount > 0 }
     }
 
     /// Clears the crash count of a branch that has returned, because the crash happened elsewhere.
-    package mutating func noteEnd(of branch: Node) { branches[branch.index]?.crashes = 0 }
+    package mutating func recordEnd(of branch: Node) { branches[branch.index]?.crashCount = 0 }
 
     /// Returns whether the run has made progress since `time`. Attempts of unfinished steps do not count.
     package func hasProgressed(since time: UInt64) -> Bool {
@@ -152,21 +152,21 @@ extension WorkflowCore {
     mutating func resetCrashCount(at index: Int32) {
         var branch = items[Int(index)].branch
         while branch > 0 {
-            branches[branch]?.crashes = 0
+            branches[branch]?.crashCount = 0
             branch = items[Int(items[Int(branch)].parent)].branch
         }
-        rootProgress.crashes = 0
+        rootProgress.crashCount = 0
     }
 
     // MARK: Progress
 
     /// Advances the branch's time and input digest past a recorded scope that the code has left.
-    package mutating func pass(_ scope: Node) {
-        if let entry = items[Int(scope.index)].entry { pass(entry, at: scope.index) }
+    package mutating func advancePast(_ scope: Node) {
+        if let entry = items[Int(scope.index)].entry { advancePast(entry, at: scope.index) }
     }
 
-    mutating func pass(_ entry: HistoryEntry, at index: Int32) {
-        pass(entry.recordedAt, at: index)
+    mutating func advancePast(_ entry: HistoryEntry, at index: Int32) {
+        advancePast(entry.recordedAt, at: index)
         restoreInputDigest(from: entry, at: index)
     }
 
@@ -175,7 +175,7 @@ extension WorkflowCore {
         items[Int(fork.index)].children.keys.filter { $0 != Self.itemsComponent }.map(\.description).sorted()
     }
 
-    mutating func pass(_ time: UInt64, at index: Int32) {
+    mutating func advancePast(_ time: UInt64, at index: Int32) {
         let branch = items[Int(index)].branch
         if branch == 0 {
             rootProgress.replayTime = max(rootProgress.replayTime, time)

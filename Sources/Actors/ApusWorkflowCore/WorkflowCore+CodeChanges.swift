@@ -4,7 +4,7 @@ extension WorkflowCore {
     package func hasPassed(_ name: String, in scope: Node) -> Bool {
         let item = items[Int(scope.index)]
         return item.children[.name(name)] == nil
-            && (item.unvisited > 0 || isReplayOnly(scope) || hasEnded(scope))
+            && (item.unvisitedChildCount > 0 || isReplayOnly(scope) || hasEnded(scope))
     }
 
     /// Returns whether the history records the end of a scope or of an enclosing scope.
@@ -25,20 +25,20 @@ extension WorkflowCore {
     }
 
     /// Skips an operation that was removed from the code, if an earlier version recorded it.
-    package mutating func leaveOut(
+    package mutating func skipRemoved(
         _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool = false
     ) throws(Divergence) {
         guard let child = items[Int(scope.index)].children[.name(name)] else { return }
-        guard !items[Int(child)].visited else {
+        guard !items[Int(child)].isVisited else {
             throw Divergence(path: path(of: node(child)), reason: .nameReused)
         }
         let entry = items[Int(child)].entry
-        let recorded = entry?.operation.kind ?? holder(child)
+        let recorded = entry?.operation.kind ?? inferScopeKind(child)
         guard recorded == kind || entry == nil && recorded == .join && [.race, .attempt].contains(kind) else {
             throw Divergence(path: path(of: node(child)), reason: .kind(recorded: recorded, asked: kind))
         }
-        items[Int(scope.index)].unvisited -= 1
-        if let entry { pass(entry, at: child) }
+        items[Int(scope.index)].unvisitedChildCount -= 1
+        if let entry { advancePast(entry, at: child) }
         markSubtreeVisited(child)
         if !abandonsAttempts, !hasEnded(scope), let step = interruptedStep(under: child) {
             removedAttempts[scope] = step

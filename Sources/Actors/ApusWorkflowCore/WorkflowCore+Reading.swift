@@ -2,11 +2,11 @@
 extension WorkflowCore {
     /// Returns the recorded operations of a scope that the code has not reached, by name.
     package func unvisitedOperations(in scope: Node) -> [String: OperationKind] {
-        guard items[Int(scope.index)].unvisited > 0 else { return [:] }
+        guard items[Int(scope.index)].unvisitedChildCount > 0 else { return [:] }
         var found: [String: OperationKind] = [:]
         for case (.name(let name), let child) in items[Int(scope.index)].children
-        where !items[Int(child)].visited {
-            found[name] = items[Int(child)].entry?.operation.kind ?? holder(child)
+        where !items[Int(child)].isVisited {
+            found[name] = items[Int(child)].entry?.operation.kind ?? inferScopeKind(child)
         }
         return found
     }
@@ -30,7 +30,7 @@ extension WorkflowCore {
     /// Whether the replay has reached a new or unfinished operation.
     package var isAtEnd: Bool {
         items.contains { item in
-            guard item.visited, item.parent >= 0 else { return false }
+            guard item.isVisited, item.parent >= 0 else { return false }
             guard let operation = item.entry?.operation else { return item.children.isEmpty }
             return operation.isOpen && operation.kind != .loop
         }

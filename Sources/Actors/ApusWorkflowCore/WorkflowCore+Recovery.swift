@@ -2,14 +2,14 @@
 /// run stopped, and retries it with a fresh retry budget.
 package struct RunRecovery: Hashable, Sendable {
     /// Entries that replace the stored entries with the same sequence numbers.
-    package var changed: [HistoryEntry] = []
+    package var changedEntries: [HistoryEntry] = []
     /// The sequence numbers of entries to delete.
-    package var deleted: Set<UInt64> = []
+    package var deletedSequences: Set<UInt64> = []
     /// The numbers of the messages to move from the queues back to the run: dead letters, and messages that
     /// cancelled branches requeued.
-    package var retaken: Set<UInt64> = []
+    package var reclaimedMessages: Set<UInt64> = []
     /// The operations that are executed again.
-    package var reopened: [HistoryPath] = []
+    package var reopenedPaths: [HistoryPath] = []
     /// Whether the recovery only retries failed compensations, instead of resuming the run.
     package var isRollback = false
 
@@ -17,18 +17,18 @@ package struct RunRecovery: Hashable, Sendable {
     /// an entry, because those are only reopened.
     package func discardedPaths(in entries: [HistoryEntry]) -> [HistoryPath] {
         var reopened: Set<[PathComponent]> = []
-        for entry in entries where !deleted.contains(entry.sequence) {
+        for entry in entries where !deletedSequences.contains(entry.sequence) {
             var scope = entry.path.components.dropLast()
             while !scope.isEmpty, reopened.insert(Array(scope)).inserted { scope.removeLast() }
         }
-        return entries.filter { deleted.contains($0.sequence) }.map(\.path)
+        return entries.filter { deletedSequences.contains($0.sequence) }.map(\.path)
             .filter { !reopened.contains($0.components) }
     }
 
     /// Returns the history with these changes applied.
     package func applied(to entries: [HistoryEntry]) -> [HistoryEntry] {
-        let replacements = Dictionary(changed.map { ($0.sequence, $0) }, uniquingKeysWith: { $1 })
-        return entries.filter { !deleted.contains($0.sequence) }.map { replacements[$0.sequence] ?? $0 }
+        let replacements = Dictionary(changedEntries.map { ($0.sequence, $0) }, uniquingKeysWith: { $1 })
+        return entries.filter { !deletedSequences.contains($0.sequence) }.map { replacements[$0.sequence] ?? $0 }
     }
 }
 
@@ -84,8 +84,8 @@ extension WorkflowCore {
         var search = RecoverySearch(time: time, receiveCounts: receiveCounts)
         try reopen(lastIn: 0, &search, isFailure)
         if let rollback = try retryRollbacks(search) { return rollback }
-        for scope in search.resumed { try retake(in: scope, &search, isQueued) }
-        return search.found
+        for scope in search.resumedBranches { try reclaimMessages(in: scope, &search, isQueued) }
+        return search.recovery
     }
 
     /// Returns the changes that reset the consecutive crash counts of a quarantined run's steps.
@@ -102,7 +102,7 @@ extension WorkflowCore {
             case .step(.retrying, _, let failures, _), .rollback(.retrying, _, let failures, _):
                 guard let failures = addingResetMarker(failures) else { continue }
                 recovery.retry(entry, at: time, failures)
-                recovery.reopened.append(entry.path)
+                recovery.reopenedPaths.append(entry.path)
             default: continue
             }
         }
@@ -116,7 +116,7 @@ extension WorkflowCore {
         lastIn scope: Int32, _ search: inout RecoverySearch, _ isFailure: ([UInt8]) -> Bool
     ) throws(RecoveryRejection) -> Bool {
         let children = items[Int(scope)].children.values
-        guard let last = children.max(by: { first(under: $0) < first(under: $1) }) else { return false }
+        guard let last = children.max(by: { firstSequence(under: $0) < firstSequence(under: $1) }) else { return false }
         guard let entry = items[Int(last)].entry else {
             let first = items[Int(last)].children[.iteration(0)]
             return try reopen(lastIn: first ?? last, &search, isFailure)
@@ -125,17 +125,17 @@ extension WorkflowCore {
         case .step(.failed(let failure, _), _, let failures, _):
             // `failures` lists failed attempts, so a different failure came from the commit turn.
             guard failures.last?.failure == failure.withoutValue else { throw .effectSucceeded(entry.path) }
-            search.found.retry(entry, at: search.time, failures)
-            search.found.reopened.append(entry.path)
+            search.recovery.retry(entry, at: search.time, failures)
+            search.recovery.reopenedPaths.append(entry.path)
             deleteAll(under: last, &search)
         case .step(.uncommitted, _, _, _): throw .effectSucceeded(entry.path)
-        case .turn(.failed): search.found.reopen(entry)
+        case .turn(.failed): search.recovery.reopen(entry)
         case .call(_, _, .answered(let reply)):
             guard isFailure(reply) else { return false }
-            search.found.reopen(entry)
+            search.recovery.reopen(entry)
         case .attempt(.some):
             guard try reopen(lastIn: last, &search, isFailure) else { return false }
-            search.found.deleted.insert(entry.sequence)
+            search.recovery.deletedSequences.insert(entry.sequence)
         case .loop(let iteration, _, nil):
             guard let current = items[Int(last)].children[.iteration(iteration)] else { return false }
             return try reopen(lastIn: current, &search, isFailure)
@@ -159,15 +159,15 @@ extension WorkflowCore {
             if case .failed = branch.outcome, try reopen(lastIn: scope, &search, isFailure) { isFound = true }
         }
         guard isFound else { return false }
-        search.found.deleted.insert(entry.sequence)
-        search.resumed += branches.filter { !$0.hasCompleted }
+        search.recovery.deletedSequences.insert(entry.sequence)
+        search.resumedBranches += branches.filter { !$0.hasCompleted }
             .compactMap { items[Int(fork)].children[.name($0.name)] }
         return true
     }
 
     private func deleteAll(under index: Int32, _ search: inout RecoverySearch) {
         for child in items[Int(index)].children.values {
-            if let entry = items[Int(child)].entry { search.found.deleted.insert(entry.sequence) }
+            if let entry = items[Int(child)].entry { search.recovery.deletedSequences.insert(entry.sequence) }
             deleteAll(under: child, &search)
         }
     }
@@ -183,18 +183,18 @@ extension WorkflowCore {
         for (index, item) in items.enumerated() {
             guard let entry = item.entry,
                 case .rollback(let state, _, let failures, _) = entry.operation,
-                !isCaught(Int32(index), besides: search.found.deleted)
+                !isCaught(Int32(index), besides: search.recovery.deletedSequences)
             else { continue }
             let step = HistoryPath(entry.path.components.dropLast())
             switch state {
             case .completed, .uncommitted: undone.append(step)
             case .failed:
                 again.retry(entry, at: search.time, failures)
-                again.reopened.append(step)
+                again.reopenedPaths.append(step)
             case .started, .retrying: break
             }
         }
-        if !again.reopened.isEmpty { return again }
+        if !again.reopenedPaths.isEmpty { return again }
         guard undone.isEmpty else { throw .undone(undone) }
         return nil
     }
@@ -228,7 +228,7 @@ extension WorkflowCore {
 
     /// Returns to a resumed branch the messages that it requeued when it was cancelled. Throws if another
     /// part of the run has received one of them since.
-    private func retake(
+    private func reclaimMessages(
         in scope: Int32, _ search: inout RecoverySearch, _ isQueued: (UInt64) -> Bool
     ) throws(RecoveryRejection) {
         for child in items[Int(scope)].children.values {
@@ -241,11 +241,11 @@ extension WorkflowCore {
                         let place = items[Int(child)].children[.iteration(UInt64(index))],
                         let completion = items[Int(place)].entry
                     else { continue }
-                    search.found.deleted.insert(completion.sequence)
-                    search.found.retaken.insert(message.number)
+                    search.recovery.deletedSequences.insert(completion.sequence)
+                    search.recovery.reclaimedMessages.insert(message.number)
                 }
             }
-            try retake(in: child, &search, isQueued)
+            try reclaimMessages(in: child, &search, isQueued)
         }
     }
 }
@@ -254,9 +254,9 @@ extension WorkflowCore {
 private struct RecoverySearch {
     let time: UInt64
     let receiveCounts: [UInt64: Int]
-    var found = RunRecovery()
+    var recovery = RunRecovery()
     /// The uncompleted branches that will resume.
-    var resumed: [Int32] = []
+    var resumedBranches: [Int32] = []
 }
 
 extension RunRecovery {
@@ -277,7 +277,7 @@ extension RunRecovery {
                 startedAt: startedAt)
         default: return
         }
-        changed.append(
+        changedEntries.append(
             HistoryEntry(
                 sequence: entry.sequence, path: entry.path, recordedAt: time, operation: operation,
                 inputDigest: entry.inputDigest))
@@ -285,8 +285,8 @@ extension RunRecovery {
 
     /// Deletes an operation's entry, so that the replay executes it again.
     fileprivate mutating func reopen(_ entry: HistoryEntry) {
-        deleted.insert(entry.sequence)
-        reopened.append(entry.path)
+        deletedSequences.insert(entry.sequence)
+        reopenedPaths.append(entry.path)
     }
 }
 

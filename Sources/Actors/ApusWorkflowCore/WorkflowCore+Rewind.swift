@@ -6,11 +6,11 @@ package struct RunRewind: Hashable, Sendable {
     /// The changes to the history.
     package var recovery = RunRecovery()
     /// Messages to requeue, because the run will receive them again.
-    package var returned: [TakenMessage] = []
+    package var messagesToRequeue: [TakenMessage] = []
     /// The external effects that will be repeated: steps, calls and sent messages.
-    package var repeated: [HistoryPath] = []
+    package var repeatedEffects: [HistoryPath] = []
     /// The turns that will be repeated. Their earlier changes are not reverted.
-    package var turns: [HistoryPath] = []
+    package var repeatedTurns: [HistoryPath] = []
 }
 
 /// The reason why a run cannot be rewound to an operation.
@@ -53,7 +53,7 @@ extension WorkflowCore {
     ///   - name: the operation's full path, or a name, which selects the last operation with that name.
     ///   - time: the time of the rewind.
     ///   - isQueued: returns whether the message with this number is in one of the actor's queues.
-    package func rewind(
+    package func planRewind(
         to name: String, at time: UInt64, isQueued: (UInt64) -> Bool
     ) throws(RewindRejection) -> RunRewind {
         guard let target = operation(named: name) else {
@@ -66,14 +66,14 @@ extension WorkflowCore {
         while child > 0 {
             let scope = items[Int(child)].parent
             if !isFork(scope) {
-                let began = first(under: child)
+                let began = firstSequence(under: child)
                 for sibling in items[Int(scope)].children.values
-                where sibling != child && first(under: sibling) > began { drop(sibling, &rewind) }
+                where sibling != child && firstSequence(under: sibling) > began { drop(sibling, &rewind) }
             }
             if scope > 0 { try reopen(scope, around: child, at: time, &rewind) }
             child = scope
         }
-        if let step = compensatedStep(besides: rewind.recovery.deleted) { throw .undone(step) }
+        if let step = compensatedStep(besides: rewind.recovery.deletedSequences) { throw .undone(step) }
         collectMessagesToRequeue(&rewind, isQueued)
         return rewind
     }
@@ -86,7 +86,7 @@ extension WorkflowCore {
             return own == name || path(of: node(place)).description == name
         }
         let exact = places.filter { path(of: node($0)).description == name }
-        return (exact.isEmpty ? places : exact).max { first(under: $0) < first(under: $1) }
+        return (exact.isEmpty ? places : exact).max { firstSequence(under: $0) < firstSequence(under: $1) }
     }
 
     /// Returns whether a node's children are branches.
@@ -117,13 +117,13 @@ extension WorkflowCore {
             guard entry.operation.cancelledBranches.isEmpty else {
                 throw .branchesCancelled(rewind.target, fork: entry.path)
             }
-            rewind.recovery.deleted.insert(entry.sequence)
+            rewind.recovery.deletedSequences.insert(entry.sequence)
         case .loop(let current, let state, let result):
             guard case .iteration(let number) = items[Int(child)].component else { return }
             guard number != current || result != nil else { return }
             if number == 0 {
                 // The code supplies the initial state of the first iteration.
-                rewind.recovery.deleted.insert(entry.sequence)
+                rewind.recovery.deletedSequences.insert(entry.sequence)
                 return
             }
             var start = state
@@ -133,7 +133,7 @@ extension WorkflowCore {
                 throw .iterationFinished(rewind.target, loop: entry.path)
             }
             let reopened = HistoryOperation.loop(iteration: number, state: start, result: nil)
-            rewind.recovery.changed.append(
+            rewind.recovery.changedEntries.append(
                 HistoryEntry(
                     sequence: entry.sequence, path: entry.path, recordedAt: time, operation: reopened,
                     inputDigest: (items[Int(child)].entry ?? entry).inputDigest))
@@ -158,7 +158,7 @@ extension WorkflowCore {
     private func collectMessagesToRequeue(_ rewind: inout RunRewind, _ isQueued: (UInt64) -> Bool) {
         var returned: [UInt64: TakenMessage] = [:]
         for (index, item) in items.enumerated() {
-            guard let entry = item.entry, rewind.recovery.deleted.contains(entry.sequence),
+            guard let entry = item.entry, rewind.recovery.deletedSequences.contains(entry.sequence),
                 case .next(_, let messages?) = entry.operation
             else { continue }
             for (number, message) in messages.enumerated() where !isQueued(message.number) {
@@ -167,27 +167,27 @@ extension WorkflowCore {
                 // The sender of a completed message already has its response.
                 if completion.flatMap({ items[Int($0)].entry }) != nil { message.requester = nil }
                 if let other = returned[message.firstNumber],
-                    (other.number, other.delivery) < (message.number, message.delivery)
+                    (other.number, other.deliveryCount) < (message.number, message.deliveryCount)
                 {
                     continue
                 }
                 returned[message.firstNumber] = message
             }
         }
-        rewind.returned = returned.values.sorted { $0.number < $1.number }
-        rewind.repeated.sort { $0.description < $1.description }
-        rewind.turns.sort { $0.description < $1.description }
+        rewind.messagesToRequeue = returned.values.sorted { $0.number < $1.number }
+        rewind.repeatedEffects.sort { $0.description < $1.description }
+        rewind.repeatedTurns.sort { $0.description < $1.description }
     }
 }
 
 extension RunRewind {
     fileprivate mutating func drop(_ entry: HistoryEntry) {
-        guard recovery.deleted.insert(entry.sequence).inserted else { return }
+        guard recovery.deletedSequences.insert(entry.sequence).inserted else { return }
         switch entry.operation {
         case .step(let state, let attempts, _, _):
-            if attempts > 0 || state == .started { repeated.append(entry.path) }
-        case .call, .send: repeated.append(entry.path)
-        case .turn(.completed): turns.append(entry.path)
+            if attempts > 0 || state == .started { repeatedEffects.append(entry.path) }
+        case .call, .send: repeatedEffects.append(entry.path)
+        case .turn(.completed): repeatedTurns.append(entry.path)
         default: break
         }
     }

@@ -87,18 +87,18 @@ extension WorkflowCore {
         if let entry = items[Int(scope.index)].entry,
             case .iteration(let startedAt, let state) = entry.operation
         {
-            pass(startedAt, at: loop.index)
+            advancePast(startedAt, at: loop.index)
             restoreInputDigest(from: entry, at: loop.index)
             return (scope, state)
         }
         if let loopEntry, case .loop(number, let state, nil) = loopEntry.operation, number > 0 {
-            pass(loopEntry, at: loop.index)
+            advancePast(loopEntry, at: loop.index)
             return (scope, state)
         }
         return (scope, nil)
     }
 
-    mutating func noteRollback(_ entry: HistoryEntry, _ index: Int32) {
+    mutating func indexRollback(_ entry: HistoryEntry, _ index: Int32) {
         guard case .rollback(let state, _, _, _) = entry.operation else { return }
         switch state {
         case .completed, .failed, .uncommitted: dueRollbacks[entry.sequence] = nil
@@ -108,7 +108,7 @@ extension WorkflowCore {
 
     /// The scope or operation that directly contains a node; nil for the root.
     package func parent(of node: Node) -> Node? {
-        node.index > 0 && holds(node) ? self.node(items[Int(node.index)].parent) : nil
+        node.index > 0 && isValid(node) ? self.node(items[Int(node.index)].parent) : nil
     }
 
     /// Returns whether `node` is `scope` or is nested in it.

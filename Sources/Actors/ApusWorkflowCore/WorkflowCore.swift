@@ -21,9 +21,9 @@ package struct WorkflowCore: Sendable {
         var children: [PathComponent: Int32] = [:]
         var entry: HistoryEntry?
         /// Whether the current execution has reached this node.
-        var visited: Bool
+        var isVisited: Bool
         /// The number of unvisited children that have or contain an entry.
-        var unvisited = 0
+        var unvisitedChildCount = 0
         var depth: Int
         /// The index of the enclosing branch, or 0 for top-level code.
         var branch: Int32 = 0
@@ -31,9 +31,9 @@ package struct WorkflowCore: Sendable {
     }
 
     var items: [Item] = [
-        Item(component: .name(""), parent: -1, entry: nil, visited: true, depth: 0)
+        Item(component: .name(""), parent: -1, entry: nil, isVisited: true, depth: 0)
     ]
-    var free: [Int32] = []
+    var freeIndices: [Int32] = []
     /// The progress of the top-level code.
     var rootProgress: Progress
     /// The progress of the branches started in the current execution, by node index.
@@ -55,7 +55,7 @@ package struct WorkflowCore: Sendable {
     /// The number of retained entries.
     package private(set) var entryCount = 0
     /// The number of recorded operations that the current execution has not reached yet.
-    package private(set) var unvisitedEntries = 0
+    package private(set) var unvisitedEntryCount = 0
 
     /// - Parameters:
     ///   - startedAt: when the run began, microseconds since 1970.
@@ -67,7 +67,7 @@ package struct WorkflowCore: Sendable {
     }
 
     /// Whether the code is still replaying recorded operations.
-    package var isReplaying: Bool { unvisitedEntries > 0 }
+    package var isReplaying: Bool { unvisitedEntryCount > 0 }
 
     /// Loads a stored history, reserving capacity up front.
     package mutating func restore(all entries: [HistoryEntry]) {
@@ -86,16 +86,16 @@ package struct WorkflowCore: Sendable {
             } else {
                 let child = insert(component, under: index, visited: false)
                 if !(depth == components.count - 1 && entry.operation.kind.isAttachment) {
-                    items[Int(index)].unvisited += 1
+                    items[Int(index)].unvisitedChildCount += 1
                 }
                 index = child
             }
         }
         items[Int(index)].entry = entry
-        noteCall(entry.operation, index)
-        noteRollback(entry, index)
+        indexCall(entry.operation, index)
+        indexRollback(entry, index)
         entryCount += 1
-        if entry.operation.kind.isVisitedByCode { unvisitedEntries += 1 }
+        if entry.operation.kind.isVisitedByCode { unvisitedEntryCount += 1 }
         nextSequence = max(nextSequence, entry.sequence + 1)
     }
 
@@ -108,17 +108,17 @@ package struct WorkflowCore: Sendable {
         let parent = scope.index
         if let child = items[Int(parent)].children[component] {
             let node = node(child)
-            guard !items[Int(child)].visited else {
+            guard !items[Int(child)].isVisited else {
                 throw Divergence(
                     reusing: path(of: node), first: items[Int(child)].entry?.operation.kind, again: kind,
                     after: lastVisited(in: parent))
             }
-            items[Int(child)].visited = true
+            items[Int(child)].isVisited = true
             guard let entry = items[Int(child)].entry else {
                 // The node contains entries but has none itself: a loop in its first iteration, or an
                 // unfinished join or race.
-                items[Int(parent)].unvisited -= 1
-                let holder = holder(child)
+                items[Int(parent)].unvisitedChildCount -= 1
+                let holder = inferScopeKind(child)
                 guard kind == holder || holder == .join && [.race, .attempt].contains(kind) else {
                     throw Divergence(path: path(of: node), reason: .kind(recorded: holder, asked: kind))
                 }
@@ -129,11 +129,11 @@ package struct WorkflowCore: Sendable {
                     path: entry.path, reason: .kind(recorded: entry.operation.kind, asked: kind))
             }
             if kind != .completion {
-                items[Int(parent)].unvisited -= 1
-                unvisitedEntries -= 1
+                items[Int(parent)].unvisitedChildCount -= 1
+                unvisitedEntryCount -= 1
             }
             // A scope's entry is newer than its contents, so the caller advances the time past it later.
-            if !kind.isScope { pass(entry, at: child) }
+            if !kind.isScope { advancePast(entry, at: child) }
             return (node, entry.operation)
         }
         try checkNewOperation(component, kind: kind, under: parent)
@@ -144,7 +144,7 @@ package struct WorkflowCore: Sendable {
     private func checkNewOperation(
         _ component: PathComponent, kind: OperationKind, under parent: Int32
     ) throws(Divergence) {
-        if kind != .completion, items[Int(parent)].unvisited > 0 {
+        if kind != .completion, items[Int(parent)].unvisitedChildCount > 0 {
             throw Divergence(
                 path: path(of: component, under: parent),
                 reason: .unexpected(asked: kind, recorded: unvisitedNames(under: parent)))
@@ -169,7 +169,7 @@ package struct WorkflowCore: Sendable {
 
     /// Returns whether the code has reached an operation in the current execution.
     package func isVisited(_ component: PathComponent, in scope: Node) -> Bool {
-        items[Int(scope.index)].children[component].map { items[Int($0)].visited } ?? false
+        items[Int(scope.index)].children[component].map { items[Int($0)].isVisited } ?? false
     }
 
     /// Records the state of an operation.
@@ -185,10 +185,10 @@ package struct WorkflowCore: Sendable {
             entryCount += 1
         }
         items[index].entry = entry
-        noteCall(operation, node.index)
-        noteRollback(entry, node.index)
+        indexCall(operation, node.index)
+        indexRollback(entry, node.index)
         // A response may arrive before the replay reaches its call.
-        if items[index].visited { pass(time, at: node.index) }
+        if items[index].isVisited { advancePast(time, at: node.index) }
         resetCrashCount(at: node.index)
         return entry
     }
@@ -202,7 +202,7 @@ package struct WorkflowCore: Sendable {
         return (node(index), entry.operation)
     }
 
-    private mutating func noteCall(_ operation: HistoryOperation, _ index: Int32) {
+    private mutating func indexCall(_ operation: HistoryOperation, _ index: Int32) {
         guard case .call(let sent, _, let state) = operation else { return }
         let call = Call(partition: sent.partition, number: sent.number)
         waitingCalls[call] = state == .waiting ? index : nil
@@ -252,14 +252,14 @@ package struct WorkflowCore: Sendable {
 
     /// The operation of that name in a scope, if the code or the history has one.
     package func node(named name: String, in scope: Node) -> Node? {
-        holds(scope) ? items[Int(scope.index)].children[.name(name)].map(node) : nil
+        isValid(scope) ? items[Int(scope.index)].children[.name(name)].map(node) : nil
     }
 
     /// Returns the sequence number of an operation's entry, or nil if it has none.
     package func sequence(of node: Node) -> UInt64? { items[Int(node.index)].entry?.sequence }
 
     /// Returns the recorded operation at a node, if any.
-    package func recorded(at node: Node) -> HistoryOperation? { items[Int(node.index)].entry?.operation }
+    package func recordedOperation(at node: Node) -> HistoryOperation? { items[Int(node.index)].entry?.operation }
 
     /// The loop that an iteration belongs to; nil for another scope.
     package func loop(of iteration: Node) -> Node? {
@@ -275,9 +275,9 @@ package struct WorkflowCore: Sendable {
 
     mutating func enter(_ component: PathComponent, of holder: Node) -> Node {
         if let child = items[Int(holder.index)].children[component] {
-            if !items[Int(child)].visited {
-                items[Int(child)].visited = true
-                items[Int(holder.index)].unvisited -= 1
+            if !items[Int(child)].isVisited {
+                items[Int(child)].isVisited = true
+                items[Int(holder.index)].unvisitedChildCount -= 1
             }
             return node(child)
         }
@@ -288,8 +288,8 @@ package struct WorkflowCore: Sendable {
     /// Leaves a scope, and checks that the code has visited all of its entries (W7).
     package mutating func leave(_ scope: Node) throws(Divergence) {
         // This branch has finished, so any crash happened in another branch.
-        branches[scope.index]?.crashes = 0
-        guard items[Int(scope.index)].unvisited == 0 else {
+        branches[scope.index]?.crashCount = 0
+        guard items[Int(scope.index)].unvisitedChildCount == 0 else {
             throw Divergence(path: path(of: scope), reason: .unvisited(unvisitedNames(under: scope.index)))
         }
     }
@@ -298,8 +298,8 @@ package struct WorkflowCore: Sendable {
     /// left with an error (W7).
     package mutating func leaveRun() throws(Divergence) {
         try leave(.root)
-        guard unvisitedEntries > 0 else { return }
-        for index in items.indices where items[index].unvisited > 0 { try leave(node(Int32(index))) }
+        guard unvisitedEntryCount > 0 else { return }
+        for index in items.indices where items[index].unvisitedChildCount > 0 { try leave(node(Int32(index))) }
     }
 
     /// Removes a loop's iterations before `first`, which replays no longer need (W40).
@@ -319,9 +319,9 @@ package struct WorkflowCore: Sendable {
     package mutating func skipIterations(of loop: Node, before first: UInt64) {
         for (component, child) in items[Int(loop.index)].children {
             guard case .iteration(let number) = component, number < first else { continue }
-            if !items[Int(child)].visited {
-                items[Int(child)].visited = true
-                items[Int(loop.index)].unvisited -= 1
+            if !items[Int(child)].isVisited {
+                items[Int(child)].isVisited = true
+                items[Int(loop.index)].unvisitedChildCount -= 1
             }
             skip(child)
         }
@@ -345,7 +345,7 @@ package struct WorkflowCore: Sendable {
 
     /// Returns the name of the last recorded operation that the code has visited in a scope.
     private func lastVisited(in parent: Int32) -> String? {
-        items[Int(parent)].children.filter { items[Int($0.value)].visited }
+        items[Int(parent)].children.filter { items[Int($0.value)].isVisited }
             .max { items[Int($0.value)].entry?.sequence ?? 0 < items[Int($1.value)].entry?.sequence ?? 0 }
             .map { "\($0.key)" }
     }
@@ -361,10 +361,10 @@ package struct WorkflowCore: Sendable {
 
     private mutating func insert(_ component: PathComponent, under parent: Int32, visited: Bool) -> Int32 {
         var item = Item(
-            component: component, parent: parent, entry: nil, visited: visited,
+            component: component, parent: parent, entry: nil, isVisited: visited,
             depth: items[Int(parent)].depth + 1, branch: items[Int(parent)].branch)
         let index: Int32
-        if let reused = free.popLast() {
+        if let reused = freeIndices.popLast() {
             index = reused
             item.generation = items[Int(reused)].generation
             items[Int(reused)] = item
@@ -385,22 +385,22 @@ package struct WorkflowCore: Sendable {
                 waitingCalls[Call(partition: sent.partition, number: sent.number)] = nil
             }
             entryCount -= 1
-            if !items[Int(index)].visited, entry.operation.kind.isVisitedByCode { unvisitedEntries -= 1 }
+            if !items[Int(index)].isVisited, entry.operation.kind.isVisitedByCode { unvisitedEntryCount -= 1 }
         }
         branches[index] = nil
         items[Int(index)] = Item(
-            component: .name(""), parent: -1, entry: nil, visited: true, depth: 0,
+            component: .name(""), parent: -1, entry: nil, isVisited: true, depth: 0,
             generation: items[Int(index)].generation &+ 1)
-        free.append(index)
+        freeIndices.append(index)
     }
 
     /// Marks an operation and its descendants as visited. Responses to its pending calls are still recorded,
     /// because a recovery or rewind can resume the code that waits for them.
     mutating func markSubtreeVisited(_ index: Int32) {
         let operation = items[Int(index)].entry?.operation
-        if !items[Int(index)].visited {
-            items[Int(index)].visited = true
-            if operation?.kind.isVisitedByCode ?? false { unvisitedEntries -= 1 }
+        if !items[Int(index)].isVisited {
+            items[Int(index)].isVisited = true
+            if operation?.kind.isVisitedByCode ?? false { unvisitedEntryCount -= 1 }
         }
         skip(index)
     }
@@ -408,18 +408,18 @@ package struct WorkflowCore: Sendable {
     /// Marks all entries in a scope as visited.
     mutating func skip(_ index: Int32) {
         for child in items[Int(index)].children.values { markSubtreeVisited(child) }
-        items[Int(index)].unvisited = 0
+        items[Int(index)].unvisitedChildCount = 0
     }
 
     /// Infers the kind of a scope that has no entry of its own.
-    func holder(_ index: Int32) -> OperationKind {
+    func inferScopeKind(_ index: Int32) -> OperationKind {
         if case .iteration? = items[Int(index)].children.keys.first { .loop } else { .join }
     }
 
     private func unvisitedNames(under index: Int32) -> [String] {
         items[Int(index)].children.values
-            .filter { !items[Int($0)].visited }
-            .sorted { first(under: $0) < first(under: $1) }
+            .filter { !items[Int($0)].isVisited }
+            .sorted { firstSequence(under: $0) < firstSequence(under: $1) }
             .prefix(5)
             .map { child in
                 let kind = items[Int(child)].entry.map { "\($0.operation.kind) " } ?? ""
@@ -428,8 +428,8 @@ package struct WorkflowCore: Sendable {
     }
 
     /// Returns the smallest sequence number in a subtree, which orders it by when the code first reached it.
-    func first(under index: Int32) -> UInt64 {
-        items[Int(index)].children.values.map { first(under: $0) }
+    func firstSequence(under index: Int32) -> UInt64 {
+        items[Int(index)].children.values.map { firstSequence(under: $0) }
             .min(by: <).map { min($0, items[Int(index)].entry?.sequence ?? .max) }
             ?? items[Int(index)].entry?.sequence ?? .max
     }

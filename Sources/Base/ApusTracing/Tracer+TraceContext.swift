@@ -5,14 +5,14 @@ import Tracing
 extension Tracer {
     func context(of trace: TraceContext?) -> ServiceContext {
         var context = ServiceContext.topLevel
-        if let trace { extract(TraceHeaders(trace), into: &context, using: TraceHeaders.Access()) }
+        if let trace { extract(TraceHeaders(trace), into: &context, using: TraceHeaders.Accessor()) }
         return context
     }
 
     /// Returns the W3C trace context, or `nil` if the tracer does not propagate that format.
     func trace(of context: ServiceContext) -> TraceContext? {
         var headers = TraceHeaders()
-        inject(context, into: &headers, using: TraceHeaders.Access())
+        inject(context, into: &headers, using: TraceHeaders.Accessor())
         return headers.parent.flatMap { TraceContext(traceparent: $0, tracestate: headers.state) }
     }
 }
@@ -23,7 +23,7 @@ private struct TraceHeaders {
 
     init(_ trace: TraceContext? = nil) { (parent, state) = (trace?.traceparent, trace?.tracestate) }
 
-    struct Access: Injector, Extractor {
+    struct Accessor: Injector, Extractor {
         func inject(_ value: String, forKey key: String, into headers: inout TraceHeaders) {
             if key == "traceparent" { headers.parent = value }
             if key == "tracestate" { headers.state = value }

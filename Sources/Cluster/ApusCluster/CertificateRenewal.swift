@@ -46,8 +46,8 @@ actor CertificateRenewal {
     }
 
     private func obtainAuthority() async throws {
-        while !directory.admits, let me = directory.membership?.record.node {
-            if let map = maps.map, map.formatVersion >= .v4, map.voters.holds(me) {
+        while !directory.canAdmitNodes, let me = directory.membership?.record.node {
+            if let map = maps.map, map.formatVersion >= .v4, map.voters.includes(me) {
                 for node in map.nodes where node.isUp && node.id != me {
                     await send(ClusterFrames.authority, [], to: node.id)
                 }
@@ -56,11 +56,11 @@ actor CertificateRenewal {
         }
     }
 
-    func receivedAuthority(_ frame: Frame, from node: NodeID) async {
+    func receiveAuthority(_ frame: Frame, from node: NodeID) async {
         guard task != nil else { return }
         if frame.kind == ClusterFrames.authority {
-            guard maps.map?.voters.holds(node) == true, let own = directory.exportedAuthority else { return }
-            return await send(ClusterFrames.authorityAnswer, [own.key, own.certificate], to: node)
+            guard maps.map?.voters.includes(node) == true, let own = directory.exportedAuthority else { return }
+            return await send(ClusterFrames.authorityResponse, [own.key, own.certificate], to: node)
         }
         do {
             let parts = try RenewalFrame.decode(frame.payload, count: 2)
@@ -69,14 +69,14 @@ actor CertificateRenewal {
     }
 
     private func requestRenewalIfDue() async throws {
-        guard let credentials = directory.membership?.credentials, let warning = credentials.warning(at: now)
+        guard let credentials = directory.membership?.credentials, let warning = credentials.expiryWarning(at: now)
         else { return }
         if nextKey != nil { logger.warning("\(warning)") }
         let key = try nextKey ?? PrivateKey()
         nextKey = key
         let (request, me) = (try CertificateRequest(for: key), credentials.identity.node)
         if let issued = try directory.renewCertificate(of: me, request, at: now) {
-            return try await take(issued.certificate, issued.authority)
+            return try await install(issued.certificate, issued.authority)
         }
         // The map does not record which member holds the authority's key, so send the request to all of them.
         for node in maps.map?.nodes ?? [] where node.isUp && node.id != me {
@@ -88,21 +88,21 @@ actor CertificateRenewal {
         }
     }
 
-    func received(_ frame: Frame, from node: NodeID) async {
+    func receive(_ frame: Frame, from node: NodeID) async {
         do {
             guard task != nil, maps.map?[node] != nil else { return }
             let isRequest = frame.kind == ClusterFrames.renewal
             let parts = try RenewalFrame.decode(frame.payload, count: isRequest ? 1 : 2)
             guard isRequest else {
-                return try await take(Certificate(der: parts[0]), Certificate(der: parts[1]))
+                return try await install(Certificate(der: parts[0]), Certificate(der: parts[1]))
             }
             let request = CertificateRequest(der: parts[0])
             guard let issued = try directory.renewCertificate(of: node, request, at: now) else { return }
-            await send(ClusterFrames.renewalAnswer, [issued.certificate.der, issued.authority.der], to: node)
+            await send(ClusterFrames.renewalResponse, [issued.certificate.der, issued.authority.der], to: node)
         } catch { logger.error("certificate renewal with node \(node.rawValue) failed: \(error)") }
     }
 
-    private func take(_ certificate: Certificate, _ authority: Certificate) async throws {
+    private func install(_ certificate: Certificate, _ authority: Certificate) async throws {
         guard let key = nextKey, let old = directory.membership?.credentials else { return }
         let new = try old.renewed(key: key, certificate: certificate, authority: authority, at: now)
         try directory.replace(new)

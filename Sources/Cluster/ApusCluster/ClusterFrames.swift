@@ -10,17 +10,17 @@ enum ClusterFrames {
     static let formatStatus = FrameKind(rawValue: 21)
     static let replication = FrameKind(rawValue: 24)
     static let release = FrameKind(rawValue: 28)
-    static let releaseAnswer = FrameKind(rawValue: 29)
+    static let releaseResponse = FrameKind(rawValue: 29)
     static let call = FrameKind(rawValue: 32)
-    static let answer = FrameKind(rawValue: 33)
+    static let callResponse = FrameKind(rawValue: 33)
     static let messages = FrameKind(rawValue: 34)
-    static let messagesAnswer = FrameKind(rawValue: 35)
+    static let messagesResponse = FrameKind(rawValue: 35)
     static let snapshot = FrameKind(rawValue: 40)
-    static let snapshotAnswer = FrameKind(rawValue: 41)
+    static let snapshotResponse = FrameKind(rawValue: 41)
     static let renewal = FrameKind(rawValue: 42)
-    static let renewalAnswer = FrameKind(rawValue: 43)
+    static let renewalResponse = FrameKind(rawValue: 43)
     static let authority = FrameKind(rawValue: 48)
-    static let authorityAnswer = FrameKind(rawValue: 49)
+    static let authorityResponse = FrameKind(rawValue: 49)
 
     static let entries: [FrameCatalog.Entry] = [
         FrameCatalog.Entry(controlRequest, "control.request", on: [.control]),
@@ -31,16 +31,16 @@ enum ClusterFrames {
         FrameCatalog.Entry(formatStatus, "format.status", on: [.control], since: 2),
         FrameCatalog.Entry(replication, "replication", on: [.data], mayBeLarge: true),
         FrameCatalog.Entry(release, "release", on: [.data]),
-        FrameCatalog.Entry(releaseAnswer, "release.answer", on: [.data]),
+        FrameCatalog.Entry(releaseResponse, "release.answer", on: [.data]),
         FrameCatalog.Entry(call, "call", on: [.data]),
-        FrameCatalog.Entry(answer, "call.answer", on: [.data]),
+        FrameCatalog.Entry(callResponse, "call.answer", on: [.data]),
         FrameCatalog.Entry(messages, "messages", on: [.data]),
-        FrameCatalog.Entry(messagesAnswer, "messages.answer", on: [.data]),
+        FrameCatalog.Entry(messagesResponse, "messages.answer", on: [.data]),
         FrameCatalog.Entry(snapshot, "snapshot", on: [.bulk]),
-        FrameCatalog.Entry(snapshotAnswer, "snapshot.answer", on: [.bulk]),
+        FrameCatalog.Entry(snapshotResponse, "snapshot.answer", on: [.bulk]),
         FrameCatalog.Entry(renewal, "renewal", on: [.bulk]),
-        FrameCatalog.Entry(renewalAnswer, "renewal.answer", on: [.bulk]),
+        FrameCatalog.Entry(renewalResponse, "renewal.answer", on: [.bulk]),
         FrameCatalog.Entry(authority, "authority", on: [.bulk]),
-        FrameCatalog.Entry(authorityAnswer, "authority.answer", on: [.bulk]),
+        FrameCatalog.Entry(authorityResponse, "authority.answer", on: [.bulk]),
     ]
 }

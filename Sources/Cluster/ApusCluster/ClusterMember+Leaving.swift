@@ -18,11 +18,11 @@ extension ClusterMember {
     ///   down.
     /// - Returns: The number of partitions that this process still owns.
     package func handOff(within limit: Duration) async -> Int {
-        guard let instance = await control.leave() else { return 0 }
+        guard let instance = await control.beginLeaving() else { return 0 }
         var owned = 0
         var seen: (version: MapVersion, at: ContinuousClock.Instant)?
         var deadline = ContinuousClock.now + limit
-        let longest = limit + ControlDriver.tick * ControlClient.gracePeriodTicksMax
+        let longest = limit + ControlDriver.tickInterval * ControlClient.gracePeriodTicksMax
         await wait(longest) { [control] map in
             owned = map.partitions.count { $0.owner == instance }
             if seen?.version != map.version { seen = (map.version, .now) }

@@ -13,9 +13,9 @@ import Synchronization
 package struct MemberConfiguration: Sendable {
     package var credentials: NodeCredentials
     /// The numeric address on which the mesh listens. Port 0 lets the system choose a port.
-    package var listen: MeshAddress
+    package var listenAddress: MeshAddress
     /// The numeric source address of outgoing connections, or nil to let the system choose.
-    package var dialFrom: String?
+    package var sourceAddress: String?
     /// The profile that this node advertises. An empty mesh address defaults to the listen address.
     package var profile: NodeProfile
     /// The members to contact until the map supplies their addresses. Empty on the node that bootstraps the
@@ -27,10 +27,10 @@ package struct MemberConfiguration: Sendable {
     package var controller: Controller.Settings? = Controller.Settings()
     /// The limits on concurrent partition moves. They are high because most partitions are small and catch up
     /// from the log.
-    package var moves = {
+    package var moveLimits = {
         var limits = Planner.Limits()
-        limits.copiesMax = 256
-        limits.copiesPerNodeMax = 64
+        limits.transfersMax = 256
+        limits.transfersPerNodeMax = 64
         limits.promotionsMax = 64
         return limits
     }()
@@ -44,7 +44,7 @@ package struct MemberConfiguration: Sendable {
     package var mesh = MeshSettings()
     /// The settings of the failure detector.
     package var gossip = SwimSettings()
-    package var service = ClusterService.Limits()
+    package var serviceLimits = ClusterService.Limits()
     /// How long `ClusterMember.stop` waits for work in progress.
     package var stopTimeout: Duration = .seconds(10)
     /// The replication rules to enforce. Only tests disable any.
@@ -55,7 +55,7 @@ package struct MemberConfiguration: Sendable {
         consensusDirectory: String
     ) {
         self.credentials = credentials
-        self.listen = listen
+        self.listenAddress = listen
         self.profile = profile
         self.peers = peers
         self.consensusDirectory = consensusDirectory
@@ -63,7 +63,7 @@ package struct MemberConfiguration: Sendable {
 }
 
 extension MemberConfiguration {
-    fileprivate func transport(
+    fileprivate func makeTransport(
         for identity: StoreIdentity, using generator: inout SystemRandomNumberGenerator
     ) throws -> MeshConfiguration {
         var transport = MeshConfiguration(
@@ -74,13 +74,13 @@ extension MemberConfiguration {
             security: .mutualTLS(credentials), catalog: try FrameCatalog(ClusterFrames.entries),
             seed: generator.next())
         transport.settings = mesh
-        transport.dialFrom = dialFrom
+        transport.sourceAddress = sourceAddress
         return transport
     }
 
     /// Limits each partition's send window so that the windows of all partitions fit into a peer's send
     /// queue. A frame that the mesh drops is only retransmitted after a timeout.
-    fileprivate func replication(for ring: HashRing) -> ReplicationSettings {
+    fileprivate func replicationSettings(for ring: HashRing) -> ReplicationSettings {
         let share = max(64 << 10, mesh.dataQueue.bytesMax * 3 / 4 / ring.partitionCount)
         var settings = replication
         settings.windowBytesMax = min(settings.windowBytesMax, share)
@@ -171,14 +171,14 @@ package final class ClusterMember: Sendable {
         let identity = store.identity
         var generator = SystemRandomNumberGenerator()
         let router = MeshEventRouter(logger)
-        let mesh = try configuration.transport(for: identity, using: &generator)
+        let mesh = try configuration.makeTransport(for: identity, using: &generator)
         let transport = try MeshTransport(mesh, on: EventLoop(name: "apus-mesh")) { _, event in
             router.handle(event)
         }
         do {
-            let address = try await transport.listen(configuration.listen)
+            let address = try await transport.listen(configuration.listenAddress)
             // Stop the replicas first, so that nothing is acknowledged after a failure.
-            let failure = FirstFailure { failure in
+            let failure = FirstFailureReporter { failure in
                 router.stopReplicas()
                 onFailure(failure)
             }
@@ -186,32 +186,32 @@ package final class ClusterMember: Sendable {
                 logger.critical("stopping this node: \(reason)")
                 failure.notify(reason)
             }
-            let control = try Self.control(
+            let control = try Self.makeControlDriver(
                 configuration, identity: identity, address: address,
                 seed: generator.next(upperBound: 1 << 32),
                 store: store, transport: transport, router: router, logger: logger, failure: failure
             )
             let replicas = ReplicaLoop(
-                store, control: control, settings: configuration.replication(for: identity.ring),
+                store, control: control, settings: configuration.replicationSettings(for: identity.ring),
                 rules: configuration.rules, logger: logger, onFailure: { failure.notify($0) })
             let driver = try ReplicationDriver(replicas, maps: control.maps, formats: configuration.formats)
             let carrier = MeshCarrier(
                 transport, maps: control.maps, me: identity.node, seed: generator.next(upperBound: 1 << 32),
                 logger: logger)
             let host = makeHost(driver, carrier)
-            await carrier.begin(host)
+            await carrier.setHost(host)
             let exchange = PeerExchange(
                 transport, host: host.actors, seed: generator.next(upperBound: 1 << 32), logger: logger)
             let service = ClusterService(
                 host: host.actors, me: identity.node, ring: identity.ring, maps: control.maps,
-                exchange: exchange, limits: configuration.service, logger: logger)
+                exchange: exchange, limits: configuration.serviceLimits, logger: logger)
             host.setRouter(service)
             let gossip = GossipDriver(
                 transport, settings: configuration.gossip, seed: generator.next(), logger: logger)
             await control.connect(to: gossip)
             router.connect(control, replicas, service, carrier, gossip, host)
-            await transport.schedule(after: ClusterService.tick, every: ClusterService.tick) { _ in
-                router.ticked()
+            await transport.schedule(after: ClusterService.tickInterval, every: ClusterService.tickInterval) { _ in
+                router.handleTick()
             }
             let formats = FormatDriver(
                 control, store: store, automatic: configuration.automaticFormatVersion, logger: logger)
@@ -229,10 +229,10 @@ package final class ClusterMember: Sendable {
         }
     }
 
-    private static func control(
+    private static func makeControlDriver(
         _ configuration: MemberConfiguration, identity: StoreIdentity, address: MeshAddress, seed: UInt64,
         store: PartitionStore, transport: MeshTransport, router: MeshEventRouter, logger: Logger,
-        failure: FirstFailure
+        failure: FirstFailureReporter
     ) throws -> ControlDriver {
         let replica = ReplicaID(node: identity.node, store: identity.store)
         let (consensus, state) = try ConsensusStore.open(
@@ -243,13 +243,13 @@ package final class ClusterMember: Sendable {
             replica: replica,
             registration: Registration(
                 cluster: identity.cluster, node: identity.node, store: identity.store,
-                lastIncarnation: identity.incarnation, profile: profile, formats: .ofThisProgram),
+                lastIncarnation: identity.incarnation, profile: profile, formats: .newestSupported),
             state: state, peers: configuration.peers,
             controller: configuration.controller.map {
-                Controller(me: replica, settings: $0, planner: Planner(limits: configuration.moves))
+                Controller(me: replica, settings: $0, planner: Planner(limits: configuration.moveLimits))
             }, seed: seed,
             logger: logger, persistIncarnation: { try store.recordIncarnation($0.incarnation) },
-            onRegistered: { router.registered($0, $1) },
+            onRegistered: { router.didRegister($0, $1) },
             onMap: { map in
                 // Record the format version in the store. The store's version lags if the node joined during
                 // an upgrade or restarted with a previous disk.
@@ -266,7 +266,7 @@ package final class ClusterMember: Sendable {
     /// Returns the routing changes after `version`, waiting up to `limit` for a change. Returns the full
     /// routing map if `version` is nil, and nil if this node has no map yet.
     package func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? {
-        await control.maps.routes(after: version, within: limit, sourceNode: service.me)
+        await control.maps.routes(after: version, within: limit, sourceNode: service.localNode)
     }
 
     /// Renews the certificates in `directory` when they are due, until the member stops.
@@ -281,12 +281,12 @@ package final class ClusterMember: Sendable {
     /// Stops gracefully: completes the requests in progress within the stop timeout, announces the shutdown,
     /// and closes the mesh.
     package func stop() async {
-        _ = await control.leave()
-        let isStopped = await host.stopped(within: stopTimeout)
+        _ = await control.beginLeaving()
+        let isStopped = await host.tryStop(within: stopTimeout)
         if !isStopped { host.abandon() }
         await announceShutdown()
         await gossip.stop(announcingShutdown: true)
-        await leave()
+        await stopDrivers()
         if !isStopped { try? store.close() }
     }
 
@@ -295,11 +295,11 @@ package final class ClusterMember: Sendable {
         router.disconnect()
         await gossip.stop(announcingShutdown: false)
         host.abandon()
-        await leave()
+        await stopDrivers()
         try? store.close()
     }
 
-    private func leave() async {
+    private func stopDrivers() async {
         await router.renewal?.stop()
         await formats.stop()
         service.stop()
@@ -314,7 +314,7 @@ package final class ClusterMember: Sendable {
 
 extension PartitionHost {
     /// Stops the host, and returns whether it finished within `limit` plus `stopDelay`.
-    fileprivate func stopped(within limit: Duration) async -> Bool {
+    fileprivate func tryStop(within limit: Duration) async -> Bool {
         await withCheckedContinuation { continuation in
             let once = OneShotContinuation(continuation)
             Task {
@@ -338,7 +338,7 @@ private final class OneShotContinuation: Sendable {
 }
 
 /// Reports only the first of several failures.
-final class FirstFailure: Sendable {
+final class FirstFailureReporter: Sendable {
     private let pendingHandler: Mutex<(@Sendable (MemberFailure) -> Void)?>
     init(_ notify: @escaping @Sendable (MemberFailure) -> Void) { pendingHandler = Mutex(notify) }
     func notify(_ failure: MemberFailure) { pendingHandler.withLock { $0.take() }?(failure) }

@@ -19,9 +19,9 @@ extension ClusterService {
             return Double(map.partitions.count { matches($0, map) })
         }
         let atRisk = count { $0.inSync.count(where: $1.isLive) < $1.settings.replicationFactor }
-        let owned = count { partition, _ in partition.owner?.node == me }
+        let owned = count { partition, _ in partition.owner?.node == localNode }
         let unowned = count { partition, _ in partition.owner == nil }
-        let failovers = LatencyMetric.failovers.metrics(maps.failovers.withLock { $0 })
+        let failovers = LatencyMetric.failovers.metrics(maps.failoverDurations.withLock { $0 })
         return await local.metrics() + failovers + [
             NodeMetric(
                 "apus_cluster_majority_reachable", .gauge,
@@ -62,10 +62,10 @@ extension ClusterService {
     private func ownership() throws(ActorError) -> [Ownership] {
         var all: [Ownership] = []
         for partition in maps.map?.partitions ?? [] {
-            guard let owner = partition.owner?.node else { throw .unserved }
+            guard let owner = partition.owner?.node else { throw .ownerUnavailable }
             all.append(Ownership(epoch: partition.epoch, owner: owner))
         }
-        guard !all.isEmpty else { throw .unserved }
+        guard !all.isEmpty else { throw .ownerUnavailable }
         return all
     }
 
@@ -79,7 +79,7 @@ extension ClusterService {
         }
         defer { timer.cancel() }
         var id: UInt64?
-        if node == me {
+        if node == localNode {
             Task { [local] in
                 do throws(ActorError) {
                     let page = try await local.document(for: body)
@@ -94,14 +94,14 @@ extension ClusterService {
         var iterator = outcomes.makeAsyncIterator()
         let outcome = await iterator.next(isolation: #isolation)
         if outcome == nil, let id { await exchange.abandon(id) }
-        guard case .answered(let result)? = outcome else { throw .unserved }
+        guard case .answered(let result)? = outcome else { throw .ownerUnavailable }
         guard case .document(let document) = try result.get() else { throw .internalError }
         return document
     }
 }
 
 extension ClusterService: ActorSearching {
-    package var attributeSchemas: [String: AttributeSchema] { (try? local.searching.attributeSchemas) ?? [:] }
+    package var attributeSchemas: [String: AttributeSchema] { (try? local.searchIndex.attributeSchemas) ?? [:] }
 
     /// Queries all owners concurrently. Like `list`, it fails instead of omitting a partition.
     package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
@@ -143,7 +143,7 @@ extension ActorService {
     func document(for body: PeerCall.Body) async throws(ActorError) -> Payload {
         switch body {
         case .list(let kind, let after, let limit): try await list(kind: kind, after: after, limit: limit)
-        case .search(let search): Payload(try await searching.search(search).encoded())
+        case .search(let search): Payload(try await searchIndex.search(search).encoded())
         default: throw .internalError
         }
     }

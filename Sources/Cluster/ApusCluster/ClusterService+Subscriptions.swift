@@ -6,7 +6,7 @@ import Synchronization
 
 /// An event subscription and the owner to which it is currently attached.
 final class RoutedSubscription: Sendable {
-    enum Place {
+    enum Attachment {
         /// Detached, and waiting for the partition to have an owner.
         case unattached
         case attaching
@@ -20,7 +20,7 @@ final class RoutedSubscription: Sendable {
     let event: String
     let actor: ActorAddress
     let deliver: @Sendable (EventDelivery) -> Void
-    let place = Mutex(Place.unattached)
+    let attachment = Mutex(Attachment.unattached)
     /// The position from which the next owner resumes, and whether the current owner is too old to support
     /// positions.
     private let progress: Mutex<(start: EventStart, isNameOnly: Bool)>
@@ -36,11 +36,11 @@ final class RoutedSubscription: Sendable {
         self.deliver = deliver
     }
 
-    var hasEnded: Bool { if case .over = place.withLock({ $0 }) { true } else { false } }
+    var hasEnded: Bool { if case .over = attachment.withLock({ $0 }) { true } else { false } }
 
     /// Claims the exclusive right to attach the subscription. Returns false unless it is detached.
     func beginAttaching() -> Bool {
-        place.withLock { place in
+        attachment.withLock { place in
             guard case .unattached = place else { return false }
             place = .attaching
             return true
@@ -49,8 +49,8 @@ final class RoutedSubscription: Sendable {
 
     /// Records the attachment. Returns false if the subscription has ended, in which case the caller must
     /// detach it.
-    func recordAttachment(_ new: Place) -> Bool {
-        place.withLock { place in
+    func recordAttachment(_ new: Attachment) -> Bool {
+        attachment.withLock { place in
             if case .over = place { return false }
             place = new
             return true
@@ -79,8 +79,8 @@ final class RoutedSubscription: Sendable {
     }
 
     /// Marks the subscription as detached. Returns false if it has ended and must not be reattached.
-    func detached() -> Bool {
-        place.withLock { place in
+    func markDetached() -> Bool {
+        attachment.withLock { place in
             if case .over = place { return false }
             place = .unattached
             return true
@@ -97,7 +97,7 @@ extension ClusterService {
         deliver: @escaping @Sendable (EventDelivery) -> Void
     ) throws(ActorError) -> SubscriptionID {
         // All nodes have the same kinds, so the local host can validate the subscription immediately.
-        if event != ClientWire.changes {
+        if event != ClientWire.changesEvent {
             let probe = try local.subscribe(to: event, of: actor) { _ in }
             local.unsubscribe(probe)
         } else if !kinds.contains(actor.kind.name) {
@@ -112,14 +112,14 @@ extension ClusterService {
 
     package func unsubscribe(_ id: SubscriptionID) {
         guard let subscription = subscriptions.withLock({ $0.removeValue(forKey: id) }) else { return }
-        let place = subscription.place.withLock { place in
+        let place = subscription.attachment.withLock { place in
             defer { place = .over }
             return place
         }
         detach(place)
     }
 
-    private func detach(_ place: RoutedSubscription.Place) {
+    private func detach(_ place: RoutedSubscription.Attachment) {
         switch place {
         case .host(let id): local.unsubscribe(id)
         case .peer(let id): loop.post { [exchange] in exchange.assumeIsolated { $0.unsubscribe(id) } }
@@ -128,7 +128,7 @@ extension ClusterService {
     }
 
     func retrySubscriptions() {
-        let waiting = detached.withLock { detached in
+        let waiting = detachedSubscriptions.withLock { detached in
             defer { detached = [] }
             return detached
         }
@@ -137,18 +137,18 @@ extension ClusterService {
 
     /// Queues the subscription to be reattached at the next map change or tick.
     private func detach(_ subscription: RoutedSubscription) {
-        guard subscription.detached() else { return }
+        guard subscription.markDetached() else { return }
         subscription.resetFallback()
-        detached.withLock { $0.append(subscription) }
+        detachedSubscriptions.withLock { $0.append(subscription) }
     }
 
     /// Attaches the subscription to the current owner. Must be called on the mesh event loop.
     private func attach(_ subscription: RoutedSubscription) {
         guard subscription.beginAttaching() else { return }
-        var place: RoutedSubscription.Place?
+        var place: RoutedSubscription.Attachment?
         switch owner(of: subscription.actor) {
         case .unowned: break
-        case .here: place = attachHere(subscription)
+        case .here: place = attachLocally(subscription)
         case .node(let node):
             let start = subscription.start
             place = exchange.assumeIsolated { exchange in
@@ -164,9 +164,9 @@ extension ClusterService {
         if !subscription.recordAttachment(place) { detach(place) }
     }
 
-    private func attachHere(_ subscription: RoutedSubscription) -> RoutedSubscription.Place? {
+    private func attachLocally(_ subscription: RoutedSubscription) -> RoutedSubscription.Attachment? {
         let id = try? local.subscribe(
-            to: subscription.event, of: subscription.actor, after: subscription.start?.after
+            to: subscription.event, of: subscription.actor, after: subscription.start?.lastPosition
         ) { [weak self, loop] delivery in
             guard let ending = delivery.ending else { return subscription.notify(delivery) }
             // Post to the loop so that this runs after the pending call of `recordAttachment`.
@@ -177,13 +177,13 @@ extension ClusterService {
 
     /// Reattaches or fails a subscription that the owner has ended. Must be called on the mesh event loop.
     private func handleEnding(_ subscription: RoutedSubscription, _ error: ActorError) {
-        if case .host(let id) = subscription.place.withLock({ $0 }) { local.unsubscribe(id) }
-        if error.isElsewhere || error.isMoved || error == .overloaded {
+        if case .host(let id) = subscription.attachment.withLock({ $0 }) { local.unsubscribe(id) }
+        if error.isOwnedElsewhere || error.isMoved || error == .overloaded {
             return detach(subscription)
         }
         if error.isUnknownEvent, subscription.fallBackToName() {
             // The owner may run an older release, which accepts only an event name.
-            guard subscription.detached() else { return }
+            guard subscription.markDetached() else { return }
             return attach(subscription)
         }
         guard subscriptions.withLock({ $0[subscription.id] }) != nil else { return }

@@ -21,25 +21,25 @@ package final class ClusterService: ActorService {
     }
 
     /// The retry interval of waiting requests. They are also retried after each map change.
-    static let tick = Duration.milliseconds(50)
+    static let tickInterval = Duration.milliseconds(50)
     private static let stripeCount = 16
 
     private let host: any ActorService
-    let me: NodeID
+    let localNode: NodeID
     private let ring: HashRing
     let maps: MapCache
     let loop: EventLoop
     let exchange: PeerExchange
     let limits: Limits
     private let logger: Logger
-    private let nextNumber = Atomic<UInt64>(1)
+    private let nextID = Atomic<UInt64>(1)
     /// The routers, striped by partition to reduce lock contention.
     private let routers: [LockedRouter]
     /// The number of requests that wait for an owner, across all routers.
     private let waitingCount = Atomic<Int>(0)
     let subscriptions = Mutex<[SubscriptionID: RoutedSubscription]>([:])
     /// The subscriptions that wait to be reattached.
-    let detached = Mutex<[RoutedSubscription]>([])
+    let detachedSubscriptions = Mutex<[RoutedSubscription]>([])
     private let isStopped = Atomic<Bool>(false)
 
     init(
@@ -47,7 +47,7 @@ package final class ClusterService: ActorService {
         limits: Limits = Limits(), logger: Logger
     ) {
         self.host = host
-        self.me = me
+        self.localNode = me
         self.ring = ring
         self.maps = maps
         self.exchange = exchange
@@ -59,7 +59,7 @@ package final class ClusterService: ActorService {
 
     package var kinds: [String] { host.kinds }
     package var healthProblem: ActorError? {
-        host.healthProblem ?? (maps.isCutOff.load(ordering: .relaxed) ? .cutOff : nil)
+        host.healthProblem ?? (maps.isIsolated.load(ordering: .relaxed) ? .cutOff : nil)
     }
     var local: any ActorService { host }
 
@@ -72,10 +72,10 @@ package final class ClusterService: ActorService {
 
     func owner(of actor: ActorAddress) -> Owner {
         guard let owner = maps.owner(of: ring.partition(of: actor)) else { return .unowned }
-        return owner == me ? .here : .node(owner)
+        return owner == localNode ? .here : .node(owner)
     }
 
-    func allocateID() -> UInt64 { nextNumber.add(1, ordering: .relaxed).oldValue }
+    func allocateID() -> UInt64 { nextID.add(1, ordering: .relaxed).oldValue }
 
     // MARK: Requests
 
@@ -103,8 +103,8 @@ package final class ClusterService: ActorService {
     private func redirection(of request: ActorRequest) -> ActorError? {
         guard let epoch = request.assumedEpoch else { return nil }
         let partition = ring.partition(of: request.target)
-        guard maps.owner(of: partition) != me else { return nil }
-        return maps.routeIndex.withLock { $0.index.redirection(of: partition, from: epoch, at: me) }
+        guard maps.owner(of: partition) != localNode else { return nil }
+        return maps.routeIndex.withLock { $0.index.redirection(of: partition, from: epoch, at: localNode) }
             .map { ActorError.redirect(to: $0.entry, at: $0.address) }
     }
 
@@ -136,7 +136,7 @@ package final class ClusterService: ActorService {
         let effects = routers[stripe].router.withLock { router in
             var effects: [Router.Effect] = []
             let before = router.waitingCount
-            router.waitingElsewhere = waitingCount.load(ordering: .relaxed) - before
+            router.otherWaitingCount = waitingCount.load(ordering: .relaxed) - before
             event(&router, &effects)
             if router.waitingCount != before {
                 waitingCount.add(router.waitingCount - before, ordering: .relaxed)
@@ -148,9 +148,9 @@ package final class ClusterService: ActorService {
             case .reply(let reply, let result): reply(result)
             case .submit(let attempt, let request):
                 let token = host.submit(request) { [self, stream = request.stream] in
-                    ended(attempt, .answered($0), stream, stripe)
+                    finishAttempt(attempt, .answered($0), stream, stripe)
                 }
-                updateRouter(stripe) { $0.started(attempt, as: .host(token), &$1) }
+                updateRouter(stripe) { $0.attemptStarted(attempt, as: .host(token), &$1) }
             case .forward(let attempt, let request, let node):
                 loop.post { [self] in forward(attempt, request, to: node, stripe) }
             case .abandon(.host(let token)): host.abandon(token)
@@ -163,29 +163,29 @@ package final class ClusterService: ActorService {
     /// Sends a request to another node. Must be called on the mesh event loop.
     private func forward(_ attempt: CallAttempt, _ request: ActorRequest, to node: NodeID, _ stripe: Int) {
         guard !isStopped.load(ordering: .relaxed) else {
-            return ended(attempt, .notSent, request.stream, stripe)
+            return finishAttempt(attempt, .notSent, request.stream, stripe)
         }
         let version = maps.formatVersion
         let definition = request.operation.definition
-        let needed = max(definition.since, definition.reply == .streamed ? .v3 : .v1)
+        let needed = max(definition.firstVersion, definition.reply == .streamed ? .v3 : .v1)
         if version < needed {
             let feature = definition.reply == .streamed ? "a streamed reply" : "this operation"
             let error = ActorError.upgradePending(feature, needs: needed)
-            return ended(attempt, .answered(.failure(error)), nil, stripe)
+            return finishAttempt(attempt, .answered(.failure(error)), nil, stripe)
         }
         let id = exchange.assumeIsolated { exchange in
-            exchange.call(.request(request.readable(at: version)), at: node) { [self] outcome in
-                ended(attempt, outcome.explained(for: request, at: version), request.stream, stripe)
+            exchange.call(.request(request.downgraded(to: version)), at: node) { [self] outcome in
+                finishAttempt(attempt, outcome.mappingUpgradeErrors(for: request, at: version), request.stream, stripe)
             }
         }
-        if let id { updateRouter(stripe) { $0.started(attempt, as: .peer(id), &$1) } }
+        if let id { updateRouter(stripe) { $0.attemptStarted(attempt, as: .peer(id), &$1) } }
     }
 
-    private func ended(
+    private func finishAttempt(
         _ attempt: CallAttempt, _ outcome: CallOutcome, _ stream: (any ReplyStream)?, _ stripe: Int
     ) {
         let progress = stream?.progress ?? .none
-        updateRouter(stripe) { $0.ended(attempt, outcome, progress: progress, now: EventLoop.now, &$1) }
+        updateRouter(stripe) { $0.attemptEnded(attempt, outcome, progress: progress, now: EventLoop.now, &$1) }
     }
 }
 

@@ -8,7 +8,7 @@ extension ControlDriver {
     /// Signals in subsequent heartbeats that this process wants to give up its partitions.
     ///
     /// - Returns: The process's incarnation, or nil if it is not registered.
-    func leave() -> NodeIncarnation? {
+    func beginLeaving() -> NodeIncarnation? {
         isLeaving = true
         client.condition.isLeaving = true
         return client.instance
@@ -35,10 +35,10 @@ extension ControlDriver {
     /// - Returns: Whether another live voter exists.
     func stopLeading() -> Bool {
         guard let map = client.map else { return false }
-        let others = map.voters.voters.filter { $0.node != me && map.isLive($0) }
+        let others = map.voters.voters.filter { $0.node != localNode && map.isLive($0) }
         // Prefer a connected voter: an unreachable voter may not have been declared down yet.
-        let successor = others.first { links.contains($0.node) } ?? others.first
-        if isLeader, let successor { handOver(to: successor) }
+        let successor = others.first { connectedNodes.contains($0.node) } ?? others.first
+        if isLeader, let successor { transferLeadership(to: successor) }
         return !others.isEmpty
     }
 

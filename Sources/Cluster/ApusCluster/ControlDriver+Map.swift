@@ -6,14 +6,14 @@ import Logging
 /// Keeps the voter list and the mesh connections up to date with the partition map.
 extension ControlDriver {
     func connect(_ peers: [Peer]) {
-        for peer in peers where peer.node != me { connect(peer.node, [peer.address]) }
+        for peer in peers where peer.node != localNode { connect(peer.node, [peer.address]) }
     }
 
     private func connect(_ node: NodeID, _ addresses: [MeshAddress]) {
         transport.assumeIsolated { $0.connect(node, at: addresses, lanes: Set(MeshLane.allCases)) }
     }
 
-    func follow() {
+    func applyMap() {
         guard let map = client.map else { return }
         // Include the Raft configuration, because the map's voter list lags behind it.
         let members = Set(map.voters.voters + server.raft.configuration.voters).sorted()
@@ -21,27 +21,27 @@ extension ControlDriver {
         // Older maps do not record removed node IDs. A voter can use its count of issued IDs instead,
         // provided that its Raft state is not newer than `map`.
         let isCovered = server.state.map.map { $0.version <= map.version } ?? false
-        let issued = max(map.highestRemovedNode, NodeID(rawValue: isCovered ? server.state.nodesIssued : 0))
-        transport.assumeIsolated { $0.learn(members: map.nodes.map(\.id), issued: issued) }
-        for node in map.nodes where node.id != me { follow(node) }
+        let issued = max(map.highestRemovedNode, NodeID(rawValue: isCovered ? server.state.lastNodeID : 0))
+        transport.assumeIsolated { $0.update(members: map.nodes.map(\.id), issued: issued) }
+        for node in map.nodes where node.id != localNode { updatePeer(node) }
         for node in addresses.keys.sorted() where map[node] == nil {
             addresses[node] = nil
             transport.assumeIsolated { $0.disconnect(node) }
         }
-        failovers.follow(map, isLinked: links.contains, at: EventLoop.now)
+        failovers.applyMap(map, isLinked: connectedNodes.contains, at: EventLoop.now)
         maps.publish(map)
         setup.onMap(map)
     }
 
-    private func follow(_ node: NodeState) {
+    private func updatePeer(_ node: NodeState) {
         // Use the persisted incarnation, not the issued one. The node may have crashed before it stored the
         // issued incarnation, and must still be able to connect.
-        let record = PeerDirectory.Record(store: node.store, incarnation: node.disk.persisted)
-        transport.assumeIsolated { $0.learn(node.id, record) }
+        let record = PeerDirectory.Record(store: node.store, incarnation: node.disk.persistedIncarnation)
+        transport.assumeIsolated { $0.updatePeer(node.id, record) }
         let text = node.profile.meshAddress
         // A replacement node often reuses the lost node's address. Stop dialing that address, because this
         // node would connect to itself.
-        if node.liveness == .down, text == setup.registration.profile.meshAddress, !links.contains(node.id) {
+        if node.liveness == .down, text == setup.registration.profile.meshAddress, !connectedNodes.contains(node.id) {
             addresses[node.id] = nil
             return transport.assumeIsolated { $0.disconnect(node.id) }
         }
@@ -61,24 +61,24 @@ extension ControlDriver {
 
     private var evidence: [NodeID: Evidence] {
         var evidence = server.evidence()
-        for node in nodesRefusingConnections.subtracting(links) { evidence[node]?.refusesConnections = true }
+        for node in nodesRefusingConnections.subtracting(connectedNodes) { evidence[node]?.refusesConnections = true }
         return evidence
     }
 
-    func decide() {
+    func runController() {
         guard let map = server.state.map else { return }
         let decisions = controller?.tick(
             map, group: server.group, isLeader: server.isLeader && client.instance != nil,
-            evidence: server.isLeader ? evidence : [:], unfit: server.isLeader ? server.unfit : [],
-            delaying: server.isLeader ? server.delayingHandover : [])
+            evidence: server.isLeader ? evidence : [:], unfit: server.isLeader ? server.unfitNodes : [],
+            delaying: server.isLeader ? server.nodesDelayingHandover : [])
         for decision in decisions ?? [] {
             setup.logger.info("control plane leader decision: \(decision)")
             switch decision {
             // The outcome can be ignored: the controller repeats a decision until the map reflects it.
             case .propose(let commands): propose(commands) { _ in }
-            case .ask(let owner, let handovers): ask(owner, handovers)
+            case .ask(let owner, let handovers): requestHandovers(owner, handovers)
             case .changeVoters(let change): changeVoters(Raft.Change(change)) { _ in }
-            case .handOver(let voter): handOver(to: voter)
+            case .handOver(let voter): transferLeadership(to: voter)
             case .spare(let nodes):
                 let names = nodes.map { "\($0.rawValue)" }.joined(separator: ", ")
                 setup.logger.error(
@@ -94,30 +94,30 @@ extension ControlDriver {
 
     /// Asks an owner to hand over partitions. If it does not react, the controller reassigns them without its
     /// cooperation.
-    private func ask(_ owner: NodeID, _ handovers: [Handover]) {
-        guard owner == me else {
+    private func requestHandovers(_ owner: NodeID, _ handovers: [Handover]) {
+        guard owner == localNode else {
             _ = send(Frame(ClusterFrames.handover, Handover.encode(handovers)), to: owner)
             return
         }
-        take(client.handle(.handOver(handovers)))
+        perform(client.handle(.handOver(handovers)))
         deliverLocalMessages()
     }
 
-    func receivedHandovers(_ frame: Frame, from peer: MeshPeer) {
-        guard !hasEnded, client.map?.voters.holds(peer.node) == true else { return }
-        do { take(client.handle(.handOver(try Handover.decode(frame.payload)))) } catch {
+    func receiveHandovers(_ frame: Frame, from peer: MeshPeer) {
+        guard !hasEnded, client.map?.voters.includes(peer.node) == true else { return }
+        do { perform(client.handle(.handOver(try Handover.decode(frame.payload)))) } catch {
             setup.logger.error("cannot decode a message from node \(peer.node.rawValue): \(error)")
         }
         deliverLocalMessages()
     }
 
     func delayHandover(_ partition: PartitionID, _ epoch: Epoch, upTo limit: Duration) {
-        take(client.handle(.delayHandover(partition, epoch, ticks: Int(limit / Self.tick))))
+        perform(client.handle(.delayHandover(partition, epoch, ticks: Int(limit / Self.tickInterval))))
     }
 
     func readyToHandOver(_ partition: PartitionID, _ epoch: Epoch) {
         guard !hasEnded else { return }
-        take(client.handle(.readyToHandOver(partition, epoch)))
+        perform(client.handle(.readyToHandOver(partition, epoch)))
         deliverLocalMessages()
     }
 }

@@ -19,11 +19,11 @@ extension ControlDriver {
 
     func reportFailovers() {
         for failover in failovers.takeFailovers(at: EventLoop.now) {
-            let (node, count) = (failover.from.rawValue, failover.partitions.count)
+            let (node, count) = (failover.previousOwner.rawValue, failover.partitions.count)
             let micros = UInt64(clamping: failover.duration.wholeMicroseconds)
-            let detectionMillis = failover.detection.wholeMicroseconds / 1_000
+            let detectionMillis = failover.detectionTime.wholeMicroseconds / 1_000
             let partitions = failover.partitions.sorted().map { "\($0.rawValue)" }.joined(separator: ",")
-            maps.failovers.withLock {
+            maps.failoverDurations.withLock {
                 $0[failover.cause.rawValue, default: LatencyHistogram()].observe(micros: micros)
             }
             setup.logger.warning(

@@ -5,7 +5,7 @@ import Logging
 /// Collects the health and reachability data for this node's heartbeats.
 extension ControlDriver {
     /// Records the health of this process's disk and event loop.
-    func note(_ meter: HealthMeter) {
+    func recordHealth(_ meter: HealthMeter) {
         if client.isStalled != meter.isStalled {
             setup.logger.log(
                 level: meter.isStalled ? .critical : .notice,
@@ -22,21 +22,21 @@ extension ControlDriver {
         client.condition.health = meter.health
         gossip?.assumeIsolated { gossip in
             gossip.health = meter.health
-            gossip.backlog = UInt32(clamping: meter.backlogBytes >> 10)
+            gossip.backlogKiB = UInt32(clamping: meter.backlogBytes >> 10)
         }
     }
 
     /// Whether this node can neither serve nor forward requests for any partition.
-    var isCutOff: Bool {
-        guard client.isCutOff, let map = client.map else { return false }
+    var isIsolated: Bool {
+        guard client.isIsolated, let map = client.map else { return false }
         return !map.partitions.contains { partition in
-            map.isServable(partition) { $0 == me || links.contains($0) }
+            map.isServable(partition) { $0 == localNode || connectedNodes.contains($0) }
         }
     }
 
-    func observe() {
+    func collectObservations() {
         guard client.isHeartbeatDue else { return }
-        client.observe(silences: server.silences, isLinked: links.contains) { [gossip] node, incarnation in
+        client.observe(silences: server.overdueNodes, isLinked: connectedNodes.contains) { [gossip] node, incarnation in
             gossip?.assumeIsolated { $0.isSuspected(node, incarnation) } ?? false
         }
     }

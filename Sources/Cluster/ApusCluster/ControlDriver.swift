@@ -15,10 +15,10 @@ import Synchronization
 /// Effects must be performed in the same order as in the simulator (`Simulation+Processes.swift`).
 package actor ControlDriver: ControlPlane {
     /// The tick interval of the state machines. The election timeout is at least ten ticks.
-    static let tick = Duration.milliseconds(50)
+    static let tickInterval = Duration.milliseconds(50)
     /// The Raft settings. An idle leader sends three heartbeats per minimum election timeout, and sends new
     /// entries immediately.
-    static let consensus: Raft.Settings = {
+    static let raftSettings: Raft.Settings = {
         var settings = Raft.Settings()
         settings.heartbeatTicks = 3
         return settings
@@ -70,11 +70,11 @@ package actor ControlDriver: ControlPlane {
     /// Messages between this node's own client and server, which bypass the mesh.
     private var localMessages: [Packet] = []
     /// The peers to which a send has failed since the last tick.
-    private var unreachable: Set<ControlPeer> = []
+    private var unreachablePeers: Set<ControlPeer> = []
     var addresses: [NodeID: String] = [:]
     weak var gossip: GossipDriver?
     /// The nodes that are currently connected on the control lane.
-    var links: Set<NodeID> = []
+    var connectedNodes: Set<NodeID> = []
     /// Nodes that have refused the last connection to their advertised address.
     private(set) var nodesRefusingConnections: Set<NodeID> = []
     private var timer: MeshTimer?
@@ -92,7 +92,7 @@ package actor ControlDriver: ControlPlane {
         controller = setup.controller
         failovers = FailoverTracker(me: setup.replica.node)
         server = try ControlServer(
-            id: setup.replica, state: setup.state, settings: Self.consensus, seed: setup.seed)
+            id: setup.replica, state: setup.state, settings: Self.raftSettings, seed: setup.seed)
         // Add the voters from the local Raft log, because the saved peers may not include any voter.
         let known = Set(setup.peers.map(\.node) + server.raft.configuration.voters.map(\.node)).sorted()
         let voters = known.isEmpty ? [setup.replica.node] : known
@@ -101,7 +101,7 @@ package actor ControlDriver: ControlPlane {
             seed: setup.seed)
         let back = LoopCallback()
         writer = ConsensusWriter(
-            store, onPersisted: { number in back.call { $0.persisted(number) } },
+            store, onPersisted: { number in back.call { $0.writePersisted(number) } },
             onFailure: { failure in back.call { $0.fail(failure) } })
         back.driver = self
     }
@@ -112,16 +112,16 @@ package actor ControlDriver: ControlPlane {
     package func currentMap() -> ClusterMap? { client.map }
 
     package func timeWithoutMajority() -> Duration? {
-        let silence = Self.tick * client.silentTicks
+        let silence = Self.tickInterval * client.silentTicks
         // Before registration, the map may come from this node's disk and can be of any age.
-        return client.isCutOff || client.instance == nil && silence >= .seconds(2) ? silence : nil
+        return client.isIsolated || client.instance == nil && silence >= .seconds(2) ? silence : nil
     }
 
     /// Connects the failure detector, which supplies suspicions for the heartbeats and gossips this node's
     /// health.
     func connect(to gossip: GossipDriver) { self.gossip = gossip }
 
-    var me: NodeID { setup.replica.node }
+    var localNode: NodeID { setup.replica.node }
     var time: Timestamp { clock.reading().wall }
 
     /// This process's incarnation, or nil until it has registered.
@@ -131,7 +131,7 @@ package actor ControlDriver: ControlPlane {
     func start() {
         connect(setup.peers)
         timer = transport.assumeIsolated { transport in
-            transport.schedule(after: Self.tick, every: Self.tick) { [weak self] _ in
+            transport.schedule(after: Self.tickInterval, every: Self.tickInterval) { [weak self] _ in
                 self?.assumeIsolated { $0.handleTick() }
             }
         }
@@ -177,7 +177,7 @@ package actor ControlDriver: ControlPlane {
         guard !hasEnded else { return then(nil) }
         let token = allocateToken()
         proposals[token] = then
-        take(client.handle(.propose(token: token, commands)))
+        perform(client.handle(.propose(token: token, commands)))
         deliverLocalMessages()
     }
 
@@ -187,12 +187,12 @@ package actor ControlDriver: ControlPlane {
         guard !hasEnded else { return then(false) }
         let token = allocateToken()
         voterChanges[token] = then
-        take(client.handle(.changeVoters(token: token, change)))
+        perform(client.handle(.changeVoters(token: token, change)))
         deliverLocalMessages()
     }
 
-    func handOver(to voter: ReplicaID) {
-        take(server.handle(.handOver(to: voter), time: time))
+    func transferLeadership(to voter: ReplicaID) {
+        perform(server.handle(.handOver(to: voter), time: time))
         deliverLocalMessages()
     }
 
@@ -206,36 +206,36 @@ package actor ControlDriver: ControlPlane {
     private func handleTick() {
         guard !hasEnded else { return }
         // Report the peers to which a send failed, so that the client does not wait for their replies.
-        for peer in unreachable.sorted() { take(client.handle(.gone(peer))) }
-        unreachable.removeAll()
-        observe()
-        take(client.handle(.tick))
-        take(server.handle(.tick, time: time))
+        for peer in unreachablePeers.sorted() { perform(client.handle(.gone(peer))) }
+        unreachablePeers.removeAll()
+        collectObservations()
+        perform(client.handle(.tick))
+        perform(server.handle(.tick, time: time))
         deliverLocalMessages()
-        decide()
-        maps.isCutOff.store(isCutOff, ordering: .relaxed)
-        maps.isConfirmed.store(client.instance != nil && !client.isCutOff, ordering: .relaxed)
+        runController()
+        maps.isIsolated.store(isIsolated, ordering: .relaxed)
+        maps.isConfirmed.store(client.instance != nil && !client.isIsolated, ordering: .relaxed)
         checkReadiness()
         reportFailovers()
     }
 
-    func received(_ frame: Frame, from peer: MeshPeer) {
+    func receive(_ frame: Frame, from peer: MeshPeer) {
         guard !hasEnded else { return replyNotLeader(frame, from: peer) }
         let from = ControlPeer(rawValue: peer.node.rawValue)
         do {
             switch frame.kind {
             case ClusterFrames.controlRequest:
                 let request = try ControlRequest.decode(frame.payload)
-                take(server.handle(.request(request, from: from), time: time))
+                perform(server.handle(.request(request, from: from), time: time))
             case ClusterFrames.controlReply:
-                take(client.handle(.reply(try ControlReply.decode(frame.payload), from: from)))
+                perform(client.handle(.reply(try ControlReply.decode(frame.payload), from: from)))
             default:
                 let message = try Raft.Message.decode(frame.payload)
                 // A Raft member is identified by its disk. Ignore messages from or for another disk (R12).
                 guard message.to == setup.replica, message.from.node == peer.node,
                     message.from.store == peer.store
                 else { break }
-                take(server.handle(.raft(message), time: time))
+                perform(server.handle(.raft(message), time: time))
             }
         } catch {
             setup.logger.error("cannot decode a message from node \(peer.node.rawValue): \(error)")
@@ -244,8 +244,8 @@ package actor ControlDriver: ControlPlane {
     }
 
     /// Called when the control lane to a node connects.
-    func connected(_ node: NodeID) {
-        links.insert(node)
+    func peerConnected(_ node: NodeID) {
+        connectedNodes.insert(node)
         nodesRefusingConnections.remove(node)
     }
 
@@ -259,26 +259,26 @@ package actor ControlDriver: ControlPlane {
     }
 
     /// Called when the control lane to a node disconnects.
-    func disconnected(_ node: NodeID) {
+    func peerDisconnected(_ node: NodeID) {
         guard !hasEnded else { return }
-        links.remove(node)
-        failovers.disconnected(from: node)
+        connectedNodes.remove(node)
+        failovers.recordDisconnect(from: node)
         let peer = ControlPeer(rawValue: node.rawValue)
-        take(client.handle(.gone(peer)))
-        take(server.handle(.gone(peer), time: time))
+        perform(client.handle(.gone(peer)))
+        perform(server.handle(.gone(peer), time: time))
         deliverLocalMessages()
     }
 
-    private func persisted(_ number: UInt64) {
+    private func writePersisted(_ number: UInt64) {
         guard !hasEnded else { return }
-        take(server.handle(.persisted(number), time: time))
+        perform(server.handle(.persisted(number), time: time))
         deliverLocalMessages()
     }
 
     private func incarnationPersisted(_ instance: NodeIncarnation) {
         guard !hasEnded else { return }
-        transport.assumeIsolated { $0.become(instance.incarnation) }
-        take(client.handle(.incarnationPersisted))
+        transport.assumeIsolated { $0.adoptIncarnation(instance.incarnation) }
+        perform(client.handle(.incarnationPersisted))
         deliverLocalMessages()
     }
 
@@ -287,12 +287,12 @@ package actor ControlDriver: ControlPlane {
         while !localMessages.isEmpty, !hasEnded {
             let packets = localMessages
             localMessages = []
-            let peer = ControlPeer(rawValue: me.rawValue)
+            let peer = ControlPeer(rawValue: localNode.rawValue)
             for packet in packets {
                 switch packet {
                 case .request(let request):
-                    take(server.handle(.request(request, from: peer), time: time))
-                case .reply(let reply): take(client.handle(.reply(reply, from: peer)))
+                    perform(server.handle(.request(request, from: peer), time: time))
+                case .reply(let reply): perform(client.handle(.reply(reply, from: peer)))
                 }
             }
         }
@@ -300,7 +300,7 @@ package actor ControlDriver: ControlPlane {
 
     // MARK: Effects
 
-    private func take(_ output: ControlServer.Output) {
+    private func perform(_ output: ControlServer.Output) {
         guard !hasEnded else { return }
         if let error = output.unknownFormat {
             return fail(.store(.unknownFormat(what: "the control log", detail: "\(error)")))
@@ -312,26 +312,26 @@ package actor ControlDriver: ControlPlane {
         }
         for (peer, reply) in output.replies {
             let node = NodeID(rawValue: peer.rawValue)
-            if node == me {
+            if node == localNode {
                 localMessages.append(.reply(reply))
             } else {
                 send(Frame(ClusterFrames.controlReply, reply.encoded()), to: node)
             }
         }
-        if let leader = output.newLeader { take(client.handle(.elected(leader))) }
-        if output.hasMapChanged, let map = server.state.map { take(client.handle(.applied(map))) }
+        if let leader = output.newLeader { perform(client.handle(.elected(leader))) }
+        if output.hasMapChanged, let map = server.state.map { perform(client.handle(.applied(map))) }
     }
 
-    func take(_ effects: [ControlClient.Effect]) {
+    func perform(_ effects: [ControlClient.Effect]) {
         for effect in effects {
             guard !hasEnded else { return }
             switch effect {
-            case .send(let request, let peer): ask(request, peer)
+            case .send(let request, let peer): sendRequest(request, peer)
             case .persistIncarnation(let instance): persist(instance)
             case .registered(let instance):
                 setup.logger.info("registered as \(instance)")
                 if let map = client.map { setup.onRegistered(instance, map) }
-            case .mapChanged: follow()
+            case .mapChanged: applyMap()
             case .handOver(let partition, let epoch, let stage): setup.onHandover(partition, epoch, stage)
             case .refused(let refusal): fail(.refused(refusal))
             case .contradiction(let reason): fail(.contradiction(reason))
@@ -344,11 +344,11 @@ package actor ControlDriver: ControlPlane {
         }
     }
 
-    private func ask(_ request: ControlRequest, _ peer: ControlPeer) {
+    private func sendRequest(_ request: ControlRequest, _ peer: ControlPeer) {
         let node = NodeID(rawValue: peer.rawValue)
-        if node == me { return localMessages.append(.request(request)) }
+        if node == localNode { return localMessages.append(.request(request)) }
         if !send(Frame(ClusterFrames.controlRequest, request.encoded()), to: node) {
-            unreachable.insert(peer)
+            unreachablePeers.insert(peer)
         }
     }
 

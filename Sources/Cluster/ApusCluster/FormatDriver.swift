@@ -6,7 +6,7 @@ import Logging
 
 /// Drives `FormatUpgrade` on the event loop of the mesh.
 package actor FormatDriver {
-    private static let tick = Duration.milliseconds(200)
+    private static let tickInterval = Duration.milliseconds(200)
 
     nonisolated let loop: EventLoop
     package nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
@@ -37,7 +37,7 @@ package actor FormatDriver {
 
     func start() {
         timer = transport.assumeIsolated { transport in
-            transport.schedule(after: Self.tick, every: Self.tick) { [weak self] _ in
+            transport.schedule(after: Self.tickInterval, every: Self.tickInterval) { [weak self] _ in
                 self?.assumeIsolated { $0.handleTick() }
             }
         }
@@ -51,9 +51,9 @@ package actor FormatDriver {
     /// Starts raising the version to the newest version that all members support.
     package func requestUpgrade() { upgrade.request() }
 
-    func received(_ frame: Frame, from peer: MeshPeer) {
+    func receive(_ frame: Frame, from peer: MeshPeer) {
         do {
-            upgrade.received(try FormatStatus.decode(frame.payload), from: peer.node, over: Self.link(peer))
+            upgrade.receive(try FormatStatus.decode(frame.payload), from: peer.node, over: Self.link(peer))
         } catch {
             logger.error("cannot decode the format status of node \(peer.node.rawValue): \(error)")
         }
@@ -69,7 +69,7 @@ package actor FormatDriver {
             logger.notice("the cluster's format version was raised to \(map.formatVersion)")
         }
         lastVersion = map.formatVersion
-        upgrade.marked(store.markedVersion ?? .v1)
+        upgrade.recordMarkedVersion(store.markedVersion ?? .v1)
         upgrade.setLowOnDisk(store.isLowOnDisk)
         let isLeader = control.assumeIsolated { $0.isLeader }
         let effects = upgrade.tick(map, isLeader: isLeader) { [transport] node in

@@ -20,14 +20,14 @@ package actor GossipDriver {
     private let clock = SystemClock()
     private var swim: Swim?
     private var timer: MeshTimer?
-    private var listedMembers: [Swim.Listed] = []
+    private var listedMembers: [Swim.ListedNode] = []
     private var mapVersion: UInt64 = 0
     private var hasEnded = false
 
     /// This node's health score, from 0 (healthy) to 8 (`NodeMeta.health`). Changes are gossiped promptly.
     package var health: UInt8 = 0
     /// The size of the records that are queued on this node, in KiB.
-    package var backlog: UInt32 = 0
+    package var backlogKiB: UInt32 = 0
 
     init(_ transport: MeshTransport, settings: SwimSettings, seed: UInt64, logger: Logger) {
         self.transport = transport
@@ -56,29 +56,29 @@ package actor GossipDriver {
 
     /// Starts gossiping after registration. Applies `map` immediately, because the map may not change again
     /// for a long time.
-    func registered(_ instance: NodeIncarnation, _ map: ClusterMap) {
+    func didRegister(_ instance: NodeIncarnation, _ map: ClusterMap) {
         guard !hasEnded, swim == nil else { return }
         swim = Swim(instance.node, instance.incarnation, settings: settings, seed: seed, now: EventLoop.now)
         timer = transport.assumeIsolated { transport in
-            transport.schedule(after: settings.tick, every: settings.tick) { [weak self] _ in
+            transport.schedule(after: settings.tickInterval, every: settings.tickInterval) { [weak self] _ in
                 self?.assumeIsolated { $0.handleTick() }
             }
         }
-        follow(map)
+        applyMap(map)
     }
 
-    func follow(_ map: ClusterMap) {
+    func applyMap(_ map: ClusterMap) {
         guard swim != nil else { return }
         mapVersion = map.version.rawValue
         // List each node's persisted incarnation, because a process does not use a newly issued incarnation
         // until it has persisted it.
-        let nodes = map.nodes.map { Swim.Listed($0.id, $0.disk.persisted, isUp: $0.isUp) }
+        let nodes = map.nodes.map { Swim.ListedNode($0.id, $0.disk.persistedIncarnation, isUp: $0.isUp) }
         guard nodes != listedMembers else { return }
         listedMembers = nodes
         handle(.members(nodes))
     }
 
-    func received(_ frame: Frame, from peer: MeshPeer) {
+    func receive(_ frame: Frame, from peer: MeshPeer) {
         guard swim != nil else { return }
         do throws(WireError) {
             let message = try SwimMessage.decode(frame.payload)
@@ -96,7 +96,7 @@ package actor GossipDriver {
     func linkChanged(_ node: NodeID) { handle(.linkChanged(node)) }
 
     private func handleTick() {
-        handle(.facts(mapVersion: mapVersion, health: health, backlog: backlog))
+        handle(.facts(mapVersion: mapVersion, health: health, backlog: backlogKiB))
         handle(.tick)
     }
 

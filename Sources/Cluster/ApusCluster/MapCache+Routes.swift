@@ -43,7 +43,7 @@ extension MapCache {
         let isOver = routeIndex.withLock { state in
             // A missing entry means that the wait timed out or was cancelled before it began.
             guard state.waiters[id] != nil, state.waiters.count <= Self.routeWaitersMax,
-                !state.index.hasNews(after: version)
+                !state.index.hasChanges(after: version)
             else {
                 state.waiters[id] = nil
                 return true
@@ -80,7 +80,7 @@ extension MapCache {
         case waiting(after: UInt64?, CheckedContinuation<Void, Never>)
 
         func isSatisfied(by index: RouteIndex) -> Bool {
-            if case .waiting(let version, _) = self { index.hasNews(after: version) } else { false }
+            if case .waiting(let version, _) = self { index.hasChanges(after: version) } else { false }
         }
 
         func resume() {

@@ -21,16 +21,16 @@ package final class MapCache: Sendable {
     let routeIndex = Mutex(RouteState())
     /// Whether this node can reach neither a majority of the voters nor the replicas needed to serve any
     /// partition.
-    let isCutOff = Atomic<Bool>(false)
+    let isIsolated = Atomic<Bool>(false)
     /// Whether this process is registered, and has recently reached a majority of the voters.
     let isConfirmed: Atomic<Bool> = Atomic(false)
     /// Whether this node's replicas have been in sync at some time since the process started.
     let hasCaughtUp = Atomic<Bool>(false)
     /// The durations of the failovers in which this node became the new owner, by cause.
-    let failovers = Mutex<[String: LatencyHistogram]>([:])
+    let failoverDurations = Mutex<[String: LatencyHistogram]>([:])
 
-    private let lowOnDisk = Mutex<Set<PartitionID>>([])
-    /// Whether `lowOnDisk` is non-empty. Requests check this flag first to avoid taking the lock.
+    private let partitionsLowOnDisk = Mutex<Set<PartitionID>>([])
+    /// Whether `partitionsLowOnDisk` is non-empty. Requests check this flag first to avoid taking the lock.
     private let isAnyLowOnDisk = Atomic<Bool>(false)
 
     private let format = Atomic<UInt8>(FormatVersion.v1.rawValue)
@@ -49,11 +49,11 @@ package final class MapCache: Sendable {
 
     /// Whether a replica of the partition is on a member that is low on disk.
     func isLowOnDisk(_ partition: PartitionID) -> Bool {
-        isAnyLowOnDisk.load(ordering: .relaxed) && lowOnDisk.withLock { $0.contains(partition) }
+        isAnyLowOnDisk.load(ordering: .relaxed) && partitionsLowOnDisk.withLock { $0.contains(partition) }
     }
 
     func setLowOnDisk(_ partitions: Set<PartitionID>) {
-        lowOnDisk.withLock { $0 = partitions }
+        partitionsLowOnDisk.withLock { $0 = partitions }
         isAnyLowOnDisk.store(!partitions.isEmpty, ordering: .relaxed)
     }
 

@@ -21,7 +21,7 @@ final class MemberEnvironment: ReplicaEnvironment {
     /// The events to deliver to the host at the end of the round.
     private var events: [PartitionEvent] = []
     /// The callbacks that wait for an epoch confirmation, by read number.
-    private var reads: [UInt64: [@Sendable (Bool) -> Void]] = [:]
+    private var pendingReads: [UInt64: [@Sendable (Bool) -> Void]] = [:]
     private var nextRead: UInt64 = 1
 
     init(
@@ -60,7 +60,7 @@ final class MemberEnvironment: ReplicaEnvironment {
         store.commit(committed.map { DurableMark(partition: $0.partition, position: $0.position) })
     }
 
-    func damaged(_ partition: PartitionID, _ reason: String) {
+    func reportDamage(_ partition: PartitionID, _ reason: String) {
         logger.critical(
             """
             the local replica of partition \(partition.rawValue) is corrupt (\(reason)); waiting for a \
@@ -93,7 +93,7 @@ final class MemberEnvironment: ReplicaEnvironment {
         }
         control.assumeIsolated { [weak replicas] control in
             control.propose(commands) { [weak replicas] outcomes in
-                replicas?.assumeIsolated { $0.proposed(requests, outcomes) }
+                replicas?.assumeIsolated { $0.handleOutcomes(requests, outcomes) }
             }
         }
     }
@@ -112,11 +112,11 @@ final class MemberEnvironment: ReplicaEnvironment {
 
     // MARK: Host
 
-    func committed(_ position: LogPosition, of partition: PartitionID, isOwner: Bool) {
+    func didCommit(_ position: LogPosition, of partition: PartitionID, isOwner: Bool) {
         if isOwner { events.append(.committed(partition, position)) }
     }
 
-    func lead(_ partition: PartitionID, in epoch: Epoch, after end: LogMark, time: UInt64) {
+    func beginEpoch(_ partition: PartitionID, in epoch: Epoch, after end: LogMark, time: UInt64) {
         let end = LogEnd(epoch: end.epoch, position: end.position, hash: end.hash, time: time)
         events.append(.lead(partition, epoch, after: end))
     }
@@ -124,30 +124,30 @@ final class MemberEnvironment: ReplicaEnvironment {
     func serve(_ partition: PartitionID, in epoch: Epoch) {
         logger.info("serving partition \(partition.rawValue) in epoch \(epoch.rawValue)")
         events.append(.serve(partition, epoch))
-        control.assumeIsolated { $0.failovers.served(partition, at: EventLoop.now) }
+        control.assumeIsolated { $0.failovers.recordServing(partition, at: EventLoop.now) }
     }
 
-    func standDown(_ partition: PartitionID, in epoch: Epoch) {
+    func endOwnership(_ partition: PartitionID, in epoch: Epoch) {
         logger.info("no longer serving partition \(partition.rawValue) (epoch \(epoch.rawValue))")
         events.append(.standDown(partition, epoch))
-        snapshots.assumeIsolated { $0.standDown(partition) }
+        snapshots.assumeIsolated { $0.cancelTransfers(partition) }
     }
 
     // MARK: Reads
 
-    /// Registers callbacks for an epoch confirmation, and returns the read number to pass to `answer`.
-    func expect(_ replies: [@Sendable (Bool) -> Void]) -> UInt64 {
+    /// Registers callbacks for an epoch confirmation, and returns the read number to pass to `completeRead`.
+    func registerRead(_ replies: [@Sendable (Bool) -> Void]) -> UInt64 {
         defer { nextRead += 1 }
-        reads[nextRead] = replies
+        pendingReads[nextRead] = replies
         return nextRead
     }
 
-    func answer(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool) { answer(read, isConfirmed) }
+    func completeRead(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool) { completeRead(read, isConfirmed) }
 
     /// Fails all pending confirmations.
-    func failPendingReads() { for read in reads.keys.sorted() { answer(read, false) } }
+    func failPendingReads() { for read in pendingReads.keys.sorted() { completeRead(read, false) } }
 
-    private func answer(_ read: UInt64, _ isConfirmed: Bool) {
-        for reply in reads.removeValue(forKey: read) ?? [] { reply(isConfirmed) }
+    private func completeRead(_ read: UInt64, _ isConfirmed: Bool) {
+        for reply in pendingReads.removeValue(forKey: read) ?? [] { reply(isConfirmed) }
     }
 }

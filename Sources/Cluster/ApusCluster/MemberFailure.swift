@@ -7,7 +7,7 @@ import ApusStorage
 /// description states otherwise.
 package enum MemberFailure: Error, Hashable, Sendable, CustomStringConvertible {
     /// The control plane rejects the identity that is stored on this node's disk.
-    case refused(Refusal)
+    case refused(CommandRejection)
     /// A peer knows a later incarnation of this node. Contains the peer's message.
     case replaced(String)
     /// A peer is connected to another running process of this node (D30). Contains the peer's message.

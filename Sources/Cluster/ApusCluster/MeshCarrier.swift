@@ -6,24 +6,24 @@ import ApusRuntime
 import Logging
 
 /// Sends batches of actor messages to partitions on other nodes, and delivers incoming batches to the local
-/// host. Shards call `carry` on their threads; everything else runs on the mesh event loop.
+/// host. Shards call `sendBatch` on their threads; everything else runs on the mesh event loop.
 actor MeshCarrier: PartitionCarrier {
     /// The maximum number of batches in flight to one node.
     static let batchesMax = 4_096
 
     private struct PendingBatch {
         var node: NodeID
-        var done: @Sendable (BatchResult) -> Void
+        var completion: @Sendable (BatchResult) -> Void
     }
 
     nonisolated let loop: EventLoop
     nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
     private let transport: MeshTransport
     private let maps: MapCache
-    private let me: NodeID
+    private let localNode: NodeID
     private let logger: Logger
     private var host: (any PartitionHost)?
-    private var pending: [UInt64: PendingBatch] = [:]
+    private var pendingBatches: [UInt64: PendingBatch] = [:]
     private var pendingCounts: [NodeID: Int] = [:]
     private var nextID: UInt64
     private var owners: [NodeID?] = []
@@ -32,48 +32,48 @@ actor MeshCarrier: PartitionCarrier {
         self.transport = transport
         loop = transport.loop
         self.maps = maps
-        self.me = me
+        self.localNode = me
         self.logger = logger
         // Start at a random ID, so that a response to an earlier process of this node matches no batch.
         nextID = seed << 24
     }
 
     /// Sets the host that receives the batches for this node's partitions.
-    func begin(_ host: any PartitionHost) { self.host = host }
+    func setHost(_ host: any PartitionHost) { self.host = host }
 
     // MARK: Sending
 
-    nonisolated func carry(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
+    nonisolated func sendBatch(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
         loop.post { self.assumeIsolated { $0.send(batch, done) } }
     }
 
     private func send(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
-        guard host != nil, let node = maps.owner(of: batch.destination), node != me,
+        guard host != nil, let node = maps.owner(of: batch.destination), node != localNode,
             pendingCounts[node, default: 0] < Self.batchesMax
         else { return done(.unavailable) }
         nextID += 1
-        let frame = Frame(ClusterFrames.messages, MailFrame(id: nextID, batch.encoded()).encoded())
+        let frame = Frame(ClusterFrames.messages, MessageBatchFrame(id: nextID, batch.encoded()).encoded())
         let outcome = transport.assumeIsolated { $0.send(frame, to: node, on: .data) }
         if case .invalid(let reason) = outcome { logger.error("cannot send actor messages: \(reason)") }
         guard outcome == .queued else { return done(.unavailable) }
-        pending[nextID] = PendingBatch(node: node, done: done)
+        pendingBatches[nextID] = PendingBatch(node: node, completion: done)
         pendingCounts[node, default: 0] += 1
     }
 
     private func finish(_ id: UInt64, _ result: BatchResult) {
-        guard let batch = pending.removeValue(forKey: id) else { return }
+        guard let batch = pendingBatches.removeValue(forKey: id) else { return }
         pendingCounts[batch.node, default: 1] -= 1
-        batch.done(result)
+        batch.completion(result)
     }
 
     // MARK: Mesh and map events
 
-    func received(_ frame: Frame, from node: NodeID) {
+    func receive(_ frame: Frame, from node: NodeID) {
         do throws(WireError) {
-            let mail = try MailFrame.decode(frame.payload)
+            let mail = try MessageBatchFrame.decode(frame.payload)
             if frame.kind == ClusterFrames.messages {
                 deliver(try MessageBatch.decode(mail.bytes), mail.id, from: node)
-            } else if pending[mail.id]?.node == node {
+            } else if pendingBatches[mail.id]?.node == node {
                 finish(mail.id, try BatchResult.decode(mail.bytes))
             }
         } catch {
@@ -89,7 +89,7 @@ actor MeshCarrier: PartitionCarrier {
     }
 
     private func sendResult(_ id: UInt64, _ result: BatchResult, to node: NodeID) {
-        let frame = Frame(ClusterFrames.messagesAnswer, MailFrame(id: id, result.encoded()).encoded())
+        let frame = Frame(ClusterFrames.messagesResponse, MessageBatchFrame(id: id, result.encoded()).encoded())
         guard transport.assumeIsolated({ $0.send(frame, to: node, on: .data) }) == .full else { return }
         // The send queue is full. Retry, because the sender would otherwise wait forever.
         transport.assumeIsolated { transport in
@@ -99,19 +99,19 @@ actor MeshCarrier: PartitionCarrier {
         }
     }
 
-    func disconnected(_ node: NodeID) {
-        for id in pending.keys.sorted() where pending[id]?.node == node { finish(id, .unavailable) }
+    func peerDisconnected(_ node: NodeID) {
+        for id in pendingBatches.keys.sorted() where pendingBatches[id]?.node == node { finish(id, .unavailable) }
     }
 
     /// Fails the batches sent to nodes that are down, and resends waiting messages to new owners immediately.
-    func follow(_ map: ClusterMap) {
+    func applyMap(_ map: ClusterMap) {
         // Do not wait for the connection to an unresponsive node to time out. That takes seconds, during
         // which each pending batch blocks later messages between its two partitions.
         for node in map.nodes where !node.isUp && pendingCounts[node.id, default: 0] > 0 {
-            disconnected(node.id)
+            peerDisconnected(node.id)
         }
         let now = map.partitions.map { $0.owner?.node }
-        for (number, owner) in now.enumerated() where owner != nil && owner != me {
+        for (number, owner) in now.enumerated() where owner != nil && owner != localNode {
             if owners.count <= number || owners[number] != owner {
                 host?.retryMessages(to: PartitionID(number))
             }
@@ -121,6 +121,6 @@ actor MeshCarrier: PartitionCarrier {
 
     func stop() {
         host = nil
-        for id in pending.keys.sorted() { finish(id, .unavailable) }
+        for id in pendingBatches.keys.sorted() { finish(id, .unavailable) }
     }
 }

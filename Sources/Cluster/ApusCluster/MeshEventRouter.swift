@@ -37,13 +37,13 @@ final class MeshEventRouter: Sendable {
         guard case .refusedByPeer(let refusal) = reason else { return }
         switch refusal.code {
         // Incarnations only increase, so a later process of this node has registered.
-        case .oldIncarnation: reportRejection(.replaced(refusal.sentence))
+        case .oldIncarnation: reportRejection(.replaced(refusal.message))
         // Node IDs are never reused, so a removed node cannot return.
-        case .removed: reportRejection(.removed(refusal.sentence))
+        case .removed: reportRejection(.removed(refusal.message))
         // Only an unregistered process stops. A registered process may be rejected because another process,
         // started from a copy of its data directory, connected while its own connection was down.
         case .runsElsewhere where drivers.control.assumeIsolated({ $0.instance }) == nil:
-            reportRejection(.alreadyRuns(refusal.sentence))
+            reportRejection(.alreadyRuns(refusal.message))
         default: break
         }
     }
@@ -64,21 +64,21 @@ final class MeshEventRouter: Sendable {
 
     func connect(_ formats: FormatDriver) { drivers.withLock { $0?.formats = formats } }
 
-    var renewal: CertificateRenewal? { connected?.renewal }
+    var renewal: CertificateRenewal? { currentDrivers?.renewal }
 
     /// Stops dispatching events.
     func disconnect() { drivers.withLock { $0 = nil } }
 
-    private var connected: MemberDrivers? { drivers.withLock { $0 } }
+    private var currentDrivers: MemberDrivers? { drivers.withLock { $0 } }
 
     func handle(_ event: MeshEvent) {
-        guard let drivers = connected else { return }
+        guard let drivers = currentDrivers else { return }
         switch event {
         case .frame(let frame, let peer): handle(frame, from: peer, drivers)
         case .connected(let peer):
             logger.debug("connected to node \(peer.node.rawValue) on lane \(peer.lane)")
             if peer.lane == .control {
-                drivers.control.assumeIsolated { $0.connected(peer.node) }
+                drivers.control.assumeIsolated { $0.peerConnected(peer.node) }
                 drivers.gossip.assumeIsolated { $0.linkChanged(peer.node) }
             }
             if peer.lane == .bulk {
@@ -91,7 +91,7 @@ final class MeshEventRouter: Sendable {
             logger.info("lane \(peer.lane) to node \(peer.node.rawValue) closed: \(reason)")
             checkForRejection(reason, drivers)
             if peer.lane == .control {
-                drivers.control.assumeIsolated { $0.disconnected(peer.node) }
+                drivers.control.assumeIsolated { $0.peerDisconnected(peer.node) }
                 drivers.gossip.assumeIsolated { $0.linkChanged(peer.node) }
             }
             if peer.lane == .bulk {
@@ -99,8 +99,8 @@ final class MeshEventRouter: Sendable {
             }
             guard peer.lane == .data else { return }
             drivers.replicas.assumeIsolated { $0.linkChanged(peer.node) }
-            drivers.exchange.assumeIsolated { $0.disconnected(peer.node) }
-            drivers.carrier.assumeIsolated { $0.disconnected(peer.node) }
+            drivers.exchange.assumeIsolated { $0.peerDisconnected(peer.node) }
+            drivers.carrier.assumeIsolated { $0.peerDisconnected(peer.node) }
         case .dialFailed(let node, let address, let lane, let reason, _):
             if let node { drivers.control.assumeIsolated { $0.dialFailed(node, at: address, reason) } }
             let name = node.map { "node \($0.rawValue)" } ?? "a node"
@@ -111,7 +111,7 @@ final class MeshEventRouter: Sendable {
             checkForRejection(reason, drivers)
         case .rejected(let address, let reason):
             logger.log(
-                level: reason.isOrdinary ? .debug : .warning,
+                level: reason.isExpected ? .debug : .warning,
                 "rejected a connection from \(address): \(reason)")
             checkForRejection(reason, drivers)
         case .backPressure, .stopped: break
@@ -119,43 +119,43 @@ final class MeshEventRouter: Sendable {
     }
 
     private func handle(_ frame: Frame, from peer: MeshPeer, _ drivers: MemberDrivers) {
-        drivers.control.assumeIsolated { $0.failovers.noteContact(from: peer.node, at: EventLoop.now) }
+        drivers.control.assumeIsolated { $0.failovers.recordContact(from: peer.node, at: EventLoop.now) }
         switch frame.kind {
         case ClusterFrames.controlRequest, ClusterFrames.controlReply, ClusterFrames.raft:
-            drivers.control.assumeIsolated { $0.received(frame, from: peer) }
+            drivers.control.assumeIsolated { $0.receive(frame, from: peer) }
         case ClusterFrames.handover:
-            drivers.control.assumeIsolated { $0.receivedHandovers(frame, from: peer) }
+            drivers.control.assumeIsolated { $0.receiveHandovers(frame, from: peer) }
         case ClusterFrames.gossip:
-            drivers.gossip.assumeIsolated { $0.received(frame, from: peer) }
+            drivers.gossip.assumeIsolated { $0.receive(frame, from: peer) }
         case ClusterFrames.formatStatus:
-            drivers.formats?.assumeIsolated { $0.received(frame, from: peer) }
+            drivers.formats?.assumeIsolated { $0.receive(frame, from: peer) }
         case ClusterFrames.replication:
-            drivers.replicas.assumeIsolated { $0.received(frame, from: peer) }
-        case ClusterFrames.snapshot, ClusterFrames.snapshotAnswer:
-            drivers.snapshots.assumeIsolated { $0.received(frame, from: peer.node) }
-        case ClusterFrames.call, ClusterFrames.answer:
-            drivers.exchange.assumeIsolated { $0.received(frame, from: peer.node) }
-        case ClusterFrames.messages, ClusterFrames.messagesAnswer:
-            drivers.carrier.assumeIsolated { $0.received(frame, from: peer.node) }
-        case ClusterFrames.release, ClusterFrames.releaseAnswer:
-            drivers.replicas.assumeIsolated { $0.receivedRelease(frame, from: peer.node) }
-        case ClusterFrames.authority, ClusterFrames.authorityAnswer:
-            Task { await drivers.renewal?.receivedAuthority(frame, from: peer.node) }
-        case ClusterFrames.renewal, ClusterFrames.renewalAnswer:
-            Task { await drivers.renewal?.received(frame, from: peer.node) }
+            drivers.replicas.assumeIsolated { $0.receive(frame, from: peer) }
+        case ClusterFrames.snapshot, ClusterFrames.snapshotResponse:
+            drivers.snapshots.assumeIsolated { $0.receive(frame, from: peer.node) }
+        case ClusterFrames.call, ClusterFrames.callResponse:
+            drivers.exchange.assumeIsolated { $0.receive(frame, from: peer.node) }
+        case ClusterFrames.messages, ClusterFrames.messagesResponse:
+            drivers.carrier.assumeIsolated { $0.receive(frame, from: peer.node) }
+        case ClusterFrames.release, ClusterFrames.releaseResponse:
+            drivers.replicas.assumeIsolated { $0.receiveRelease(frame, from: peer.node) }
+        case ClusterFrames.authority, ClusterFrames.authorityResponse:
+            Task { await drivers.renewal?.receiveAuthority(frame, from: peer.node) }
+        case ClusterFrames.renewal, ClusterFrames.renewalResponse:
+            Task { await drivers.renewal?.receive(frame, from: peer.node) }
         default: break
         }
     }
 
-    func ticked() {
-        guard let drivers = connected else { return }
-        drivers.exchange.assumeIsolated { $0.ticked() }
+    func handleTick() {
+        guard let drivers = currentDrivers else { return }
+        drivers.exchange.assumeIsolated { $0.retryUnsent() }
         drivers.service.retry()
     }
 
     /// Forwards a stage of a partition handover to the host.
     func handOver(_ partition: PartitionID, _ epoch: Epoch, _ stage: HandoverStage) {
-        guard let drivers = connected else { return }
+        guard let drivers = currentDrivers else { return }
         switch stage {
         case .begin:
             let control = drivers.control
@@ -180,21 +180,21 @@ final class MeshEventRouter: Sendable {
 
     /// Stops the replicas. Can be called from any thread.
     func stopReplicas() {
-        guard let replicas = connected?.replicas else { return }
+        guard let replicas = currentDrivers?.replicas else { return }
         replicas.loop.post { replicas.assumeIsolated { $0.stop() } }
     }
 
-    func registered(_ instance: NodeIncarnation, _ map: ClusterMap) {
-        connected?.replicas.assumeIsolated { $0.registered(instance, map) }
-        connected?.gossip.assumeIsolated { $0.registered(instance, map) }
+    func didRegister(_ instance: NodeIncarnation, _ map: ClusterMap) {
+        currentDrivers?.replicas.assumeIsolated { $0.didRegister(instance, map) }
+        currentDrivers?.gossip.assumeIsolated { $0.didRegister(instance, map) }
     }
 
     func mapChanged(_ map: ClusterMap) {
-        guard let drivers = connected else { return }
-        drivers.replicas.assumeIsolated { $0.follow(map) }
-        drivers.carrier.assumeIsolated { $0.follow(map) }
-        drivers.gossip.assumeIsolated { $0.follow(map) }
-        drivers.exchange.assumeIsolated { $0.follow(map) }
+        guard let drivers = currentDrivers else { return }
+        drivers.replicas.assumeIsolated { $0.applyMap(map) }
+        drivers.carrier.assumeIsolated { $0.applyMap(map) }
+        drivers.gossip.assumeIsolated { $0.applyMap(map) }
+        drivers.exchange.assumeIsolated { $0.applyMap(map) }
         drivers.service.retry()
     }
 }

@@ -154,9 +154,9 @@ extension ByteWriter {
 
 extension ActorRequest {
     /// Returns the request without the fields that nodes at `version` cannot decode.
-    func readable(at version: FormatVersion) -> ActorRequest {
+    func downgraded(to version: FormatVersion) -> ActorRequest {
         var request = self
-        // Every node rejects this action as unknown, and `explained` reports the pending upgrade.
+        // Every node rejects this action as unknown, and `mappingUpgradeErrors` reports the pending upgrade.
         if version < .v4, case .blob = operation { request.operation = .action("apus:blob", input: .null) }
         guard version < .v3 else { return request }
         (request.caller, request.context, request.actorTrace, request.stream) = (nil, nil, nil, nil)
@@ -167,7 +167,7 @@ extension ActorRequest {
 extension CallOutcome {
     /// Replaces errors that are caused by a pending upgrade with `upgradePending`. For example, a version 1
     /// owner reports newer operations as unknown actions.
-    func explained(for request: ActorRequest, at version: FormatVersion) -> CallOutcome {
+    func mappingUpgradeErrors(for request: ActorRequest, at version: FormatVersion) -> CallOutcome {
         if version < .v4, case .blob = request.operation, case .answered(.failure(let error)) = self,
             error.is(.actionNotFound)
         {
@@ -196,9 +196,9 @@ extension ByteReader {
         case 0: identity = nil
         case 1:
             let session = SessionID(high: try fixed(), low: try fixed())
-            let sequence = try varint().countable("a request's number")
+            let sequence = try varint().validatedCounter("a request's number")
             identity = .session(
-                session, sequence: sequence, acknowledged: try varint().countable("a request's number"))
+                session, sequence: sequence, acknowledged: try varint().validatedCounter("a request's number"))
         case 2: identity = .key(try string())
         case 3: (identity, caller) = (.key(try string()), try string())
         case let kind: throw .unknown(what: "request identity", value: UInt64(kind))

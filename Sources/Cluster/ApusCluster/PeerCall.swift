@@ -103,7 +103,7 @@ package struct PeerCall: Sendable {
             let after = try reader.optional { reader throws(WireError) in try reader.address() }
             body = .list(kind: kind, after: after, limit: try reader.count("actors", limit: listMax))
         case 4:
-            let (event, start) = EventStart.read(try reader.string())
+            let (event, start) = EventStart.parse(try reader.string())
             body = .subscribe(event: event, of: try reader.address(), start: start)
         case 5: body = .unsubscribe
         case 6 where version > 1: body = .credit(try reader.count("credit", limit: creditMax))
@@ -121,21 +121,21 @@ package struct PeerCall: Sendable {
 /// support positions rejects the unknown name, and the caller retries without the prefix.
 package struct EventStart: Hashable, Sendable {
     /// The last position received, or nil to start with all retained events.
-    package var after: String?
+    package var lastPosition: String?
 
     /// Creates a start position. A malformed position is treated as nil, because clients can send arbitrary
     /// text.
     package init(after position: String?) {
-        after = position.flatMap { $0.utf8.allSatisfy(Self.isPartOfPosition) && !$0.isEmpty ? $0 : nil }
+        lastPosition = position.flatMap { $0.utf8.allSatisfy(Self.isPartOfPosition) && !$0.isEmpty ? $0 : nil }
     }
 
     private static func isPartOfPosition(_ byte: UInt8) -> Bool {
         0x30...0x39 ~= byte || byte == UInt8(ascii: ".")
     }
 
-    fileprivate func encodedEventName(_ event: String) -> String { "@\(after ?? "") \(event)" }
+    fileprivate func encodedEventName(_ event: String) -> String { "@\(lastPosition ?? "") \(event)" }
 
-    fileprivate static func read(_ text: String) -> (event: String, start: EventStart?) {
+    fileprivate static func parse(_ text: String) -> (event: String, start: EventStart?) {
         guard text.first == "@", let space = text.firstIndex(of: " ") else { return (text, nil) }
         let start = EventStart(after: String(text[text.index(after: text.startIndex)..<space]))
         return (String(text[text.index(after: space)...]), start)

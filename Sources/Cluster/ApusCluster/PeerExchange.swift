@@ -60,7 +60,7 @@ actor PeerExchange {
             then(.answered(.failure(.overloaded)))
             return nil
         }
-        let id = callTable.takeID()
+        let id = callTable.allocateID()
         let stream: (any ReplyStream)? = if case .request(let request) = body { request.stream } else { nil }
         // Forward only credit signals. A close signal needs no handling here, because the router then
         // abandons the call.
@@ -78,7 +78,7 @@ actor PeerExchange {
             then(.notSent)
             return nil
         }
-        callTable.sent(id, to: node, for: then, isConnection: isConnection)
+        callTable.addOutgoing(id, to: node, for: then, isConnection: isConnection)
         if let stream { streams.forward(id, to: node, into: stream) }
         return id
     }
@@ -100,7 +100,7 @@ actor PeerExchange {
     }
 
     private func finish(_ id: UInt64, at node: NodeID, with result: Result<ActorReply, ActorError>) {
-        guard let then = callTable.answered(id, by: node) else { return }
+        guard let then = callTable.completeOutgoing(id, from: node) else { return }
         streams.endForwarded(id)
         then(.answered(result))
     }
@@ -113,7 +113,7 @@ actor PeerExchange {
         to event: String, of actor: ActorAddress, start: EventStart?, at node: NodeID,
         deliver: @escaping @Sendable (EventDelivery) -> Void
     ) -> UInt64? {
-        let id = callTable.takeID()
+        let id = callTable.allocateID()
         let call = PeerCall(id: id, body: .subscribe(event: event, of: actor, start: start))
         guard send(call, to: node) == .queued else { return nil }
         remoteSubscriptions[id] = RemoteSubscription(node: node, event: event, actor: actor, deliver: deliver)
@@ -133,10 +133,10 @@ actor PeerExchange {
 
     // MARK: Mesh events
 
-    func received(_ frame: Frame, from node: NodeID) {
+    func receive(_ frame: Frame, from node: NodeID) {
         do {
-            if frame.kind == ClusterFrames.answer {
-                answered(try PeerResponse.decode(frame.payload), by: node)
+            if frame.kind == ClusterFrames.callResponse {
+                handleResponse(try PeerResponse.decode(frame.payload), from: node)
             } else {
                 perform(try PeerCall.decode(frame.payload), for: node)
             }
@@ -153,14 +153,14 @@ actor PeerExchange {
         guard (try? reader.byte()) != nil, let id = try? reader.varint() else { return }
         let error = ActorError(
             .internalError, "a node cannot decode a forwarded request or its response; see the nodes' logs")
-        if frame.kind == ClusterFrames.answer {
+        if frame.kind == ClusterFrames.callResponse {
             finish(id, at: node, with: .failure(error))
         } else {
-            answer(id, .failure(error), to: node)
+            respond(id, .failure(error), to: node)
         }
     }
 
-    private func answered(_ answer: PeerResponse, by node: NodeID) {
+    private func handleResponse(_ answer: PeerResponse, from node: NodeID) {
         switch answer.body {
         case .reply(let reply): finish(answer.id, at: node, with: .success(reply))
         case .failure(let error): finish(answer.id, at: node, with: .failure(error))
@@ -189,23 +189,23 @@ actor PeerExchange {
     }
 
     /// Ends all calls to and from a node after its data lane has disconnected.
-    func disconnected(_ node: NodeID) {
-        lose(node)
+    func peerDisconnected(_ node: NodeID) {
+        dropPeer(node)
         servingStates[node] = nil
         unsentCalls[node] = nil
     }
 
     /// Ends the calls to and from every node that is not up. A machine that loses power does not close its
     /// connections, so the calls would otherwise wait for the connection timeout.
-    func follow(_ map: ClusterMap) {
-        for node in map.nodes where !node.isUp { lose(node.id) }
+    func applyMap(_ map: ClusterMap) {
+        for node in map.nodes where !node.isUp { dropPeer(node.id) }
     }
 
     /// Ends all calls to and from a node. It also notifies the node, which may still be connected, for
     /// example while it joins.
-    private func lose(_ node: NodeID) {
-        let loss = callTable.lose(node)
-        streams.lose(node)
+    private func dropPeer(_ node: NodeID) {
+        let loss = callTable.dropPeer(node)
+        streams.dropPeer(node)
         for then in loss.outgoing { then(.lost) }
         for (id, remote) in remoteSubscriptions.filter({ $0.value.node == node }).sorted(by: {
             $0.key < $1.key
@@ -215,17 +215,17 @@ actor PeerExchange {
         }
         for (id, token) in loss.incoming {
             host.abandon(token)
-            answer(id, .failure(.moved), to: node)
+            respond(id, .failure(.moved), to: node)
         }
         for (id, subscription) in servingStates[node]?.subscriptions ?? [:] {
-            end(id, subscription, .moved, for: node)
+            endSubscription(id, subscription, .moved, for: node)
         }
     }
 
     /// Ends all calls and subscriptions in progress.
     func stop() {
         let nodes = callTable.nodes.union(remoteSubscriptions.values.map(\.node)).union(servingStates.keys)
-        for node in nodes.sorted() { disconnected(node) }
+        for node in nodes.sorted() { peerDisconnected(node) }
     }
 
     // MARK: Serving
@@ -236,7 +236,7 @@ actor PeerExchange {
         case .request(var request):
             let isConnection = request.operation.isConnect
             guard hasCapacity(for: node, isConnection: isConnection) else {
-                return answer(id, .failure(.overloaded), to: node)
+                return respond(id, .failure(.overloaded), to: node)
             }
             if let start = call.stream { request.stream = serveStream(id, start, for: node) }
             // The host rejects requests for partitions that this node does not own. They are not forwarded
@@ -253,8 +253,8 @@ actor PeerExchange {
             host.abandon(token)
         case .credit(let credit): streams.channel(id, for: node)?.grant(credit)
         case .list, .search:
-            guard hasCapacity(for: node) else { return answer(id, .failure(.overloaded), to: node) }
-            fetch(id, call.body, for: node)
+            guard hasCapacity(for: node) else { return respond(id, .failure(.overloaded), to: node) }
+            serveDocument(id, call.body, for: node)
         case .subscribe(let event, let actor, let start):
             subscribe(id, to: event, of: actor, start, for: node)
         case .unsubscribe:
@@ -274,7 +274,7 @@ actor PeerExchange {
     }
 
     private func sendReplyPart(_ part: ReplyPart, of id: UInt64, for node: NodeID) {
-        if streams.channel(id, for: node) != nil { answer(id, .part(part), to: node) }
+        if streams.channel(id, for: node) != nil { respond(id, .part(part), to: node) }
     }
 
     private func hasCapacity(for node: NodeID, isConnection: Bool = false) -> Bool {
@@ -288,12 +288,12 @@ actor PeerExchange {
         guard callTable.endServing(id, for: node) != nil else { return }
         streams.endServed(id, for: node)
         switch result {
-        case .success(let reply): answer(id, .reply(reply), to: node)
-        case .failure(let error): answer(id, .failure(error), to: node)
+        case .success(let reply): respond(id, .reply(reply), to: node)
+        case .failure(let error): respond(id, .failure(error), to: node)
         }
     }
 
-    private func fetch(_ id: UInt64, _ body: PeerCall.Body, for node: NodeID) {
+    private func serveDocument(_ id: UInt64, _ body: PeerCall.Body, for node: NodeID) {
         // A list or search cannot be cancelled, so the token is a placeholder.
         callTable.serve(id, for: node, as: RequestToken(rawValue: .max))
         Task { [weak self, host] in
@@ -310,9 +310,9 @@ actor PeerExchange {
     private func subscribe(
         _ id: UInt64, to event: String, of actor: ActorAddress, _ start: EventStart?, for node: NodeID
     ) {
-        guard hasCapacity(for: node) else { return answer(id, .ending(.overloaded), to: node) }
+        guard hasCapacity(for: node) else { return respond(id, .ending(.overloaded), to: node) }
         do throws(ActorError) {
-            let subscription = try host.subscribe(to: event, of: actor, after: start?.after) {
+            let subscription = try host.subscribe(to: event, of: actor, after: start?.lastPosition) {
                 [weak self, loop] delivery in
                 var delivery = delivery
                 if start == nil { delivery.position = nil }
@@ -322,29 +322,29 @@ actor PeerExchange {
             }
             servingStates[node, default: PeerServingState()].subscriptions[id] = subscription
         } catch {
-            answer(id, .ending(error), to: node)
+            respond(id, .ending(error), to: node)
         }
     }
 
     private func forwardEvent(_ id: UInt64, _ delivery: EventDelivery, for node: NodeID) {
         guard let subscription = servingStates[node]?.subscriptions[id] else { return }
         if let ending = delivery.ending {
-            end(id, subscription, ending, for: node)
+            endSubscription(id, subscription, ending, for: node)
             return
         }
         let body = PeerResponse.Body.event(
             delivery.payload, at: delivery.position, isPartial: delivery.isPartial)
         // If the peer's send queue is full, end the subscription. The peer then resubscribes.
-        if !trySend(PeerResponse(id: id, body: body), to: node) { end(id, subscription, .moved, for: node) }
+        if !trySend(PeerResponse(id: id, body: body), to: node) { endSubscription(id, subscription, .moved, for: node) }
     }
 
-    private func end(_ id: UInt64, _ subscription: SubscriptionID, _ error: ActorError, for node: NodeID) {
+    private func endSubscription(_ id: UInt64, _ subscription: SubscriptionID, _ error: ActorError, for node: NodeID) {
         host.unsubscribe(subscription)
         servingStates[node]?.subscriptions[id] = nil
-        answer(id, .ending(error), to: node)
+        respond(id, .ending(error), to: node)
     }
 
-    private func answer(_ id: UInt64, _ body: PeerResponse.Body, to node: NodeID) {
+    private func respond(_ id: UInt64, _ body: PeerResponse.Body, to node: NodeID) {
         let answer = PeerResponse(id: id, body: body)
         if !(servingStates[node]?.unsentResponses.isEmpty ?? true) || !trySend(answer, to: node) {
             servingStates[node, default: PeerServingState()].unsentResponses.append(answer)
@@ -353,7 +353,7 @@ actor PeerExchange {
 
     /// Sends a response. Returns false if the node's send queue is full.
     private func trySend(_ answer: PeerResponse, to node: NodeID) -> Bool {
-        let frame = Frame(ClusterFrames.answer, answer.encoded())
+        let frame = Frame(ClusterFrames.callResponse, answer.encoded())
         switch transport.assumeIsolated({ $0.send(frame, to: node, on: .data) }) {
         case .full: return false
         case .queued, .notConnected: return true
@@ -367,7 +367,7 @@ actor PeerExchange {
     }
 
     /// Retries the messages that did not fit into the send queue.
-    func ticked() {
+    func retryUnsent() {
         for (node, calls) in unsentCalls {
             unsentCalls[node] = nil
             for call in calls { sendReliably(call, to: node) }

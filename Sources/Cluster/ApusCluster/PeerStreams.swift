@@ -4,43 +4,43 @@ import ApusProtocol
 /// The streamed replies that travel between this node and the others, in both directions.
 struct PeerStreams {
     /// The client reply streams of the calls that this node forwarded, by call ID.
-    private var forwarded: [UInt64: (node: NodeID, stream: any ReplyStream)] = [:]
+    private var forwardedStreams: [UInt64: (node: NodeID, stream: any ReplyStream)] = [:]
     /// The reply channels of the calls that this node executes, by calling node and call ID.
-    private var served: [NodeID: [UInt64: ReplyChannel]] = [:]
+    private var servedChannels: [NodeID: [UInt64: ReplyChannel]] = [:]
 
     // MARK: Forwarded calls
 
     mutating func forward(_ id: UInt64, to node: NodeID, into stream: any ReplyStream) {
-        forwarded[id] = (node, stream)
+        forwardedStreams[id] = (node, stream)
     }
 
-    func node(ofForwarded id: UInt64) -> NodeID? { forwarded[id]?.node }
+    func node(ofForwarded id: UInt64) -> NodeID? { forwardedStreams[id]?.node }
 
     /// Passes a reply part to the client's stream. Returns false if the call has ended.
     func deliver(_ part: ReplyPart, of id: UInt64, from node: NodeID) -> Bool {
-        guard let call = forwarded[id], call.node == node else { return false }
+        guard let call = forwardedStreams[id], call.node == node else { return false }
         call.stream.yield(part)
         return true
     }
 
-    mutating func endForwarded(_ id: UInt64) { forwarded[id] = nil }
+    mutating func endForwarded(_ id: UInt64) { forwardedStreams[id] = nil }
 
     // MARK: Served calls
 
     mutating func serve(_ id: UInt64, for node: NodeID, with channel: ReplyChannel) {
-        served[node, default: [:]][id] = channel
+        servedChannels[node, default: [:]][id] = channel
     }
 
-    func channel(_ id: UInt64, for node: NodeID) -> ReplyChannel? { served[node]?[id] }
+    func channel(_ id: UInt64, for node: NodeID) -> ReplyChannel? { servedChannels[node]?[id] }
 
     /// Closes the reply channel of a served call, if it has one, which stops the stream's producer.
-    mutating func endServed(_ id: UInt64, for node: NodeID) { served[node]?.removeValue(forKey: id)?.close() }
+    mutating func endServed(_ id: UInt64, for node: NodeID) { servedChannels[node]?.removeValue(forKey: id)?.close() }
 
     /// Ends all streams to and from a node.
-    mutating func lose(_ node: NodeID) {
-        if forwarded.values.contains(where: { $0.node == node }) {
-            forwarded = forwarded.filter { $0.value.node != node }
+    mutating func dropPeer(_ node: NodeID) {
+        if forwardedStreams.values.contains(where: { $0.node == node }) {
+            forwardedStreams = forwardedStreams.filter { $0.value.node != node }
         }
-        for channel in (served.removeValue(forKey: node) ?? [:]).values { channel.close() }
+        for channel in (servedChannels.removeValue(forKey: node) ?? [:]).values { channel.close() }
     }
 }

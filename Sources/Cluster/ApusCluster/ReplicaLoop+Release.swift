@@ -18,11 +18,11 @@ extension ReplicaLoop {
     private var releaseRound: UInt64 { ticks / Self.releaseTicks }
 
     func requestReleases() {
-        guard let map = control.maps.map, map.formatVersion >= .v4, let me = replication?.me.node else {
+        guard let map = control.maps.map, map.formatVersion >= .v4, let me = replication?.localInstance.node else {
             return
         }
         var requests: [NodeID: [ReplicationFrame.Group]] = [:]
-        for (number, state) in map.partitions.enumerated() where !state.holds(me) {
+        for (number, state) in map.partitions.enumerated() where !state.includes(me) {
             let partition = PartitionID(number)
             guard let owner = state.owner?.node, !state.targets.contains(me), !map.isAtRisk(state),
                 replication?.replicas[partition]?.isSurplus == true
@@ -34,19 +34,19 @@ extension ReplicaLoop {
         for (owner, groups) in requests { send(ClusterFrames.release, groups, to: owner) }
     }
 
-    func receivedRelease(_ frame: Frame, from node: NodeID) {
+    func receiveRelease(_ frame: Frame, from node: NodeID) {
         var released: [ReplicationFrame.Group] = []
         for group in (try? ReplicationFrame.decode(frame.payload))?.groups ?? [] {
             guard case .confirm(let epoch, let round) = group.message,
                 let replica = replication?.replicas[group.partition]
             else { continue }
             if frame.kind == ClusterFrames.release {
-                if replica.releases(node, in: epoch) { released.append(group) }
+                if replica.mayRelease(node, in: epoch) { released.append(group) }
             } else if round == releaseRound, replica.mayDelete(releasedIn: epoch) {
                 delete(group.partition, in: epoch)
             }
         }
-        if !released.isEmpty { send(ClusterFrames.releaseAnswer, released, to: node) }
+        if !released.isEmpty { send(ClusterFrames.releaseResponse, released, to: node) }
     }
 
     private func send(_ kind: FrameKind, _ groups: [ReplicationFrame.Group], to node: NodeID) {
@@ -71,7 +71,7 @@ extension ReplicaLoop {
         switch result {
         case .success:
             logger.info("deleted the local copy of partition \(partition.rawValue), which has moved away")
-            replication?.installed(.origin, epochs: [], epoch: epoch, time: 0, of: partition, now: now)
+            replication?.snapshotInstalled(.origin, epochs: [], epoch: epoch, time: 0, of: partition, now: now)
         case .failure(let error):
             logger.error("cannot delete the local copy of partition \(partition.rawValue): \(error)")
             replication?.handle(.snapshotFailed, of: partition, now: now)

@@ -9,14 +9,14 @@ extension ReplicaLoop {
             checkOffer: { [weak self] header in
                 self?.assumeIsolated { $0.checkOffer(header) } ?? (false, false)
             },
-            isComplete: { [weak self] header in self?.assumeIsolated { $0.isComplete(header) } },
-            isInstalled: { [weak self] header, didSucceed in
-                self?.assumeIsolated { $0.isInstalled(header, didSucceed) }
+            onComplete: { [weak self] header in self?.assumeIsolated { $0.snapshotReceived(header) } },
+            onInstallFinished: { [weak self] header, didSucceed in
+                self?.assumeIsolated { $0.installFinished(header, didSucceed) }
             },
             onTransferEnded: { [weak self] replica, partition in
                 self?.assumeIsolated { $0.handle(.snapshotEnded(replica), of: partition) }
             })
-        snapshots.assumeIsolated { $0.begin(replicas) }
+        snapshots.assumeIsolated { $0.setCallbacks(replicas) }
     }
 
     private func checkOffer(_ header: SnapshotHeader) -> (isWanted: Bool, isDamaged: Bool) {
@@ -24,13 +24,13 @@ extension ReplicaLoop {
         return (replica.wantsSnapshot(header.mark, epoch: header.epoch), replica.isDamaged)
     }
 
-    private func isComplete(_ header: SnapshotHeader) {
+    private func snapshotReceived(_ header: SnapshotHeader) {
         handle(.snapshotReady(header.mark, epoch: header.epoch), of: header.partition)
     }
 
-    private func isInstalled(_ header: SnapshotHeader, _ didSucceed: Bool) {
+    private func installFinished(_ header: SnapshotHeader, _ didSucceed: Bool) {
         guard didSucceed else { return handle(.snapshotFailed, of: header.partition) }
-        replication?.installed(
+        replication?.snapshotInstalled(
             header.mark, epochs: header.epochs, epoch: header.epoch, time: header.time, of: header.partition,
             now: now)
         scheduleRound()

@@ -18,7 +18,7 @@ actor ReplicaLoop {
     private static let unsyncedMax = 1_024
 
     /// The timer interval, which matches the control plane's tick. It also drives retransmission.
-    static let tick = Duration.milliseconds(50)
+    static let tickInterval = Duration.milliseconds(50)
 
     nonisolated let loop: EventLoop
     nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
@@ -40,7 +40,7 @@ actor ReplicaLoop {
     /// The replicas, or nil before the process has registered and after it has stopped.
     var replication: ProcessReplicas?
     /// Each partition's recovered log and latest record time. Released once the replicas are created.
-    private var logs: [(log: RecoveredLog, time: UInt64)]
+    private var recoveredLogs: [(log: RecoveredLog, time: UInt64)]
     private var earlyFrames = EarlyFrames()
     private var isRoundPosted = false
     /// The batches that the journal has not synced yet, with their submission times.
@@ -74,7 +74,7 @@ actor ReplicaLoop {
         snapshots = SnapshotDriver(store, transport: control.transport, logger: logger)
         environment = MemberEnvironment(store, inbox, control, snapshots, logger)
         let partitions = (0..<store.identity.ring.partitionCount).map { PartitionID($0) }
-        logs = partitions.map { (store.recoveredLog(of: $0), store.logEnd(of: $0).time) }
+        recoveredLogs = partitions.map { (store.recoveredLog(of: $0), store.logEnd(of: $0).time) }
     }
 
     // MARK: Lifecycle
@@ -85,14 +85,14 @@ actor ReplicaLoop {
         inbox.listen { [weak self] in self?.assumeIsolated { $0.drainWorkQueue() } }
     }
 
-    nonisolated func failed(_ error: StoreError) { onFailure(.store(error)) }
+    nonisolated func reportFailure(_ error: StoreError) { onFailure(.store(error)) }
 
     func start() {
         environment.replicas = self
         listenToSnapshots()
         timer = transport.assumeIsolated { transport in
-            transport.schedule(after: Self.tick, every: Self.tick) { [weak self] _ in
-                self?.assumeIsolated { $0.ticked() }
+            transport.schedule(after: Self.tickInterval, every: Self.tickInterval) { [weak self] _ in
+                self?.assumeIsolated { $0.handleTick() }
             }
         }
     }
@@ -109,38 +109,38 @@ actor ReplicaLoop {
 
     /// Creates the replicas after registration. It applies `map` first, so that they know the current epochs
     /// before they respond (R12).
-    func registered(_ instance: NodeIncarnation, _ map: ClusterMap) {
-        let replicas = logs.enumerated().map { number, recovered in
+    func didRegister(_ instance: NodeIncarnation, _ map: ClusterMap) {
+        let replicas = recoveredLogs.enumerated().map { number, recovered in
             let log = recovered.log
             var replica = Replica(
-                partition: PartitionID(number), me: instance, log: log.tail, promised: log.promised,
-                committed: log.applied, settings: settings)
+                partition: PartitionID(number), me: instance, log: log.tail, promised: log.promisedEpoch,
+                committed: log.appliedPosition, settings: settings)
             replica.rules = rules
             return replica
         }
-        replication = ProcessReplicas(replicas, of: instance, times: logs.map(\.time), timeOf: { $0.time })
-        logs = []
-        follow(map)
-        for (bytes, sender) in earlyFrames.take() { received(bytes, from: sender) }
+        replication = ProcessReplicas(replicas, of: instance, times: recoveredLogs.map(\.time), timeOf: { $0.time })
+        recoveredLogs = []
+        applyMap(map)
+        for (bytes, sender) in earlyFrames.take() { receive(bytes, from: sender) }
     }
 
     /// Returns the last position of the partition's log that is synced on this node.
-    func durable(_ partition: PartitionID) -> LogPosition {
-        replication?.replicas[partition]?.durable ?? .zero
+    func durablePosition(_ partition: PartitionID) -> LogPosition {
+        replication?.replicas[partition]?.durablePosition ?? .zero
     }
 
     /// Returns the last position that this node knows to be committed.
-    func committed(_ partition: PartitionID) -> LogPosition {
-        replication?.replicas[partition]?.committed ?? .zero
+    func commitPosition(_ partition: PartitionID) -> LogPosition {
+        replication?.replicas[partition]?.commitPosition ?? .zero
     }
 
     var now: UInt64 { UInt64(max(0, EventLoop.now.wholeMicroseconds)) }
 
     // MARK: Events
 
-    func follow(_ map: ClusterMap) {
+    func applyMap(_ map: ClusterMap) {
         guard replication != nil else { return }
-        replication?.follow(map, now: now)
+        replication?.applyMap(map, now: now)
         scheduleRound()
     }
 
@@ -149,14 +149,14 @@ actor ReplicaLoop {
         scheduleRound()
     }
 
-    func received(_ frame: Frame, from peer: MeshPeer) {
-        received(
+    func receive(_ frame: Frame, from peer: MeshPeer) {
+        receive(
             frame.payload,
             from: NodeIncarnation(node: peer.node, incarnation: peer.incarnation, store: peer.store))
     }
 
-    private func received(_ bytes: [UInt8], from sender: NodeIncarnation) {
-        guard replication != nil else { return earlyFrames.keep(bytes, from: sender) }
+    private func receive(_ bytes: [UInt8], from sender: NodeIncarnation) {
+        guard replication != nil else { return earlyFrames.append(bytes, from: sender) }
         do {
             replication?.receive(try ReplicationFrame.decode(bytes), from: sender, now: now)
         } catch {
@@ -165,29 +165,29 @@ actor ReplicaLoop {
         scheduleRound()
     }
 
-    private func ticked() {
+    private func handleTick() {
         let time = EventLoop.now
         health.tick(
-            late: lastTickTime.map { time - $0 - Self.tick } ?? .zero,
+            late: lastTickTime.map { time - $0 - Self.tickInterval } ?? .zero,
             waiting: unsyncedBatches.first.map { time - $0.since },
             backlogBytes: store.backlogBytes + inbox.recordBytes)
         lastTickTime = time
         let health = health
-        control.assumeIsolated { $0.note(health) }
+        control.assumeIsolated { $0.recordHealth(health) }
         // Tick the replicas at half rate: there are hundreds of them, and their timeouts are hundreds of
         // milliseconds.
         ticks += 1
         if !ticks.isMultiple(of: 2) { replication?.handleAll(.tick, now: now) }
-        snapshots.assumeIsolated { $0.ticked() }
+        snapshots.assumeIsolated { $0.handleTick() }
         if ticks.isMultiple(of: Self.releaseTicks) { requestReleases() }
         finishRound()
     }
 
-    private func synced(_ batch: UInt64) {
+    private func batchSynced(_ batch: UInt64) {
         let time = EventLoop.now
         guard let last = unsyncedBatches.lastIndex(where: { $0.batch <= batch }) else { return }
         // These batches were synced together. Measure the first, which has waited longest.
-        health.synced(after: time - unsyncedBatches[0].since)
+        health.recordSync(latency: time - unsyncedBatches[0].since)
         unsyncedBatches.removeSubrange(...last)
     }
 
@@ -198,29 +198,29 @@ actor ReplicaLoop {
             return
         }
         let now = now
-        if content.persisted > 0 {
-            synced(content.persisted)
-            replication?.persisted(batch: content.persisted, now: now)
+        if content.persistedBatch > 0 {
+            batchSynced(content.persistedBatch)
+            replication?.didPersist(batch: content.persistedBatch, now: now)
         }
         replication?.append(content.records.map { ($0.partition, LogRecord($0)) }, now: now)
-        for (partition, event) in content.logs { replication?.handle(event, of: partition, now: now) }
-        if !content.reads.isEmpty { confirm(content.reads) }
+        for (partition, event) in content.logReadEvents { replication?.handle(event, of: partition, now: now) }
+        if !content.reads.isEmpty { confirmReads(content.reads) }
         finishRound()
     }
 
     /// Requests one epoch confirmation per partition for a batch of reads.
-    private func confirm(_ wanted: [(partition: PartitionID, reply: @Sendable (Bool) -> Void)]) {
+    private func confirmReads(_ wanted: [(partition: PartitionID, reply: @Sendable (Bool) -> Void)]) {
         var replies: [PartitionID: [@Sendable (Bool) -> Void]] = [:]
         for read in wanted { replies[read.partition, default: []].append(read.reply) }
         for partition in replies.keys.sorted() {
-            let read = environment.expect(replies[partition] ?? [])
+            let read = environment.registerRead(replies[partition] ?? [])
             replication?.handle(.confirmRead(read), of: partition, now: now)
         }
     }
 
     /// Passes the outcomes of proposed in-sync set changes to the replicas.
-    func proposed(_ requests: [MembershipRequest], _ outcomes: [Outcome]?) {
-        replication?.proposed(requests, outcomes, now: now)
+    func handleOutcomes(_ requests: [MembershipRequest], _ outcomes: [Outcome]?) {
+        replication?.handleOutcomes(requests, outcomes, now: now)
         // If the outcome is unknown, the replica repeats its request after a timeout.
         if outcomes != nil { scheduleRound() }
     }

@@ -13,8 +13,8 @@ final class ReplicaWorkQueue: Sendable {
         var recordBytes = 0
         var reads: [(partition: PartitionID, reply: @Sendable (Bool) -> Void)] = []
         /// The latest synced batch, or 0 if there is none to report.
-        var persisted: UInt64 = 0
-        var logs: [(partition: PartitionID, event: ReplicaEvent)] = []
+        var persistedBatch: UInt64 = 0
+        var logReadEvents: [(partition: PartitionID, event: ReplicaEvent)] = []
     }
 
     private struct State {
@@ -59,10 +59,10 @@ final class ReplicaWorkQueue: Sendable {
         if !enqueue({ $0.reads.append((partition, reply)) }) { reply(false) }
     }
 
-    func persisted(_ batch: UInt64) { enqueue { $0.persisted = batch } }
+    func batchPersisted(_ batch: UInt64) { enqueue { $0.persistedBatch = batch } }
 
     func logRead(_ partition: PartitionID, _ event: ReplicaEvent) {
-        enqueue { $0.logs.append((partition, event)) }
+        enqueue { $0.logReadEvents.append((partition, event)) }
     }
 
     func take() -> Content {

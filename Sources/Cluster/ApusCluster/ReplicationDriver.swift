@@ -53,10 +53,10 @@ package final class ReplicationDriver: StoreOnDisk {
         replicas.begin(onEvents: onEvents)
         base.start(
             onCommit: { [inbox] commit in
-                if commit.batch > 0 { inbox.persisted(commit.batch) }
+                if commit.batch > 0 { inbox.batchPersisted(commit.batch) }
             },
             onFailure: { [replicas] error in
-                replicas.failed(error)
+                replicas.reportFailure(error)
                 onFailure(error)
             })
     }

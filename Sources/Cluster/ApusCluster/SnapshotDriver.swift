@@ -16,9 +16,9 @@ actor SnapshotDriver {
         /// Returns whether the local replica needs the snapshot, and whether its current data is damaged.
         var checkOffer: @Sendable (SnapshotHeader) -> (isWanted: Bool, isDamaged: Bool)
         /// Reports a complete, verified snapshot. The replica must then call `install` or `discard`.
-        var isComplete: @Sendable (SnapshotHeader) -> Void
+        var onComplete: @Sendable (SnapshotHeader) -> Void
         /// Reports whether `install` succeeded.
-        var isInstalled: @Sendable (SnapshotHeader, Bool) -> Void
+        var onInstallFinished: @Sendable (SnapshotHeader, Bool) -> Void
         /// Reports that a transfer to a replica has ended, successfully or not.
         var onTransferEnded: @Sendable (ReplicaID, PartitionID) -> Void
     }
@@ -71,7 +71,7 @@ actor SnapshotDriver {
     private var outgoing: [UInt64: OutgoingTransfer] = [:]
     private var incoming: [PartitionID: IncomingTransfer] = [:]
     /// The number of snapshots installed since startup.
-    private(set) var receivedCount = 0
+    private(set) var installedCount = 0
     /// The number of outgoing transfers that have ended since startup, successfully or not.
     private(set) var endedCount = 0
     private var pins: [(pin: JournalPin, ticksLeft: Int)] = []
@@ -84,7 +84,7 @@ actor SnapshotDriver {
         self.logger = logger
     }
 
-    func begin(_ replicas: ReplicaCallbacks) { self.replicas = replicas }
+    func setCallbacks(_ replicas: ReplicaCallbacks) { self.replicas = replicas }
 
     func stop() {
         replicas = nil
@@ -147,7 +147,7 @@ actor SnapshotDriver {
                 cannot create a snapshot of partition \(transfer.partition.rawValue) for \
                 \(transfer.replica): \(error)
                 """)
-            notify(transfer.replica, transfer.partition, isInstalled: false)
+            reportTransferEnd(transfer.replica, transfer.partition, isInstalled: false)
             exportNext()
         }
     }
@@ -162,14 +162,14 @@ actor SnapshotDriver {
                 transport.assumeIsolated { _ = $0.send(frame, to: stream.replica.node, on: .bulk) }
             case .read(let chunk):
                 stream.reader.read(chunk) { [weak self, loop] result in
-                    loop.post { [weak self] in self?.assumeIsolated { $0.read(result, of: id) } }
+                    loop.post { [weak self] in self?.assumeIsolated { $0.handleReadResult(result, of: id) } }
                 }
-            case .ended(let outcome): ended(id, outcome)
+            case .ended(let outcome): finishTransfer(id, outcome)
             }
         }
     }
 
-    private func read(_ result: Result<SnapshotChunk, SnapshotError>, of id: UInt64) {
+    private func handleReadResult(_ result: Result<SnapshotChunk, SnapshotError>, of id: UInt64) {
         switch result {
         case .success(let chunk): handle(.chunk(chunk), of: id)
         case .failure(let error):
@@ -179,18 +179,18 @@ actor SnapshotDriver {
         }
     }
 
-    private func ended(_ id: UInt64, _ outcome: SnapshotSender.Outcome) {
+    private func finishTransfer(_ id: UInt64, _ outcome: SnapshotSender.Outcome) {
         guard let stream = outgoing.removeValue(forKey: id) else { return }
         let partition = stream.reader.header.partition
         logger.info("snapshot of partition \(partition.rawValue) for \(stream.replica): \(outcome)")
         stream.reader.end()
         endedCount += 1
-        if outcome == .installed { pins.append((stream.reader.journal, limits.pinTicks)) }
-        notify(stream.replica, partition, isInstalled: outcome == .installed)
+        if outcome == .installed { pins.append((stream.reader.journalPin, limits.pinTicks)) }
+        reportTransferEnd(stream.replica, partition, isInstalled: outcome == .installed)
         exportNext()
     }
 
-    private func notify(_ replica: ReplicaID, _ partition: PartitionID, isInstalled: Bool) {
+    private func reportTransferEnd(_ replica: ReplicaID, _ partition: PartitionID, isInstalled: Bool) {
         if isInstalled {
             replicas?.onTransferEnded(replica, partition)
             return
@@ -203,7 +203,7 @@ actor SnapshotDriver {
     }
 
     /// Cancels the outgoing snapshots of a partition that this process no longer owns.
-    func standDown(_ partition: PartitionID) {
+    func cancelTransfers(_ partition: PartitionID) {
         queuedTransfers.removeAll { $0.partition == partition }
         activeExports[partition] = nil
         for id in outgoing.keys.sorted() where outgoing[id]?.reader.header.partition == partition {
@@ -217,9 +217,9 @@ actor SnapshotDriver {
 
     // MARK: The replica's side
 
-    func received(_ frame: Frame, from node: NodeID) {
+    func receive(_ frame: Frame, from node: NodeID) {
         do {
-            if frame.kind == ClusterFrames.snapshotAnswer {
+            if frame.kind == ClusterFrames.snapshotResponse {
                 let answer = try SnapshotReply.decode(frame.payload)
                 if outgoing[answer.id]?.replica.node == node { handle(.answer(answer), of: answer.id) }
                 return
@@ -227,8 +227,8 @@ actor SnapshotDriver {
             let message = try SnapshotMessage.decode(frame.payload)
             if case .offer(let header) = message, incoming[header.partition]?.receiver.header.id != header.id
             {
-                if let refusal = begin(header, from: node) {
-                    return answer(
+                if let refusal = beginReceiving(header, from: node) {
+                    return sendReply(
                         SnapshotReply(header.partition, id: header.id, .refused(refusal)), to: node)
                 }
             }
@@ -239,7 +239,7 @@ actor SnapshotDriver {
         }
     }
 
-    private func begin(_ header: SnapshotHeader, from node: NodeID) -> SnapshotReply.Refusal? {
+    private func beginReceiving(_ header: SnapshotHeader, from node: NodeID) -> SnapshotReply.Rejection? {
         guard let need = replicas?.checkOffer(header), need.isWanted else { return .notWanted }
         // This offer is newer or from a new owner, so the previous transfer will never complete.
         if let old = incoming[header.partition], !old.isComplete {
@@ -269,7 +269,7 @@ actor SnapshotDriver {
         else { return }
         for effect in effects {
             switch effect {
-            case .answer(let body): answer(body, to: stream.node)
+            case .answer(let body): sendReply(body, to: stream.node)
             case .write(let chunk):
                 let id = stream.receiver.header.id
                 stream.writer.write(chunk) { [weak self, loop] result in
@@ -279,7 +279,7 @@ actor SnapshotDriver {
                 }
             case .install:
                 incoming[partition]?.isComplete = true
-                replicas?.isComplete(stream.receiver.header)
+                replicas?.onComplete(stream.receiver.header)
             case .ended(let outcome):
                 incoming[partition] = nil
                 if outcome != .installed { stream.writer.cancel() }
@@ -304,8 +304,8 @@ actor SnapshotDriver {
         }
     }
 
-    private func answer(_ answer: SnapshotReply, to node: NodeID) {
-        let frame = Frame(ClusterFrames.snapshotAnswer, answer.encoded())
+    private func sendReply(_ answer: SnapshotReply, to node: NodeID) {
+        let frame = Frame(ClusterFrames.snapshotResponse, answer.encoded())
         transport.assumeIsolated { _ = $0.send(frame, to: node, on: .bulk) }
     }
 
@@ -315,21 +315,21 @@ actor SnapshotDriver {
         guard let stream = incoming[partition], stream.isComplete else { return }
         let header = stream.receiver.header
         stream.writer.install { [weak self, loop] result in
-            loop.post { [weak self] in self?.assumeIsolated { $0.installed(header, result) } }
+            loop.post { [weak self] in self?.assumeIsolated { $0.finishInstall(header, result) } }
         }
     }
 
     func discard(_ partition: PartitionID) { handle(.notWanted, of: partition) }
 
-    private func installed(_ header: SnapshotHeader, _ result: Result<Void, SnapshotError>) {
+    private func finishInstall(_ header: SnapshotHeader, _ result: Result<Void, SnapshotError>) {
         switch result {
         case .success:
-            receivedCount += 1
-            replicas?.isInstalled(header, true)
+            installedCount += 1
+            replicas?.onInstallFinished(header, true)
             handle(.installed, of: header.partition)
         case .failure(let error):
             logger.error("cannot install the snapshot of partition \(header.partition.rawValue): \(error)")
-            replicas?.isInstalled(header, false)
+            replicas?.onInstallFinished(header, false)
             handle(.failed, of: header.partition)
         }
     }
@@ -346,7 +346,7 @@ actor SnapshotDriver {
         }
     }
 
-    func ticked() {
+    func handleTick() {
         for id in outgoing.keys.sorted() { handle(.tick, of: id) }
         for partition in incoming.keys.sorted() { handle(.tick, of: partition) }
         for index in pins.indices { pins[index].ticksLeft -= 1 }

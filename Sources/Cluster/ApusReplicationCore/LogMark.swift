@@ -36,10 +36,10 @@ package struct LogRecord: Hashable, Sendable {
 /// The position of an epoch's first record.
 package struct EpochStart: Hashable, Sendable {
     package var epoch: Epoch
-    package var first: LogPosition
+    package var firstPosition: LogPosition
 
     package init(epoch: Epoch, first: LogPosition) {
         self.epoch = epoch
-        self.first = first
+        self.firstPosition = first
     }
 }

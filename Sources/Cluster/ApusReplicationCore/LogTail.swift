@@ -48,7 +48,7 @@ package struct LogTail: Hashable, Sendable {
             byteCount -= last.bytes.count
             records.removeLast()
         }
-        while let last = epochs.last, last.first > position { epochs.removeLast() }
+        while let last = epochs.last, last.firstPosition > position { epochs.removeLast() }
     }
 
     /// Releases the records up to `position`, which must be committed.
@@ -64,7 +64,7 @@ package struct LogTail: Hashable, Sendable {
     func lastPosition(of epoch: Epoch) -> LogPosition? {
         guard let index = epochs.lastIndex(where: { $0.epoch == epoch }) else { return nil }
         guard index + 1 < epochs.count else { return end.position }
-        return LogPosition(rawValue: epochs[index + 1].first.rawValue - 1)
+        return LogPosition(rawValue: epochs[index + 1].firstPosition.rawValue - 1)
     }
 
     /// Returns the last position at which another log, described by its epochs and its end, can match this
@@ -72,11 +72,11 @@ package struct LogTail: Hashable, Sendable {
     ///
     /// One owner assigns all positions of an epoch. Two logs that share an epoch therefore match up to the
     /// last record of that epoch that both have (KIP-101).
-    func agreement(with theirs: [EpochStart], end theirEnd: LogPosition) -> LogPosition {
+    func lastPossibleMatch(with theirs: [EpochStart], end theirEnd: LogPosition) -> LogPosition {
         var last = theirEnd
         for start in theirs.reversed() {
             if let mine = lastPosition(of: start.epoch) { return min(mine, last) }
-            last = LogPosition(rawValue: start.first.rawValue - 1)
+            last = LogPosition(rawValue: start.firstPosition.rawValue - 1)
         }
         return last
     }
@@ -85,6 +85,6 @@ package struct LogTail: Hashable, Sendable {
 extension LogTail {
     /// Returns the epoch in which the record at `position` was written. `position` may precede `base`.
     func epoch(at position: LogPosition) -> Epoch {
-        epochs.last { $0.first <= position }?.epoch ?? Epoch(rawValue: 0)
+        epochs.last { $0.firstPosition <= position }?.epoch ?? Epoch(rawValue: 0)
     }
 }

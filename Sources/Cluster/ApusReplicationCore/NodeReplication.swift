@@ -22,11 +22,11 @@ package struct NodeReplication: Sendable {
     /// The maximum size of the records in one frame. A larger message is sent alone.
     static let frameBytesMax = 4 << 20
 
-    package let me: NodeIncarnation
+    package let localInstance: NodeIncarnation
     package private(set) var replicas = ReplicaTable()
     private var partitions: [PartitionID] = []
     /// The partitions that have received an event in this round.
-    private var dirty: [PartitionID] = []
+    private var dirtyPartitions: [PartitionID] = []
     private var isDirty: [Bool] = []
     /// A reusable buffer for one event's effects.
     private var effects: [ReplicaEffect] = []
@@ -37,20 +37,20 @@ package struct NodeReplication: Sendable {
     private var batches = Deque<(batch: UInt64, tickets: [(partition: PartitionID, ticket: UInt64)])>()
     private var nextBatch: UInt64 = 1
 
-    package init(me: NodeIncarnation) { self.me = me }
+    package init(me: NodeIncarnation) { self.localInstance = me }
 
     package mutating func add(_ replica: Replica) {
         replicas.add(replica)
         partitions = replicas.partitions
         isDirty = [Bool](repeating: false, count: Int(partitions.last?.rawValue ?? 0) + 1)
-        for partition in dirty { isDirty[Int(partition.rawValue)] = true }
+        for partition in dirtyPartitions { isDirty[Int(partition.rawValue)] = true }
     }
 
     package mutating func handle(_ event: ReplicaEvent, of partition: PartitionID, now: UInt64) {
         guard replicas.handle(event, of: partition, now: now, &effects) else { return }
         if !isDirty[Int(partition.rawValue)] {
             isDirty[Int(partition.rawValue)] = true
-            dirty.append(partition)
+            dirtyPartitions.append(partition)
         }
         takeEffects(of: partition)
     }
@@ -70,7 +70,7 @@ package struct NodeReplication: Sendable {
     }
 
     /// Reports that a journal batch and all earlier batches are synced.
-    package mutating func persisted(batch: UInt64, now: UInt64) {
+    package mutating func didPersist(batch: UInt64, now: UInt64) {
         while let first = batches.first, first.batch <= batch {
             batches.removeFirst()
             for (partition, ticket) in first.tickets {
@@ -81,13 +81,13 @@ package struct NodeReplication: Sendable {
 
     /// Flushes the affected replicas, and returns all effects since the last round.
     package mutating func finishRound(now: UInt64) -> Round {
-        guard !dirty.isEmpty else { return Round() }
-        dirty.sort()
-        for partition in dirty {
+        guard !dirtyPartitions.isEmpty else { return Round() }
+        dirtyPartitions.sort()
+        for partition in dirtyPartitions {
             isDirty[Int(partition.rawValue)] = false
             if replicas.handle(.flush, of: partition, now: now, &effects) { takeEffects(of: partition) }
         }
-        dirty.removeAll(keepingCapacity: true)
+        dirtyPartitions.removeAll(keepingCapacity: true)
         var round = Round()
         if !writes.isEmpty {
             round.batch = nextBatch

@@ -24,13 +24,13 @@ package struct Ownership: Sendable {
     var nextRound: UInt64 = 1
     var nextProposalAt: UInt64 = 0
     /// When this process was granted the epoch.
-    let since: UInt64
+    let grantedAt: UInt64
     /// Each member's response to the log check that precedes the epoch's first record (R20).
     var logCheckResults: [ReplicaID: LogCheckResult] = [:]
     var nextLogCheckAt: UInt64 = 0
 
     /// The other replicas that must sync a record before it is committed (R1, R3).
-    var required: [ReplicaID] {
+    var requiredReplicas: [ReplicaID] {
         var required = inSync
         for instance in pendingAdds where !required.contains(instance.replica) {
             required.append(instance.replica)
@@ -64,7 +64,7 @@ package struct Progress: Sendable {
     var next: LogPosition
     var state = State.probe
     /// The current probe number, which identifies responses to outdated probes.
-    var probes: UInt64 = 0
+    var probeNumber: UInt64 = 0
     /// Whether the replica has responded since probing started. Until then, no records are read or sent,
     /// because it may be down for a long time.
     var hasResponded = false
@@ -77,11 +77,11 @@ package struct Progress: Sendable {
     var waitingSince: UInt64?
     /// The time since which the replica has lagged without progress, or nil if it is up to date.
     var behindSince: UInt64?
-    /// The position that the replica must reach next: the end of the owner's log at `goalSince`. A replica
+    /// The position that the replica must reach next: the end of the owner's log at `targetSetAt`. A replica
     /// that keeps reaching this position in time counts as caught up, even though under load it never has the
     /// latest record.
-    var goal: LogPosition?
-    var goalSince: UInt64 = 0
+    var catchUpTarget: LogPosition?
+    var targetSetAt: UInt64 = 0
     var caughtUpSince: UInt64?
     /// Whether commits wait for this learner, so that it can reach the commit position and be proposed for
     /// the in-sync set (R9).
@@ -100,23 +100,23 @@ package struct Progress: Sendable {
     mutating func startProbing() {
         guard state == .probe || state == .stream else { return }
         state = .probe
-        probes += 1
+        probeNumber += 1
         hasResponded = false
         waitingSince = nil
     }
 
     /// Starts probing from the last acknowledged position, and treats the in-flight appends as lost.
-    mutating func probe() {
+    mutating func probeFromMatch() {
         guard state == .probe || state == .stream else { return }
         state = .probe
-        probes += 1
+        probeNumber += 1
         hasResponded = false
         next = LogPosition(rawValue: max(1, match.rawValue + 1))
-        forgetInFlight()
+        clearInFlight()
         waitingSince = nil
     }
 
-    mutating func forgetInFlight() {
+    mutating func clearInFlight() {
         inFlight = []
         inFlightBytes = 0
     }
@@ -127,6 +127,6 @@ struct ReadRound: Sendable {
     var id: UInt64
     var round: UInt64
     /// When the confirmation was requested.
-    var since: UInt64
-    var missing: [ReplicaID]
+    var requestedAt: UInt64
+    var awaitedReplicas: [ReplicaID]
 }

@@ -13,9 +13,9 @@ package struct PartitionConfiguration: Hashable, Sendable {
     package var learners: [ReplicaID]
     /// The replicas that the owner should drop or not add, because they are absent or surplus. It can change
     /// without a new revision.
-    package var leaving: [ReplicaID]
+    package var leavingReplicas: [ReplicaID]
     /// The in-sync replicas whose node has registered another disk. They cannot respond.
-    package var replaced: [ReplicaID]
+    package var replacedReplicas: [ReplicaID]
     /// The minimum size of the in-sync set for committing. It can change without a new revision.
     package var inSyncMin: Int
 
@@ -29,8 +29,8 @@ package struct PartitionConfiguration: Hashable, Sendable {
         self.owner = owner
         self.inSync = inSync
         self.learners = learners
-        self.leaving = leaving
-        self.replaced = replaced
+        self.leavingReplicas = leaving
+        self.replacedReplicas = replaced
         self.inSyncMin = inSyncMin
     }
 }

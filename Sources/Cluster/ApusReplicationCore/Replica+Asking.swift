@@ -19,7 +19,7 @@ extension Replica {
     /// Whether this process owns the epoch but has not completed the log check.
     var isCheckingLogs: Bool {
         guard let owner, !owner.hasStartedEpoch else { return false }
-        return rules.contains(.asksBeforeItBegins) && !isLogKnownComplete
+        return rules.contains(.logCheckBeforeEpoch) && !isLogKnownComplete
     }
 
     /// Whether the check is unnecessary, or every other member has reported that its log is not ahead.
@@ -33,14 +33,14 @@ extension Replica {
     func mayRemoveMember(_ member: ReplicaID, _ now: UInt64) -> Bool {
         guard isCheckingLogs, let owner, let configuration else { return true }
         if let answer = owner.logCheckResults[member] { return !answer.isAhead }
-        return configuration.replaced.contains(member) || now >= owner.since &+ settings.logCheckTimeoutMicros
+        return configuration.replacedReplicas.contains(member) || now >= owner.grantedAt &+ settings.logCheckTimeoutMicros
             || owner.peers.contains { $0.replica == member && $0.needsSnapshot }
     }
 
     /// Asks the members where their logs end, once the epoch is durable locally (R18). A receiver adopts the
     /// epoch, so the previous owner cannot extend its log after it responds.
     mutating func requestLogEnds(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
-        guard isCheckingLogs, let owner, promisedDurable >= owner.epoch, now >= owner.nextLogCheckAt else {
+        guard isCheckingLogs, let owner, durableEpoch >= owner.epoch, now >= owner.nextLogCheckAt else {
             return
         }
         self.owner?.nextLogCheckAt = now &+ settings.resendAfterMicros
@@ -48,7 +48,7 @@ extension Replica {
             let append = Append(
                 epoch: owner.epoch, probe: Self.logCheckProbe,
                 previous: LogMark(position: Self.logCheckPosition, epoch: owner.epoch, hash: 0),
-                committed: committed, records: [])
+                committed: commitPosition, records: [])
             effects.append(.send(.append(append), to: member.node))
         }
     }

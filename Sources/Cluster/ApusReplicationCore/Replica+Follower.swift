@@ -4,13 +4,13 @@ import ApusBase
 /// after the sync.
 extension Replica {
     mutating func receive(_ append: Append, _ sender: NodeIncarnation, _ effects: inout [ReplicaEffect]) {
-        guard append.epoch >= promised else {
+        guard append.epoch >= promisedEpoch else {
             effects.append(
-                .send(.rejected(epoch: append.epoch, promised: promised), to: sender.node))
+                .send(.rejected(epoch: append.epoch, promised: promisedEpoch), to: sender.node))
             return
         }
-        if append.epoch > promised {
-            standDown(&effects)
+        if append.epoch > promisedEpoch {
+            endOwnership(&effects)
             adopt(append.epoch, &effects)
         }
         // An epoch has only one owner, so an owner never receives a valid append in its own epoch.
@@ -27,7 +27,7 @@ extension Replica {
         var fresh: [LogRecord] = []
         for record in append.records where !containsRecord(record.mark) {
             if record.mark.position <= log.end.position {
-                guard record.mark.position > committed else {
+                guard record.mark.position > commitPosition else {
                     return reportCommittedConflict(record.mark, &effects)
                 }
                 truncate(after: LogPosition(rawValue: record.mark.position.rawValue - 1), &effects)
@@ -41,20 +41,20 @@ extension Replica {
             fresh.append(record)
         }
         let last = append.records.last?.mark.position ?? append.previous.position
-        matched = max(matched, last)
+        matchPosition = max(matchPosition, last)
         if !fresh.isEmpty { write(.append(fresh), &effects) }
-        if !rules.contains(.acknowledgeSynced) || fresh.isEmpty && !rules.contains(.flushBeforeVouching) {
+        if !rules.contains(.acknowledgeSynced) || fresh.isEmpty && !rules.contains(.syncBeforeDuplicateAck) {
             effects.append(
-                .send(.acknowledged(epoch: promised, position: matched), to: sender.node))
+                .send(.acknowledged(epoch: promisedEpoch, position: matchPosition), to: sender.node))
         } else {
             // The previous acknowledgement may have been lost, so send it again.
-            if fresh.isEmpty { acknowledged = .zero }
+            if fresh.isEmpty { ackedPosition = .zero }
             acknowledge(&effects)
         }
-        commit(through: min(append.committed, matched), &effects)
+        commit(through: min(append.commitPosition, matchPosition), &effects)
         // A commit position in the owner's own epoch covers all earlier commits, so this log is complete
         // (R20).
-        if matched >= append.committed, log.epoch(at: append.committed) == promised {
+        if matchPosition >= append.commitPosition, log.epoch(at: append.commitPosition) == promisedEpoch {
             isLogKnownComplete = true
         }
     }
@@ -100,7 +100,7 @@ extension Replica {
         _ append: Append, _ sender: NodeIncarnation, _ effects: inout [ReplicaEffect]
     ) {
         // Like an acknowledgement, this response must wait until the epoch is durable (R18).
-        guard promisedDurable >= promised else {
+        guard durableEpoch >= promisedEpoch else {
             deferredMismatch = append
             return
         }
@@ -116,15 +116,15 @@ extension Replica {
     /// Acknowledges the records that match the owner's log and are synced (R6, R10), once the epoch is
     /// durable (R18).
     mutating func acknowledge(_ effects: inout [ReplicaEffect]) {
-        let position = min(durable, matched)
-        guard let leader, promisedDurable >= promised, position > acknowledged else { return }
-        acknowledged = position
-        effects.append(.send(.acknowledged(epoch: promised, position: position), to: leader.node))
+        let position = min(durablePosition, matchPosition)
+        guard let leader, durableEpoch >= promisedEpoch, position > ackedPosition else { return }
+        ackedPosition = position
+        effects.append(.send(.acknowledged(epoch: promisedEpoch, position: position), to: leader.node))
     }
 
     mutating func commit(through position: LogPosition, _ effects: inout [ReplicaEffect]) {
-        guard position > committed else { return }
-        committed = position
+        guard position > commitPosition else { return }
+        commitPosition = position
         effects.append(.committed(position))
         trim()
     }
@@ -135,27 +135,27 @@ extension Replica {
     }
 
     /// Resets the log after a snapshot from the owner of `epoch` has replaced the local data.
-    mutating func installed(
+    mutating func snapshotInstalled(
         _ mark: LogMark, _ epochs: [EpochStart], _ epoch: Epoch, _ effects: inout [ReplicaEffect]
     ) {
         log = LogTail(base: mark, epochs: epochs)
-        durable = mark.position
-        writes.removeAll { $0.epoch <= promisedDurable }
-        for index in writes.indices { writes[index].position = mark.position }
+        durablePosition = mark.position
+        pendingWrites.removeAll { $0.epoch <= durableEpoch }
+        for index in pendingWrites.indices { pendingWrites[index].position = mark.position }
         isDamaged = false
         isInstalling = false
-        acknowledged = .zero
-        matched = epoch == promised ? mark.position : .zero
+        ackedPosition = .zero
+        matchPosition = epoch == promisedEpoch ? mark.position : .zero
         // Overwrite the commit position even if it decreases. If the replica was damaged, its previous
         // position referred to a log that has now been discarded.
-        committed = mark.position
-        effects.append(.committed(committed))
+        commitPosition = mark.position
+        effects.append(.committed(commitPosition))
         acknowledge(&effects)
     }
 
     /// Returns whether this replica needs the snapshot. An intact log that contains `mark` does not.
     package func wantsSnapshot(_ mark: LogMark, epoch: Epoch) -> Bool {
-        guard epoch == promised, owner == nil else { return false }
+        guard epoch == promisedEpoch, owner == nil else { return false }
         return isDamaged || mark.position > log.end.position || !containsRecord(mark)
     }
 }

@@ -7,12 +7,12 @@ extension Replica {
     mutating func activate(
         _ configuration: PartitionConfiguration, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
-        standDown(&effects)
-        if configuration.epoch > promised { adopt(configuration.epoch, &effects) }
-        lastOwned = configuration.epoch
+        endOwnership(&effects)
+        if configuration.epoch > promisedEpoch { adopt(configuration.epoch, &effects) }
+        lastOwnedEpoch = configuration.epoch
         owner = Ownership(
             epoch: configuration.epoch, start: log.end.position,
-            inSync: configuration.inSync.filter { $0 != me.replica }, since: now)
+            inSync: configuration.inSync.filter { $0 != localInstance.replica }, grantedAt: now)
         updatePeers(configuration, now)
         startEpochIfReady(&effects)
         dropLeaving(now, &effects)
@@ -21,7 +21,7 @@ extension Replica {
     /// Lets the host write the epoch's first record, once the epoch and all earlier records are durable (R10,
     /// R18) and no in-sync replica is ahead (R20).
     mutating func startEpochIfReady(_ effects: inout [ReplicaEffect]) {
-        guard let epoch = owner?.epoch, owner?.hasStartedEpoch == false, promisedDurable >= epoch,
+        guard let epoch = owner?.epoch, owner?.hasStartedEpoch == false, durableEpoch >= epoch,
             noMemberIsAhead
         else { return }
         owner?.hasStartedEpoch = true
@@ -34,7 +34,7 @@ extension Replica {
         _ configuration: PartitionConfiguration, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
         owner?.pendingAdds = []
-        owner?.inSync = configuration.inSync.filter { $0 != me.replica }
+        owner?.inSync = configuration.inSync.filter { $0 != localInstance.replica }
         owner?.nextProposalAt = 0
         updatePeers(configuration, now)
         for index in owner?.peers.indices ?? 0..<0 { owner?.peers[index].isJoining = false }
@@ -49,16 +49,16 @@ extension Replica {
         from new: PartitionConfiguration, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
         guard let former = configuration, former != new else { return }
-        configuration?.leaving = new.leaving
-        configuration?.replaced = new.replaced
+        configuration?.leavingReplicas = new.leavingReplicas
+        configuration?.replacedReplicas = new.replacedReplicas
         configuration?.inSyncMin = new.inSyncMin
-        if new.leaving.contains(where: { !former.leaving.contains($0) }) { owner?.nextProposalAt = 0 }
+        if new.leavingReplicas.contains(where: { !former.leavingReplicas.contains($0) }) { owner?.nextProposalAt = 0 }
         advanceCommit(&effects)
         dropLeaving(now, &effects)
     }
 
     private mutating func updatePeers(_ configuration: PartitionConfiguration, _ now: UInt64) {
-        let wanted = Set(configuration.inSync + configuration.learners).subtracting([me.replica])
+        let wanted = Set(configuration.inSync + configuration.learners).subtracting([localInstance.replica])
         var peers = (owner?.peers ?? []).filter { wanted.contains($0.replica) }
         for replica in wanted where !peers.contains(where: { $0.replica == replica }) {
             var progress = Progress(replica: replica, next: log.end.position.next)
@@ -80,9 +80,9 @@ extension Replica {
     /// required replicas have synced. The owner starts serving when its epoch's first record is committed.
     mutating func advanceCommit(_ effects: inout [ReplicaEffect]) {
         guard let owner else { return }
-        var position = durable
+        var position = durablePosition
         if rules.contains(.allInSyncCommit) {
-            for replica in owner.required {
+            for replica in owner.requiredReplicas {
                 let progress = owner.peers.first { isSameReplica($0.replica, replica) }
                 position = min(position, progress?.match ?? .zero)
             }
@@ -92,13 +92,13 @@ extension Replica {
         // Commit nothing while the in-sync set is too small. `isEpochStartReplicated` is still set, so that a
         // learner can be added.
         guard owner.inSync.count + 1 >= configuration?.inSyncMin ?? 1 else { return }
-        guard position > committed || !owner.isServing else { return }
-        if position > committed {
-            committed = position
+        guard position > commitPosition || !owner.isServing else { return }
+        if position > commitPosition {
+            commitPosition = position
             effects.append(.committed(position))
             trim()
         }
-        if !owner.isServing, committed > owner.start {
+        if !owner.isServing, commitPosition > owner.start {
             self.owner?.isServing = true
             isLogKnownComplete = true
             effects.append(.serve(owner.epoch))
@@ -106,7 +106,7 @@ extension Replica {
     }
 
     func isSameReplica(_ a: ReplicaID, _ b: ReplicaID) -> Bool {
-        a.node == b.node && (a.store == b.store || !rules.contains(.membersAreStores))
+        a.node == b.node && (a.store == b.store || !rules.contains(.inSyncBoundToStore))
     }
 
     // MARK: Responses from followers
@@ -115,8 +115,8 @@ extension Replica {
         owner?.peers.firstIndex { isSameReplica($0.replica, sender.replica) }
     }
 
-    mutating func acknowledged(
-        _ position: LogPosition, by sender: NodeIncarnation, _ now: UInt64, _ effects: inout [ReplicaEffect]
+    mutating func handleAck(
+        _ position: LogPosition, from sender: NodeIncarnation, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
         // Ignore a disk that is not a replica of this partition, even if its node ID matches (R12).
         guard let index = peerIndex(sender), position <= log.end.position else { return }
@@ -129,17 +129,17 @@ extension Replica {
     mutating func handleMismatch(
         _ probe: UInt64, _ end: LogPosition, _ epochs: [EpochStart], at sender: NodeIncarnation, _ now: UInt64
     ) {
-        guard let index = peerIndex(sender), var peer = owner?.peers[index], probe == peer.probes else {
+        guard let index = peerIndex(sender), var peer = owner?.peers[index], probe == peer.probeNumber else {
             return
         }
         peer.process = sender
         defer { owner?.peers[index] = peer }
-        guard peer.state == .probe else { return peer.probe() }
+        guard peer.state == .probe else { return peer.probeFromMatch() }
         peer.hasResponded = true
-        let agreed = min(log.agreement(with: epochs, end: end), log.end.position)
+        let agreed = min(log.lastPossibleMatch(with: epochs, end: end), log.end.position)
         peer.waitingSince = nil
-        peer.probes += 1
-        peer.forgetInFlight()
+        peer.probeNumber += 1
+        peer.clearInFlight()
         peer.next = min(agreed.next, LogPosition(rawValue: max(1, peer.next.rawValue - 1)))
         if agreed < peer.match {
             // The replica has lost records that it had acknowledged, so drop it without the usual delay
@@ -153,7 +153,7 @@ extension Replica {
         guard let count = owner?.peers.count else { return }
         discardLogCheckResult(of: node)
         for index in 0..<count where owner?.peers[index].replica.node == node {
-            owner?.peers[index].probe()
+            owner?.peers[index].probeFromMatch()
         }
     }
 
@@ -161,20 +161,20 @@ extension Replica {
 
     mutating func confirmRead(_ id: UInt64, _ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let owner, owner.isServing else { return effects.append(.readLost(id)) }
-        let missing = owner.required
+        let missing = owner.requiredReplicas
         guard !missing.isEmpty else { return effects.append(.readConfirmed(id)) }
         let round = owner.nextRound
         self.owner?.nextRound += 1
-        self.owner?.reads.append(ReadRound(id: id, round: round, since: now, missing: missing))
+        self.owner?.reads.append(ReadRound(id: id, round: round, requestedAt: now, awaitedReplicas: missing))
         for replica in missing {
             effects.append(.send(.confirm(epoch: owner.epoch, round: round), to: replica.node))
         }
     }
 
-    mutating func confirmed(_ round: UInt64, by sender: NodeIncarnation, _ effects: inout [ReplicaEffect]) {
+    mutating func handleConfirmation(_ round: UInt64, from sender: NodeIncarnation, _ effects: inout [ReplicaEffect]) {
         var reads = owner?.reads ?? []
         for index in reads.indices where reads[index].round <= round {
-            reads[index].missing.removeAll { isSameReplica($0, sender.replica) }
+            reads[index].awaitedReplicas.removeAll { isSameReplica($0, sender.replica) }
         }
         finish(reads, &effects)
     }
@@ -183,14 +183,14 @@ extension Replica {
     /// the next owner.
     private mutating func releaseReads(_ effects: inout [ReplicaEffect]) {
         var reads = owner?.reads ?? []
-        let required = owner?.required ?? []
-        for index in reads.indices { reads[index].missing.removeAll { !required.contains($0) } }
+        let required = owner?.requiredReplicas ?? []
+        for index in reads.indices { reads[index].awaitedReplicas.removeAll { !required.contains($0) } }
         finish(reads, &effects)
     }
 
     private mutating func finish(_ reads: [ReadRound], _ effects: inout [ReplicaEffect]) {
-        for read in reads where read.missing.isEmpty { effects.append(.readConfirmed(read.id)) }
-        owner?.reads = reads.filter { !$0.missing.isEmpty }
+        for read in reads where read.awaitedReplicas.isEmpty { effects.append(.readConfirmed(read.id)) }
+        owner?.reads = reads.filter { !$0.awaitedReplicas.isEmpty }
     }
 
     // MARK: Changes of the in-sync set (R2, R3, R19)
@@ -203,12 +203,12 @@ extension Replica {
             else { continue }
             owner?.peers[index].startProbing()
         }
-        noteCaughtUp(now)
+        updateCaughtUp(now)
         advanceCommit(&effects)
         handOverIfBehind(now, &effects)
         proposeChange(configuration, now, &effects)
         for read in owner?.reads ?? [] {
-            for replica in read.missing {
+            for replica in read.awaitedReplicas {
                 effects.append(.send(.confirm(epoch: epoch, round: read.round), to: replica.node))
             }
         }
@@ -241,7 +241,7 @@ extension Replica {
     private mutating func dropLeaving(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let owner, let configuration, configuration.epoch == owner.epoch, now >= owner.nextProposalAt,
             let member = configuration.inSync.first(where: {
-                $0 != me.replica && configuration.leaving.contains($0) && mayRemoveMember($0, now)
+                $0 != localInstance.replica && configuration.leavingReplicas.contains($0) && mayRemoveMember($0, now)
             })
         else { return }
         propose(.drop(member), now, &effects)
@@ -256,9 +256,9 @@ extension Replica {
             let isStuck = peer.behindSince.map { now >= $0 &+ settings.shrinkAfterMicros } ?? false
             // An idle partition has no writes, so also detect a member that blocks reads.
             let blocksReads = owner.reads.contains {
-                now >= $0.since &+ settings.shrinkAfterMicros && $0.missing.contains(peer.replica)
+                now >= $0.requestedAt &+ settings.shrinkAfterMicros && $0.awaitedReplicas.contains(peer.replica)
             }
-            guard isStuck || blocksReads || peer.needsSnapshot || configuration.leaving.contains(peer.replica)
+            guard isStuck || blocksReads || peer.needsSnapshot || configuration.leavingReplicas.contains(peer.replica)
             else {
                 continue
             }
@@ -273,10 +273,10 @@ extension Replica {
         // Until its first record is replicated, a new owner's commit position may be too low. A learner that
         // has reached it could still lack committed records (R9).
         guard owner.isEpochStartReplicated || !rules.contains(.caughtUpPastStart) else { return }
-        let needed = rules.contains(.caughtUpPastStart) ? max(committed, owner.start.next) : committed
+        let needed = rules.contains(.caughtUpPastStart) ? max(commitPosition, owner.start.next) : commitPosition
         for (index, peer) in owner.peers.enumerated() where !configuration.inSync.contains(peer.replica) {
             guard isCaughtUp(peer, now), !peer.needsSnapshot, let process = peer.process,
-                !configuration.leaving.contains(peer.replica)
+                !configuration.leavingReplicas.contains(peer.replica)
             else { continue }
             // If the learner is still behind, hold back further commits until it has caught up.
             self.owner?.peers[index].isJoining = peer.match < needed
@@ -289,10 +289,10 @@ extension Replica {
         return now >= since &+ settings.expandAfterMicros
     }
 
-    private mutating func noteCaughtUp(_ now: UInt64) {
+    private mutating func updateCaughtUp(_ now: UInt64) {
         let end = log.end.position
         for index in owner?.peers.indices ?? 0..<0 {
-            owner?.peers[index].noteCaughtUp(end: end, timeout: settings.resendAfterMicros, now)
+            owner?.peers[index].updateCaughtUp(end: end, timeout: settings.resendAfterMicros, now)
         }
     }
 
@@ -304,7 +304,7 @@ extension Replica {
         self.owner?.nextProposalAt = min(owner.nextProposalAt, now + settings.proposeAgainAfterMicros)
     }
 
-    mutating func refused(_ change: MembershipRequest, _ effects: inout [ReplicaEffect]) {
+    mutating func handleRejection(_ change: MembershipRequest, _ effects: inout [ReplicaEffect]) {
         guard let configuration, change.epoch == owner?.epoch, change.revision == configuration.revision,
             case .add(let refused) = change.change, let owner
         else { return }
@@ -315,7 +315,7 @@ extension Replica {
         // The rejected incarnation has ended. Request the addition again after a later one has responded.
         for index in owner.peers.indices where owner.peers[index].process.map(isOver) ?? false {
             self.owner?.peers[index].process = nil
-            self.owner?.peers[index].probe()
+            self.owner?.peers[index].probeFromMatch()
         }
         releaseReads(&effects)
     }
@@ -324,11 +324,11 @@ extension Replica {
 extension Progress {
     /// Updates whether the replica is caught up, which means that it keeps reaching a recent end of the log
     /// in time.
-    mutating func noteCaughtUp(end: LogPosition, timeout: UInt64, _ now: UInt64) {
-        if goal.map({ match >= $0 }) ?? true {
-            if goal != nil, caughtUpSince == nil { caughtUpSince = now }
-            (goal, goalSince) = (end, now)
-        } else if now >= goalSince &+ timeout {
+    mutating func updateCaughtUp(end: LogPosition, timeout: UInt64, _ now: UInt64) {
+        if catchUpTarget.map({ match >= $0 }) ?? true {
+            if catchUpTarget != nil, caughtUpSince == nil { caughtUpSince = now }
+            (catchUpTarget, targetSetAt) = (end, now)
+        } else if now >= targetSetAt &+ timeout {
             (caughtUpSince, isJoining) = (nil, false)
         }
     }
@@ -352,7 +352,7 @@ extension Progress {
             guard !inFlight.isEmpty || next == match.next else {
                 // This acknowledges an older append, not the probed position. Probe again from `match`.
                 next = match.next
-                probes += 1
+                probeNumber += 1
                 return
             }
             state = .stream

@@ -9,19 +9,19 @@ import ApusBase
 extension Replica {
     /// Whether this node stores records of a partition of which it is not a replica.
     package var isSurplus: Bool {
-        log.end.position > .zero && owner == nil && !isInstalling && writes.isEmpty && excludes(me.node)
+        log.end.position > .zero && owner == nil && !isInstalling && pendingWrites.isEmpty && excludes(localInstance.node)
     }
 
     /// Returns whether `node` may delete its data for this partition. That requires this replica to be the
     /// serving owner in `epoch`, and `node` to be neither in sync nor a learner.
-    package func releases(_ node: NodeID, in epoch: Epoch) -> Bool {
+    package func mayRelease(_ node: NodeID, in epoch: Epoch) -> Bool {
         servingEpoch == epoch && excludes(node) && owner?.peers.contains { $0.replica.node == node } == false
     }
 
     /// Returns whether the local data can be deleted after the owner of `epoch` has released it. The release
     /// is void if the epoch has changed or an append has arrived since `releaseRequested`.
     package func mayDelete(releasedIn epoch: Epoch) -> Bool {
-        isSurplus && epoch == promised && leader == nil
+        isSurplus && epoch == promisedEpoch && leader == nil
     }
 
     private func excludes(_ node: NodeID) -> Bool {

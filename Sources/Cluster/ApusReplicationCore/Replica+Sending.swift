@@ -24,11 +24,11 @@ extension Replica {
             let isBehind = peer.next <= log.end.position
             let mustProbe = peer.state == .probe
             let mustAnnounce =
-                committed > peer.announcedCommit && now >= peer.lastSentAt &+ settings.announceAfterMicros
+                commitPosition > peer.announcedCommit && now >= peer.lastSentAt &+ settings.announceAfterMicros
             let hasRoom = peer.inFlightBytes < settings.windowBytesMax
             guard mustProbe || isBehind && hasRoom || mustAnnounce && !isBehind else { return }
             if mustProbe, !peer.hasResponded { return sendProbe(index, now, &effects) }
-            guard let append = nextAppend(peer) else { return read(index, &effects) }
+            guard let append = nextAppend(peer) else { return requestLogRead(index, &effects) }
             send(append, index, now, &effects)
             if append.records.isEmpty || mustProbe { return }
         }
@@ -47,13 +47,13 @@ extension Replica {
             } else {
                 // Never probe at position zero, because followers do not acknowledge it.
                 previous = log.base.position > .zero ? log.base : log.end
-                self.owner?.peers[index].forgetInFlight()
+                self.owner?.peers[index].clearInFlight()
             }
         }
         self.owner?.peers[index].next = previous.position.next
         send(
             Append(
-                epoch: owner.epoch, probe: peer.probes, previous: previous, committed: committed,
+                epoch: owner.epoch, probe: peer.probeNumber, previous: previous, committed: commitPosition,
                 records: []), index, now, &effects)
     }
 
@@ -76,7 +76,7 @@ extension Replica {
             position = position.next
         }
         return Append(
-            epoch: owner.epoch, probe: peer.probes, previous: previous, committed: committed, records: records
+            epoch: owner.epoch, probe: peer.probeNumber, previous: previous, committed: commitPosition, records: records
         )
     }
 
@@ -84,13 +84,13 @@ extension Replica {
         _ append: Append, _ index: Int, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
         guard let node = owner?.peers[index].replica.node else { return }
-        owner?.peers[index].sent(append, now)
+        owner?.peers[index].recordSend(append, now)
         effects.append(.send(.append(append), to: node))
     }
 
     // MARK: Catching up from the journal or a snapshot
 
-    private mutating func read(_ index: Int, _ effects: inout [ReplicaEffect]) {
+    private mutating func requestLogRead(_ index: Int, _ effects: inout [ReplicaEffect]) {
         guard let peer = owner?.peers[index] else { return }
         owner?.peers[index].state = .reading
         effects.append(
@@ -117,8 +117,8 @@ extension Replica {
             position: position, epoch: log.epoch(at: position), hash: first.previousHash)
         send(
             Append(
-                epoch: owner.epoch, probe: owner.peers[index].probes, previous: previous,
-                committed: committed, records: records), index, now, &effects)
+                epoch: owner.epoch, probe: owner.peers[index].probeNumber, previous: previous,
+                committed: commitPosition, records: records), index, now, &effects)
     }
 
     /// Starts a snapshot for a replica that is damaged or too far behind. An in-sync replica must be dropped
@@ -127,7 +127,7 @@ extension Replica {
         guard let owner else { return }
         let peer = owner.peers[index]
         self.owner?.peers[index].needsSnapshot = true
-        guard !owner.required.contains(peer.replica), peer.state != .snapshot else { return }
+        guard !owner.requiredReplicas.contains(peer.replica), peer.state != .snapshot else { return }
         self.owner?.peers[index].state = .snapshot
         effects.append(.sendSnapshot(to: peer.replica))
     }
@@ -148,7 +148,7 @@ extension Replica {
         else { return }
         owner?.peers[index].state = .probe
         owner?.peers[index].needsSnapshot = false
-        owner?.peers[index].probe()
+        owner?.peers[index].probeFromMatch()
         // The snapshot's position is not known here, so probe from the end of the log.
         owner?.peers[index].next = log.end.position.next
     }
@@ -156,7 +156,7 @@ extension Replica {
 
 extension Progress {
     /// Records an append as in flight.
-    mutating func sent(_ append: Append, _ now: UInt64) {
+    mutating func recordSend(_ append: Append, _ now: UInt64) {
         if let last = append.records.last {
             let bytes = append.records.reduce(0) { $0 + $1.bytes.count }
             next = last.mark.position.next
@@ -167,6 +167,6 @@ extension Progress {
         }
         if waitingSince == nil, !append.records.isEmpty || state == .probe { waitingSince = now }
         lastSentAt = now
-        announcedCommit = append.committed
+        announcedCommit = append.commitPosition
     }
 }

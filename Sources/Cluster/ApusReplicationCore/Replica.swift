@@ -51,24 +51,24 @@ import ApusBase
 /// `docs/internals/invariants.md` lists all rules and their tests.
 package struct Replica: Sendable {
     package let partition: PartitionID
-    package let me: NodeIncarnation
+    package let localInstance: NodeIncarnation
     let settings: ReplicationSettings
     package var rules = ReplicationRules.all
 
     /// The latest configuration from the control plane. While it is nil, the replica ignores messages (R12).
     package internal(set) var configuration: PartitionConfiguration?
     /// The highest epoch that this replica has adopted. It rejects appends from lower epochs (R18).
-    package internal(set) var promised: Epoch
+    package internal(set) var promisedEpoch: Epoch
     /// The highest adopted epoch that is synced to disk.
-    var promisedDurable: Epoch
+    var durableEpoch: Epoch
     package internal(set) var log: LogTail
     /// The last position that is synced to the local journal.
-    package internal(set) var durable: LogPosition
+    package internal(set) var durablePosition: LogPosition
     /// The last position that this replica knows to be committed.
-    package internal(set) var committed: LogPosition
+    package internal(set) var commitPosition: LogPosition
     package internal(set) var owner: Ownership?
     /// The last epoch that this process has owned.
-    var lastOwned = Epoch(rawValue: 0)
+    var lastOwnedEpoch = Epoch(rawValue: 0)
     package internal(set) var isDamaged = false
     /// Whether this process has observed that its log contains every committed record. That remains true
     /// while it is in sync, so it can take over without a log check (R20).
@@ -77,16 +77,16 @@ package struct Replica: Sendable {
     package internal(set) var isInstalling = false
 
     /// The last position at which this log is known to match the current owner's.
-    package internal(set) var matched = LogPosition.zero
+    package internal(set) var matchPosition = LogPosition.zero
     /// The owner of the `promised` epoch, once it has sent an append.
     var leader: NodeIncarnation?
     /// An append whose mismatch response must wait until the epoch is durable.
     var deferredMismatch: Append?
-    var acknowledged = LogPosition.zero
+    var ackedPosition = LogPosition.zero
 
     var nextTicket: UInt64 = 1
     /// The pending journal writes, with the position and epoch that each makes durable.
-    var writes: [(ticket: UInt64, position: LogPosition, epoch: Epoch)] = []
+    var pendingWrites: [(ticket: UInt64, position: LogPosition, epoch: Epoch)] = []
 
     /// Creates a replica from its recovered state.
     ///
@@ -97,12 +97,12 @@ package struct Replica: Sendable {
         settings: ReplicationSettings = ReplicationSettings()
     ) {
         self.partition = partition
-        self.me = me
+        self.localInstance = me
         self.log = log
-        self.promised = promised
-        promisedDurable = promised
-        durable = log.end.position
-        self.committed = committed
+        self.promisedEpoch = promised
+        durableEpoch = promised
+        durablePosition = log.end.position
+        self.commitPosition = committed
         self.settings = settings
     }
 
@@ -120,10 +120,10 @@ package struct Replica: Sendable {
     mutating func handle(_ event: ReplicaEvent, now: UInt64, _ effects: inout [ReplicaEffect]) {
         switch event {
         case .configured(let configuration): configure(configuration, now, &effects)
-        case .changeRefused(let change): refused(change, &effects)
+        case .changeRefused(let change): handleRejection(change, &effects)
         case .changeLost(let change): scheduleProposalRetry(change, now)
         case .append(let records): append(records, &effects)
-        case .persisted(let ticket): persisted(ticket, now, &effects)
+        case .persisted(let ticket): writePersisted(ticket, now, &effects)
         case .received(let message, let sender): receive(message, sender, now, &effects)
         case .linkChanged(let node): linkChanged(node, now)
         case .logRead(let replica, let position, let records):
@@ -135,7 +135,7 @@ package struct Replica: Sendable {
             isInstalling = false
             beginIfGranted(now, &effects)
         case .snapshotInstalled(let mark, let epochs, let epoch):
-            installed(mark, epochs, epoch, &effects)
+            snapshotInstalled(mark, epochs, epoch, &effects)
             beginIfGranted(now, &effects)
         case .snapshotEnded(let replica): snapshotEnded(replica, now)
         case .releaseRequested: leader = nil
@@ -159,16 +159,16 @@ package struct Replica: Sendable {
         }
         let isFirst = configuration == nil
         configuration = new
-        if isFirst, !rules.contains(.truncateByMatch), log.end.position > committed {
-            truncate(after: committed, &effects)
+        if isFirst, !rules.contains(.truncateByMatch), log.end.position > commitPosition {
+            truncate(after: commitPosition, &effects)
         }
-        guard new.epoch >= promised else { return }
+        guard new.epoch >= promisedEpoch else { return }
         if isGrantedToSelf(new) {
             if let owner, owner.epoch == new.epoch { return reconfigure(new, now, &effects) }
             return beginIfGranted(now, &effects)
         }
-        standDown(&effects)
-        if new.epoch > promised { adopt(new.epoch, &effects) }
+        endOwnership(&effects)
+        if new.epoch > promisedEpoch { adopt(new.epoch, &effects) }
     }
 
     /// Takes ownership if the configuration grants it to this process.
@@ -176,8 +176,8 @@ package struct Replica: Sendable {
     /// The epoch may already have been adopted, but is started only once (R5). The takeover waits while a
     /// snapshot is being installed, and is not possible with a damaged log (R13).
     private mutating func beginIfGranted(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
-        guard let configuration, isGrantedToSelf(configuration), configuration.epoch >= promised,
-            configuration.epoch > lastOwned, !isInstalling
+        guard let configuration, isGrantedToSelf(configuration), configuration.epoch >= promisedEpoch,
+            configuration.epoch > lastOwnedEpoch, !isInstalling
         else { return }
         guard !isDamaged else {
             return effects.append(
@@ -188,9 +188,9 @@ package struct Replica: Sendable {
 
     private func isGrantedToSelf(_ configuration: PartitionConfiguration) -> Bool {
         guard let owner = configuration.owner else { return false }
-        if !rules.contains(.grantNamesStore) { return owner.node == me.node }
-        if !rules.contains(.oneIncarnationPerEpoch) { return owner.replica == me.replica }
-        return owner == me
+        if !rules.contains(.grantBoundToStore) { return owner.node == localInstance.node }
+        if !rules.contains(.oneIncarnationPerEpoch) { return owner.replica == localInstance.replica }
+        return owner == localInstance
     }
 
     /// Adopts an epoch, which fences all lower epochs.
@@ -198,23 +198,23 @@ package struct Replica: Sendable {
     /// The replica does not act in the epoch until this write is durable (R18). Journal writes are ordered,
     /// so all earlier records are then durable too (R10).
     mutating func adopt(_ epoch: Epoch, _ effects: inout [ReplicaEffect]) {
-        promised = epoch
+        promisedEpoch = epoch
         leader = nil
         deferredMismatch = nil
-        matched = .zero
-        acknowledged = .zero
+        matchPosition = .zero
+        ackedPosition = .zero
         guard rules.contains(.durableEpoch) else {
-            promisedDurable = epoch
+            durableEpoch = epoch
             return
         }
         write(.adopt(epoch), &effects)
     }
 
-    mutating func standDown(_ effects: inout [ReplicaEffect]) {
+    mutating func endOwnership(_ effects: inout [ReplicaEffect]) {
         guard let owner else { return }
         self.owner = nil
-        matched = .zero
-        acknowledged = .zero
+        matchPosition = .zero
+        ackedPosition = .zero
         for read in owner.reads { effects.append(.readLost(read.id)) }
         effects.append(.standDown(owner.epoch))
     }
@@ -224,24 +224,24 @@ package struct Replica: Sendable {
     mutating func write(_ write: LogWrite, _ effects: inout [ReplicaEffect]) {
         let ticket = nextTicket
         nextTicket += 1
-        writes.append((ticket, log.end.position, promised))
+        pendingWrites.append((ticket, log.end.position, promisedEpoch))
         effects.append(.persist(ticket: ticket, write))
     }
 
     mutating func truncate(after position: LogPosition, _ effects: inout [ReplicaEffect]) {
         log.truncate(after: position)
-        matched = min(matched, position)
-        durable = min(durable, position)
+        matchPosition = min(matchPosition, position)
+        durablePosition = min(durablePosition, position)
         // Pending writes must not mark the truncated positions as durable.
-        for index in writes.indices { writes[index].position = min(writes[index].position, position) }
+        for index in pendingWrites.indices { pendingWrites[index].position = min(pendingWrites[index].position, position) }
         write(.truncate(after: position), &effects)
     }
 
-    private mutating func persisted(_ ticket: UInt64, _ now: UInt64, _ effects: inout [ReplicaEffect]) {
-        while let first = writes.first, first.ticket <= ticket {
-            durable = max(durable, first.position)
-            promisedDurable = max(promisedDurable, first.epoch)
-            writes.removeFirst()
+    private mutating func writePersisted(_ ticket: UInt64, _ now: UInt64, _ effects: inout [ReplicaEffect]) {
+        while let first = pendingWrites.first, first.ticket <= ticket {
+            durablePosition = max(durablePosition, first.position)
+            durableEpoch = max(durableEpoch, first.epoch)
+            pendingWrites.removeFirst()
         }
         if owner != nil {
             startEpochIfReady(&effects)
@@ -256,7 +256,7 @@ package struct Replica: Sendable {
     /// Returns the position up to which records can be released from memory. They must be committed and
     /// synced. An owner also retains up to `tailBytesMax` for lagging replicas.
     func trimmablePosition() -> LogPosition {
-        var position = min(committed, durable)
+        var position = min(commitPosition, durablePosition)
         guard let owner else { return position }
         if log.byteCount <= settings.tailBytesMax {
             for progress in owner.peers { position = min(position, progress.match) }
@@ -279,18 +279,18 @@ package struct Replica: Sendable {
         switch message {
         case .append(let append): receive(append, sender, &effects)
         case .confirm(let epoch, let round):
-            if epoch < promised {
-                effects.append(.send(.rejected(epoch: epoch, promised: promised), to: sender.node))
+            if epoch < promisedEpoch {
+                effects.append(.send(.rejected(epoch: epoch, promised: promisedEpoch), to: sender.node))
             } else {
                 effects.append(.send(.confirmed(epoch: epoch, round: round), to: sender.node))
             }
         case .rejected(let epoch, let promised):
-            guard promised > self.promised, epoch == owner?.epoch || owner == nil else { return }
-            standDown(&effects)
+            guard promised > self.promisedEpoch, epoch == owner?.epoch || owner == nil else { return }
+            endOwnership(&effects)
             adopt(promised, &effects)
         case .acknowledged(let epoch, let position):
             guard epoch == owner?.epoch else { return }
-            acknowledged(position, by: sender, now, &effects)
+            handleAck(position, from: sender, now, &effects)
         case .mismatch(let epoch, let probe, let end, let epochs):
             guard epoch == owner?.epoch else { return }
             guard !isCheckingLogs else { return receiveLogEnd(end, epochs, from: sender, now, &effects) }
@@ -300,7 +300,7 @@ package struct Replica: Sendable {
             handleDamageReport(sender, &effects)
         case .confirmed(let epoch, let round):
             guard epoch == owner?.epoch else { return }
-            confirmed(round, by: sender, &effects)
+            handleConfirmation(round, from: sender, &effects)
         }
     }
 }

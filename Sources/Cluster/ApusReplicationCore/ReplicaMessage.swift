@@ -27,7 +27,7 @@ package struct Append: Hashable, Sendable {
     package var probe: UInt64
     /// The record that precedes `records`. The follower's log must contain it.
     package var previous: LogMark
-    package var committed: LogPosition
+    package var commitPosition: LogPosition
     package var records: [LogRecord]
 
     package init(
@@ -36,7 +36,7 @@ package struct Append: Hashable, Sendable {
         self.epoch = epoch
         self.probe = probe
         self.previous = previous
-        self.committed = committed
+        self.commitPosition = committed
         self.records = records
     }
 }

@@ -71,7 +71,7 @@ extension ReplicaMessage {
             writer.varint(append.epoch.rawValue)
             writer.varint(append.probe)
             append.previous.write(to: &writer)
-            writer.varint(append.committed.rawValue)
+            writer.varint(append.commitPosition.rawValue)
             writer.varint(append.records.count)
             for record in append.records { writer.blob(record.bytes) }
         case .acknowledged(let epoch, let position):
@@ -183,7 +183,7 @@ extension EpochStart {
         writer.varint(epochs.count)
         for start in epochs {
             writer.varint(start.epoch.rawValue)
-            writer.varint(start.first.rawValue)
+            writer.varint(start.firstPosition.rawValue)
         }
     }
 
@@ -193,10 +193,10 @@ extension EpochStart {
         for _ in 0..<count {
             let epoch = try reader.epoch()
             let start = EpochStart(epoch: epoch, first: try reader.position())
-            if let last = epochs.last, start.epoch <= last.epoch || start.first <= last.first {
+            if let last = epochs.last, start.epoch <= last.epoch || start.firstPosition <= last.firstPosition {
                 throw .invalid("a log's epochs must be in ascending order")
             }
-            guard start.first > .zero else {
+            guard start.firstPosition > .zero else {
                 throw .invalid("an epoch must start at a position greater than zero")
             }
             epochs.append(start)
@@ -208,11 +208,11 @@ extension EpochStart {
 // Epochs and positions get incremented, so reject values that could overflow.
 extension ByteReader {
     mutating func epoch() throws(WireError) -> Epoch {
-        Epoch(rawValue: try varint().countable("an epoch"))
+        Epoch(rawValue: try varint().validatedCounter("an epoch"))
     }
 
     mutating func position() throws(WireError) -> LogPosition {
-        LogPosition(rawValue: try varint().countable("a position"))
+        LogPosition(rawValue: try varint().validatedCounter("a position"))
     }
 
     mutating func partition() throws(WireError) -> PartitionID {

@@ -47,11 +47,11 @@ package struct ReplicationRules: OptionSet, Hashable, Sendable {
     /// position.
     package static let caughtUpPastStart = Self(rawValue: 1 << 9)
     /// R10: A follower acknowledges duplicate records only if the originals are synced.
-    package static let flushBeforeVouching = Self(rawValue: 1 << 10)
+    package static let syncBeforeDuplicateAck = Self(rawValue: 1 << 10)
     /// R11: A grant is bound to an incarnation and its disk.
-    package static let grantNamesStore = Self(rawValue: 1 << 11)
+    package static let grantBoundToStore = Self(rawValue: 1 << 11)
     /// R12: Acknowledgements from a different disk of the same node are ignored.
-    package static let membersAreStores = Self(rawValue: 1 << 12)
+    package static let inSyncBoundToStore = Self(rawValue: 1 << 12)
     /// R12: A new process does not respond until it has the current epochs from the control plane.
     package static let learnsEpochsFirst = Self(rawValue: 1 << 13)
     /// R17: Outputs are released only after their records are committed.
@@ -59,7 +59,7 @@ package struct ReplicationRules: OptionSet, Hashable, Sendable {
     /// R18: A replica persists an epoch before it acts in that epoch.
     package static let durableEpoch = Self(rawValue: 1 << 18)
     /// R20: An owner that cannot prove its log complete checks the other members' logs first.
-    package static let asksBeforeItBegins = Self(rawValue: 1 << 20)
+    package static let logCheckBeforeEpoch = Self(rawValue: 1 << 20)
 
     package static let all = Self(rawValue: .max)
 }

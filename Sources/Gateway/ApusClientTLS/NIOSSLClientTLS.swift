@@ -14,7 +14,7 @@ package final class NIOSSLClientTLS: ClientTLS {
         // `close()` must not wait long for a node that has failed.
         configuration.shutdownTimeout = .milliseconds(250)
         do { context = try NIOSSLContext(configuration: configuration) } catch {
-            throw .tls(TLSProblem.unreadable(caFile))
+            throw .tls(TLSProblem.unreadableCAMessage(caFile))
         }
     }
 

@@ -16,7 +16,7 @@ struct ActorRouteParser {
     /// Parses `/v2/actors/{kind}/{key}/{route…}`, where commas separate the parts of the key.
     func parseV2Path(
         kind: Substring, key: Substring, _ route: Segments
-    ) throws(HTTPRoute.Refusal) -> HTTPRoute {
+    ) throws(HTTPRoute.Rejection) -> HTTPRoute {
         let parts = key.utf8.split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false)
         return try self.route(route, of: try Self.address(kind, parts.map(Substring.init)[...]))
     }
@@ -25,7 +25,7 @@ struct ActorRouteParser {
     ///
     /// The route is matched from the end of the path. A trailing `/database` or `/events/{name}` can be
     /// either a route or part of the key, so the result includes both interpretations.
-    func parseV1Path(kind: Substring, _ rest: Segments) throws(HTTPRoute.Refusal) -> HTTPRoute {
+    func parseV1Path(kind: Substring, _ rest: Segments) throws(HTTPRoute.Rejection) -> HTTPRoute {
         let length = routeLength(atEndOf: rest)
         switch try route(rest.suffix(length), of: try Self.address(kind, rest.dropLast(length))) {
         case .actor(let address, DatabaseRequest(.describe).definition, _) where isRead:
@@ -47,7 +47,7 @@ struct ActorRouteParser {
         return previous == "database" && DatabaseRequest.Command(rawValue: last) != nil ? 2 : 0
     }
 
-    private func route(_ route: Segments, of address: ActorAddress) throws(HTTPRoute.Refusal) -> HTTPRoute {
+    private func route(_ route: Segments, of address: ActorAddress) throws(HTTPRoute.Rejection) -> HTTPRoute {
         let word = String(route.first ?? "")
         switch (word, route.count) {
         case ("events", 2):
@@ -89,14 +89,14 @@ struct ActorRouteParser {
         var values = isRead ? HTTPRoute.parameters(query) : [:]
         var byMethod: [String: OperationDefinition] = [:]
         for definition in Self.definitions[word] ?? [] {
-            guard let known = definition.route, route.starts(with: known.words, by: { $0 == $1 }),
-                route.count == known.words.count + (known.placeholder == nil ? 0 : 1),
+            guard let known = definition.route, route.starts(with: known.literalSegments, by: { $0 == $1 }),
+                route.count == known.literalSegments.count + (known.placeholder == nil ? 0 : 1),
                 known.selector.map({ values[$0.name] == $0.value }) ?? true
             else { continue }
             if known.selector != nil || byMethod[known.method] == nil { byMethod[known.method] = definition }
         }
         if byMethod.isEmpty, Self.definitions[word] == nil {
-            var notFound = HTTPRoute.notFoundRefusal
+            var notFound = HTTPRoute.notFoundRejection
             notFound.error.message += "; separate the parts of a key with commas"
             throw notFound
         }
@@ -107,16 +107,16 @@ struct ActorRouteParser {
 
     /// The operation definitions, grouped by the first path segment of their routes.
     private static let definitions: [String: [OperationDefinition]] = Dictionary(
-        grouping: OperationDefinition.all, by: { $0.route?.words.first ?? "" })
+        grouping: OperationDefinition.all, by: { $0.route?.literalSegments.first ?? "" })
 
-    private static func name(_ route: Segments) throws(HTTPRoute.Refusal) -> String {
+    private static func name(_ route: Segments) throws(HTTPRoute.Rejection) -> String {
         guard let name = route.last.flatMap(HTTPRoute.percentDecoded), 1...256 ~= name.utf8.count else {
             throw .init(error: .badRequest("the name at the end of the path is malformed"))
         }
         return name
     }
 
-    private static func address(_ kind: Substring, _ key: Segments) throws(HTTPRoute.Refusal) -> ActorAddress
+    private static func address(_ kind: Substring, _ key: Segments) throws(HTTPRoute.Rejection) -> ActorAddress
     {
         guard let name = HTTPRoute.percentDecoded(kind) else {
             throw .init(error: .badRequest("the kind in the path is not percent-encoded UTF-8"))

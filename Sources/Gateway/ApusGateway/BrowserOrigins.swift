@@ -15,13 +15,13 @@ package struct BrowserOrigins: Hashable, Sendable {
             allowsAll = true
             return true
         }
-        guard let origin = Self.origin(text) else { return false }
+        guard let origin = Self.normalizedOrigin(text) else { return false }
         origins.insert(origin)
         return true
     }
 
     /// Normalizes an origin as browsers do: lowercase, without a path or a default port.
-    private static func origin(_ text: String) -> String? {
+    private static func normalizedOrigin(_ text: String) -> String? {
         let text = text.lowercased()
         if text == "null" { return text }
         let sides = text.split(separator: "://", maxSplits: 1, omittingEmptySubsequences: false)
@@ -40,11 +40,11 @@ package struct BrowserOrigins: Hashable, Sendable {
     /// Whether `host` belongs to an allowed origin. Such a host needs no protection against DNS rebinding.
     func includes(host: String) -> Bool {
         allowsAll
-            || ["http://", "https://"].contains { Self.origin($0 + host).map(origins.contains) ?? false }
+            || ["http://", "https://"].contains { Self.normalizedOrigin($0 + host).map(origins.contains) ?? false }
     }
 
     /// Whether the request has an origin that is not allowed.
-    func refuses(_ headers: HTTPHeaders) -> Bool {
+    func rejects(_ headers: HTTPHeaders) -> Bool {
         guard let origin = headers.first(name: "origin") else { return false }
         return !allows(origin, at: headers.first(name: "host"))
     }

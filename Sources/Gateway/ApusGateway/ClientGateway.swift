@@ -26,16 +26,16 @@ package final class ClientGateway: Sendable {
     private let inboxes: [LoopWorkQueue]
     private let connections: ConnectionRegistry
     private let context: GatewayContext
-    private var departure: DrainTracker { context.departure }
+    private var drainTracker: DrainTracker { context.drainTracker }
     private let logger: Logger
-    private let stopping = Mutex<Task<Void, Never>?>(nil)
+    private let stopTask = Mutex<Task<Void, Never>?>(nil)
 
     private init(
         servers: [any Channel], group: MultiThreadedEventLoopGroup, inboxes: [LoopWorkQueue],
         connections: ConnectionRegistry, context: GatewayContext, logger: Logger
     ) {
         port = servers[0].localAddress?.port ?? 0
-        securePort = context.configuration.secure == nil ? nil : servers.last?.localAddress?.port
+        securePort = context.configuration.tlsListener == nil ? nil : servers.last?.localAddress?.port
         self.servers = servers
         self.group = group
         self.inboxes = inboxes
@@ -64,7 +64,7 @@ package final class ClientGateway: Sendable {
         // Reserve file descriptors for the node itself, regardless of the number of clients.
         let limit = max(64, OpenFiles.raiseLimit() - 512)
         let connections = ConnectionRegistry(limit: min(configuration.connectionsMax, limit))
-        let group = MultiThreadedEventLoopGroup(numberOfThreads: max(1, configuration.threads))
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: max(1, configuration.threadCount))
         var inboxes: [ObjectIdentifier: LoopWorkQueue] = [:]
         for loop in group.makeIterator() { inboxes[ObjectIdentifier(loop)] = LoopWorkQueue(loop: loop) }
         let context = GatewayContext(
@@ -92,17 +92,17 @@ package final class ClientGateway: Sendable {
                         guard error is ConnectionLimitReached, certificate == nil else {
                             return channel.eventLoop.makeFailedFuture(error)
                         }
-                        return Self.refuse(channel, linger: configuration.linger)
+                        return Self.reject(channel, linger: configuration.linger)
                     }
                 }
         }
         var servers: [any Channel] = []
         var place = (host: host, port: port)
         do {
-            if configuration.secure?.isOnlyPort != true {
+            if configuration.tlsListener?.isOnlyPort != true {
                 servers.append(try await bootstrap(nil).bind(host: host, port: port).get())
             }
-            if let secure = configuration.secure {
+            if let secure = configuration.tlsListener {
                 place = (secure.host, secure.port)
                 servers.append(
                     try await bootstrap(secure.certificate).bind(host: secure.host, port: secure.port).get())
@@ -124,16 +124,16 @@ package final class ClientGateway: Sendable {
 
     /// Starts draining. `/healthz` returns 503 and each response closes its connection, so that load
     /// balancers stop using this node. Requests are still served.
-    package func beginDeparture() { departure.begin() }
+    package func beginDraining() { drainTracker.begin() }
 
     /// Waits until requests stop arriving, or until `limit` has passed.
-    package func awaitDeparture(within limit: Duration) async { await departure.awaitQuiet(within: limit) }
+    package func awaitDrain(within limit: Duration) async { await drainTracker.awaitQuiet(within: limit) }
 
     /// Stops accepting connections, lets running requests finish, and closes WebSockets with code 1001. A
     /// second call waits for the first.
     /// - Parameter deadline: The time after which the remaining connections are closed forcibly.
     package func stop(within deadline: Duration) async {
-        let task = stopping.withLock { stopping in
+        let task = stopTask.withLock { stopping in
             let task = stopping ?? Task { await self.performStop(within: deadline) }
             stopping = task
             return task
@@ -161,7 +161,7 @@ package final class ClientGateway: Sendable {
     private struct ConnectionLimitReached: Error {}
 
     /// Rejects a connection over the limit with an HTTP 503 response, and closes it.
-    private static func refuse(_ channel: any Channel, linger: Duration) -> EventLoopFuture<Void> {
+    private static func reject(_ channel: any Channel, linger: Duration) -> EventLoopFuture<Void> {
         let body =
             Array("{\"error\":".utf8)
             + {
@@ -184,14 +184,14 @@ package final class ClientGateway: Sendable {
     private static func addHandlers(
         to channel: any Channel, context: GatewayContext, inbox: LoopWorkQueue
     ) throws {
-        let watch = ConnectionWatch(loop: channel.eventLoop, settings: context.configuration.deadlines)
+        let watch = ConnectionTimer(loop: channel.eventLoop, settings: context.configuration.deadlines)
         let activity = ActivityHandler(watch: watch)
         let encoder = HTTPResponseEncoder()
         var limits = NIOHTTPDecoderLimitConfiguration()
         limits.maxHeaderListSize = context.configuration.headBytesMax
         limits.maxHeaderFieldSize = context.configuration.headBytesMax
         limits.maxHeaderFieldCount = context.configuration.headerFieldsMax
-        let decoder = RenewableDecoder { [limits] in
+        let decoder = ResettableDecoder { [limits] in
             HTTPRequestDecoder(leftOverBytesStrategy: .forwardBytes, limitConfiguration: limits)
         }
         let decoding = ByteToMessageHandler(decoder)

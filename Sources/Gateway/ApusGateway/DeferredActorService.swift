@@ -16,10 +16,10 @@ package final class DeferredActorService: ActorService {
     package init(_ healthProblem: ActorError) { state = Mutex(State(healthProblem: healthProblem)) }
 
     /// Forwards all further requests to `service`.
-    package func begin(_ service: any ActorService) { state.withLock { $0.service = service } }
+    package func setService(_ service: any ActorService) { state.withLock { $0.service = service } }
 
     /// Sets the error with which requests are rejected.
-    package func wait(for healthProblem: ActorError) { state.withLock { $0.healthProblem = healthProblem } }
+    package func rejectRequests(with healthProblem: ActorError) { state.withLock { $0.healthProblem = healthProblem } }
 
     private var service: (any ActorService)? { state.withLock { $0.service } }
     private var reason: ActorError { state.withLock { $0.healthProblem } }
@@ -82,11 +82,11 @@ package final class DeferredActorService: ActorService {
 
 extension DeferredActorService: ActorSearching {
     package var attributeSchemas: [String: AttributeSchema] {
-        (try? service?.searching.attributeSchemas) ?? [:]
+        (try? service?.searchIndex.attributeSchemas) ?? [:]
     }
 
     package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
         guard let service else { throw reason }
-        return try await service.searching.search(search)
+        return try await service.searchIndex.search(search)
     }
 }

@@ -14,7 +14,7 @@ final class DrainTracker: Sendable {
 
     func begin() { isDraining.store(true, ordering: .relaxed) }
 
-    func noteRequest() { lastRequest.store(NIODeadline.now().uptimeNanoseconds, ordering: .relaxed) }
+    func recordRequest() { lastRequest.store(NIODeadline.now().uptimeNanoseconds, ordering: .relaxed) }
 
     /// Waits until no request has arrived for `quietPeriod`, or until `limit` has passed.
     func awaitQuiet(within limit: Duration) async {

@@ -7,7 +7,7 @@ import NIOCore
 /// An `HTTPConnectionHandler` owns the stream and writes its buffered output, on the connection's event loop.
 final class EventStream: StreamedBody {
     /// The reason why the stream ends.
-    enum Ending {
+    enum EndReason {
         /// The host ended the subscription. The client receives the error when it reconnects.
         case over
         /// The client does not read fast enough.
@@ -15,7 +15,7 @@ final class EventStream: StreamedBody {
     }
 
     /// An empty comment, which keeps proxies from closing an idle connection.
-    static let comment = ByteBuffer(string: ":\n\n")
+    static let keepAliveComment = ByteBuffer(string: ":\n\n")
 
     private let gateway: GatewayContext
     private let inbox: LoopWorkQueue
@@ -24,7 +24,7 @@ final class EventStream: StreamedBody {
     private var subscriptions = SubscriptionTable()
     private var outbound: OutboundBudget
     private var output = ByteBuffer()
-    private var outputEvents = 0
+    private var outputEventCount = 0
 
     init(
         _ gateway: GatewayContext, _ inbox: LoopWorkQueue, authenticatedBy credentials: ClientAuth,
@@ -38,13 +38,13 @@ final class EventStream: StreamedBody {
     }
 
     func subscribe(_ asked: SubscriptionTable.SubscriptionRequest) throws(ActorError) {
-        let (id, pauses, receiver) = (asked.id, asked.pauses, receiver)
+        let (id, pauses, receiver) = (asked.id, asked.pauseCount, receiver)
         let subscription = try gateway.service.subscribe(
-            to: asked.event, of: asked.actor, after: asked.after
+            to: asked.event, of: asked.actor, after: asked.lastPosition
         ) { [inbox] delivery in
             inbox.post(.event(id: id, pauses: pauses, delivery), to: receiver)
         }
-        subscriptions.subscribed(asked, as: subscription)
+        subscriptions.add(asked, as: subscription)
     }
 
     var acceptsComment: Bool { true }
@@ -60,13 +60,13 @@ final class EventStream: StreamedBody {
     }
 
     /// Handles an event from the host. Returns `nil` if the stream continues.
-    func take(_ event: EventDelivery, id: UInt64, pauses: Int) -> Ending? {
+    func handle(_ event: EventDelivery, id: UInt64, pauses: Int) -> EndReason? {
         guard event.ending == nil else {
-            guard let subscription = subscriptions.ended(id: id, pauses: pauses) else { return nil }
+            guard let subscription = subscriptions.removeEnded(id: id, pauses: pauses) else { return nil }
             gateway.service.unsubscribe(subscription)
             return .over
         }
-        switch subscriptions.delivered(event, id: id, pauses: pauses, outbound) {
+        switch subscriptions.handleEvent(event, id: id, pauses: pauses, outbound) {
         case .send: append(event)
         case .pause(let subscription, let sends):
             gateway.service.unsubscribe(subscription)
@@ -80,22 +80,22 @@ final class EventStream: StreamedBody {
     private func append(_ event: EventDelivery) {
         let before = output.readableBytes
         output.writeEvent(json: event.payload.bytes, id: event.position)
-        outbound.wrote(bytes: output.readableBytes - before)
-        outputEvents += 1
+        outbound.recordWrite(bytes: output.readableBytes - before)
+        outputEventCount += 1
     }
 
     /// Returns and clears the buffered output, or `nil` if there is none.
     func takeOutput() -> (bytes: ByteBuffer, units: Int)? {
-        guard outputEvents > 0 else { return nil }
-        defer { (output, outputEvents) = (ByteBuffer(), 0) }
-        return (output, outputEvents)
+        guard outputEventCount > 0 else { return nil }
+        defer { (output, outputEventCount) = (ByteBuffer(), 0) }
+        return (output, outputEventCount)
     }
 
     /// Records that output has reached the socket, and resumes a paused subscription.
     /// - Returns: `false` if resubscribing fails.
-    func written(bytes: Int, units: Int) -> Bool {
-        outbound.flushed(bytes: bytes, frames: units)
-        for asked in subscriptions.renewals(outbound) {
+    func didWrite(bytes: Int, units: Int) -> Bool {
+        outbound.recordFlush(bytes: bytes, frames: units)
+        for asked in subscriptions.takeResumable(outbound) {
             do throws(ActorError) { try subscribe(asked) } catch { return false }
         }
         return true

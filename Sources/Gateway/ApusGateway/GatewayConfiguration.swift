@@ -5,9 +5,9 @@ import NIOCore
 /// The settings of a gateway. The defaults are suitable for production.
 package struct GatewayConfiguration: Sendable {
     /// The number of event loop threads.
-    package var threads = 1
+    package var threadCount = 1
     /// The number of processors that the process's cgroup and CPU affinity allow.
-    package static var processors: Int { System.coreCount }
+    package static var processorCount: Int { System.coreCount }
     /// The maximum number of connections, also capped by the open file limit. Further clients receive a 503.
     package var connectionsMax = 20_000
     /// The length of the listen backlog.
@@ -46,7 +46,7 @@ package struct GatewayConfiguration: Sendable {
     /// Receives the duration of each request, on any thread.
     package var latencyObserver: LatencyMetric.Observer?
     /// The settings of the TLS port, or `nil` if the gateway does not serve TLS.
-    package var secure: SecureListener?
+    package var tlsListener: SecureListener?
     /// The node name in the `welcome` frame, for display and logs.
     package var nodeName = "apus"
 

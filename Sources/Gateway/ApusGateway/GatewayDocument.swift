@@ -1,9 +1,9 @@
 /// A document that the gateway generates on request.
 package struct GatewayDocument: Sendable {
-    var type: String
-    var make: @Sendable () async -> [UInt8]
+    var contentType: String
+    var makeBody: @Sendable () async -> [UInt8]
 
     package init(type: String, make: @escaping @Sendable () async -> [UInt8]) {
-        (self.type, self.make) = (type, make)
+        (self.contentType, self.makeBody) = (type, make)
     }
 }

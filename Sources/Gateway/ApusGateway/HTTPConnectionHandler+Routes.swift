@@ -6,7 +6,7 @@ import NIOHTTP1
 /// The route handlers.
 extension HTTPConnectionHandler {
     /// Returns the authentication error of a request, or `nil` if it may proceed.
-    func refusal(of exchange: HTTPExchange) -> ActorError? {
+    func authenticationError(for exchange: HTTPExchange) -> ActorError? {
         guard gateway.access.policy.requiresTokens, !gateway.access.lacksKey(for: exchange.credentials) else {
             return nil
         }
@@ -15,13 +15,13 @@ extension HTTPConnectionHandler {
         case .success(let route) where route.isPublic: return nil
         default: break
         }
-        do throws(ActorError) { _ = try gateway.access.caller(exchange.credentials) } catch { return error }
+        do throws(ActorError) { _ = try gateway.access.authenticate(exchange.credentials) } catch { return error }
         return nil
     }
 
     func perform(_ exchange: HTTPExchange) {
-        if exchange.isPreflight { return answer(.preflight) }
-        let resume = { [self] (_: KindDecision) in if isAnswering(exchange) { route(exchange) } }
+        if exchange.isPreflight { return respond(.preflight) }
+        let resume = { [self] (_: KindDecision) in if isPending(exchange) { route(exchange) } }
         if gateway.access.awaitKey(for: exchange.credentials, reply: inbox.authCallback(for: self, resume)) {
             return
         }
@@ -29,16 +29,16 @@ extension HTTPConnectionHandler {
     }
 
     private func route(_ exchange: HTTPExchange) {
-        if let refusal = refusal(of: exchange) { return answer(HTTPAnswer(refusal)) }
+        if let refusal = authenticationError(for: exchange) { return respond(GatewayResponse(refusal)) }
         switch exchange.route {
         // Monitoring requests must not prolong draining.
         case .success(.health), .success(.readiness), .success(.status), .success(.metrics),
             .success(.cluster):
             break
-        default: gateway.departure.noteRequest()
+        default: gateway.drainTracker.recordRequest()
         }
         switch exchange.route {
-        case .failure(let refusal): answer(HTTPAnswer(refusal))
+        case .failure(let refusal): respond(GatewayResponse(refusal))
         case .success(.connect):
             let error = ActorError(
                 .upgradeRequired,
@@ -46,38 +46,38 @@ extension HTTPConnectionHandler {
                 this path requires WebSocket version 13 with the subprotocol \(ClientWire.subprotocol) or \
                 \(ClientWire.subprotocolCBOR)
                 """)
-            answer(HTTPAnswer(error))
+            respond(GatewayResponse(error))
         case .success(.page(let path)):
             let page = gateway.configuration.servesInspector ? InspectorPage.all[path] : nil
-            answer(page.map(HTTPAnswer.init) ?? HTTPAnswer(HTTPRoute.notFoundRefusal))
+            respond(page.map(GatewayResponse.init) ?? GatewayResponse(HTTPRoute.notFoundRejection))
         case .success(.document(let path)):
             guard let document = gateway.configuration.documents[path] else {
-                return answer(HTTPAnswer(HTTPRoute.notFoundRefusal))
+                return respond(GatewayResponse(HTTPRoute.notFoundRejection))
             }
-            fetch { _ in Payload(await document.make()) }
+            respondInTask { _ in Payload(await document.makeBody()) }
         case .success(.actor(let address, let definition, let values)):
             submit(exchange, address, definition, values)
-        case .success(.upload): exchange.upload?.proceed(exchange, self)
+        case .success(.upload): exchange.upload?.sendNextPart(exchange, self)
         case .success(.download(let download)): download.start(exchange, self)
         case .success(.databaseUnlessActor(_, let actor)): submit(exchange, actor, .describe)
         case .success(.events(let actor, let event, let position, let other)):
-            stream(
+            startEventStream(
                 exchange,
                 .init(
                     id: exchange.number, actor: actor, event: event, after: exchange.lastEventID ?? position),
                 unlessActor: other)
         case .success(.metrics):
-            fetch(needing: .read) { [gateway] _ in Payload(NodeMetric.text(await gateway.metrics())) }
+            respondInTask(needing: .read) { [gateway] _ in Payload(NodeMetric.prometheusText(await gateway.metrics())) }
         case .success(.busiest(let limit)):
-            fetch(needing: .read) { Payload(encoding: await $0.busiest(limit: limit)) }
+            respondInTask(needing: .read) { Payload(encoding: await $0.busiest(limit: limit)) }
         case .success(.health), .success(.readiness), .success(.status): reportHealth(exchange)
         case .success(.whoami):
-            fetch { [gateway, credentials = exchange.credentials] (_) throws(ActorError) in
+            respondInTask { [gateway, credentials = exchange.credentials] (_) throws(ActorError) in
                 try gateway.describeCaller(credentials)
             }
         case .success(.webhook(let kind, let name)): receiveWebhook(name, of: kind, exchange)
         case .success(.cluster(.describe)):
-            fetch {
+            respondInTask {
                 [gateway, credentials = exchange.hasForeignHost ? nil : exchange.credentials] (
                     _
                 ) throws(ActorError) in
@@ -86,22 +86,22 @@ extension HTTPConnectionHandler {
         case .success(.cluster(let operation)):
             let cluster = gateway.cluster
             administer(
-                exchange, "cluster \(operation.name)", isChange: operation.isChange, needs: operation.scope
+                exchange, "cluster \(operation.name)", isChange: operation.isAudited, needs: operation.scope
             ) { (body) throws(ActorError) in try await cluster.perform(operation, body) }
-        case .success(.access), .success(.backup), .success(.limits), .success(.audit): operate(exchange)
+        case .success(.access), .success(.backup), .success(.limits), .success(.audit): serveAdminRoute(exchange)
         case .success(.search), .success(.attributes): search(exchange)
-        case .success(.bulkCommand): bulkCommand(exchange)
-        case .success(.mcp): do { try serveMCP(exchange) } catch { answer(HTTPAnswer(error)) }
+        case .success(.bulkCommand): serveBulkCommand(exchange)
+        case .success(.mcp): do { try serveMCP(exchange) } catch { respond(GatewayResponse(error)) }
         }
     }
 
     /// Runs `body` in a task and responds with its result. The client needs `scope` for all actors.
-    func fetch(
+    func respondInTask(
         needing scope: AccessScopes = [],
         _ body: @escaping @Sendable (any ActorService) async throws(ActorError) -> Payload
     ) {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
-        guard let exchange = answering else { return }
+        guard let exchange = pendingExchange else { return }
         Task {
             [inbox, service = gateway.service, access = gateway.access, credentials = exchange.credentials] in
             let result: Result<Payload, ActorError>
@@ -114,14 +114,14 @@ extension HTTPConnectionHandler {
     }
 
     private func reportHealth(_ exchange: HTTPExchange) {
-        let isKnown = !exchange.hasForeignHost && (try? gateway.access.caller(exchange.credentials)) != nil
-        let isLeaving = isStopping || exchange.route != .success(.status) && gateway.departure.hasBegun
+        let isKnown = !exchange.hasForeignHost && (try? gateway.access.authenticate(exchange.credentials)) != nil
+        let isLeaving = isStopping || exchange.route != .success(.status) && gateway.drainTracker.hasBegun
         if exchange.route == .success(.readiness), !isLeaving, gateway.service.healthProblem == nil,
             !gateway.service.hasCaughtUp
         {
-            return answer(HTTPAnswer(ActorError(.nodeCatchingUp, "the node's replicas are not in sync yet")))
+            return respond(GatewayResponse(ActorError(.nodeCatchingUp, "the node's replicas are not in sync yet")))
         }
-        fetch { [gateway] (_) throws(ActorError) in
+        respondInTask { [gateway] (_) throws(ActorError) in
             try await gateway.health(showsDetails: isKnown, isStopping: isLeaving)
         }
     }
@@ -130,41 +130,41 @@ extension HTTPConnectionHandler {
         guard let webhook = gateway.configuration.webhook(name, of: kind), let raw = exchange.raw
         else {
             let message = "kind \"\(kind.prefix(64))\" declares no webhook \"\(name.prefix(64))\""
-            return answer(HTTPAnswer(ActorError(.routeNotFound, message)))
+            return respond(GatewayResponse(ActorError(.routeNotFound, message)))
         }
         let methods = webhook.handlesVerification ? ["GET", "HEAD", "POST"] : ["POST"]
         guard methods.contains(exchange.method.rawValue) else {
-            return answer(HTTPAnswer(HTTPRoute.notAllowed(exchange.method.rawValue, methods)))
+            return respond(GatewayResponse(HTTPRoute.notAllowed(exchange.method.rawValue, methods)))
         }
         let query = raw.head.uri.drop { $0 != "?" }
         let request = raw.request(target: webhook.path + query, body: exchange.body)
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         Task { [gateway, inbox] in
             do throws(ActorError) {
-                let response = try await webhook.deliver(request, submit: gateway.requests.submit)
-                inbox.post(.response(HTTPAnswer(response)), to: receiver)
-            } catch { inbox.post(.response(HTTPAnswer(error)), to: receiver) }
+                let response = try await webhook.deliver(request, submit: gateway.requestMonitor.submit)
+                inbox.post(.response(GatewayResponse(response)), to: receiver)
+            } catch { inbox.post(.response(GatewayResponse(error)), to: receiver) }
         }
     }
 
     /// Ends a request whose token has expired or been revoked. The first failed check only marks the request,
     /// which gives a short request time to finish.
     func checkToken(of exchange: HTTPExchange) {
-        guard refusal(of: exchange)?.is(.unauthenticated) == true else { return }
+        guard authenticationError(for: exchange)?.is(.unauthenticated) == true else { return }
         guard exchange.hasOutlivedToken else {
             exchange.hasOutlivedToken = true
             return
         }
         exchange.abandon(at: gateway.service)
         // Close the connection, so that a late reply cannot be mistaken for the reply to the next request.
-        answer(HTTPAnswer(.tokenEnded), closing: true)
+        respond(GatewayResponse(.tokenInvalidated), closing: true)
     }
 
     private func serveMCP(_ exchange: HTTPExchange) throws(ActorError) {
         guard let server = gateway.configuration.mcp else {
             throw ActorError(.routeNotFound, "MCP is disabled; start the node with --mcp KIND")
         }
-        let caller = try gateway.access.caller(exchange.credentials)
+        let caller = try gateway.access.authenticate(exchange.credentials)
         if !caller.scopes.contains(.call) { try gateway.access.admit(exchange.credentials, for: .call) }
         let outcome: MCPServer.Outcome
         do {
@@ -175,25 +175,25 @@ extension HTTPConnectionHandler {
         case .response(let response):
             // Charge this request to the caller's rate limit. For a tool call, `submit` does so.
             try gateway.access.admit(exchange.credentials, for: [])
-            answer(response)
+            respond(response)
         case .call(let call, var request, let timeout):
             exchange.mcpCall = call
-            if request.identity == nil, request.operation.definition.repetition != .readOnly {
+            if request.identity == nil, request.operation.definition.idempotency != .readOnly {
                 request.identity = try exchange.identity
             }
             submit(request, exchange)
             guard let timeout else { return }
             context?.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(timeout)) {
                 [weak self, weak exchange] in
-                guard let self, let exchange, isAnswering(exchange) else { return }
+                guard let self, let exchange, isPending(exchange) else { return }
                 exchange.abandon(at: gateway.service)
-                answer(HTTPAnswer(ActorReply.timedOut))
+                respond(GatewayResponse(ActorReply.timedOut))
             }
         }
     }
 
     private func search(_ exchange: HTTPExchange) {
-        fetch {
+        respondInTask {
             [gateway, credentials = exchange.credentials, route = exchange.route] (_) throws(ActorError) in
             let access = try SearchAccess(gateway, credentials)
             guard case .success(.search(let search)) = route else { return try access.attributes() }
@@ -202,20 +202,20 @@ extension HTTPConnectionHandler {
         }
     }
 
-    private func bulkCommand(_ exchange: HTTPExchange) {
+    private func serveBulkCommand(_ exchange: HTTPExchange) {
         guard case .success(.bulkCommand(let name, var search)) = exchange.route else { return }
         let (steering, identity): (Steering, RequestIdentity?)
         do throws(ActorError) {
-            (steering, identity) = (try exchange.steering(name), try exchange.identity)
-        } catch { return answer(HTTPAnswer(error)) }
+            (steering, identity) = (try exchange.parseCommand(name), try exchange.identity)
+        } catch { return respond(GatewayResponse(error)) }
         guard steering.condition == CommandCondition() else {
-            return answer(
-                HTTPAnswer(.badRequest("ifRun and ifMatch apply to one actor; use the actor's path")))
+            return respond(
+                GatewayResponse(.badRequest("ifRun and ifMatch apply to one actor; use the actor's path")))
         }
         if search.filter.statuses.isEmpty { search.filter.statuses = Set(steering.usualStatuses) }
         search.filter.fields = ["run"]
-        let (credentials, from) = (exchange.credentials, address)
-        fetch { [gateway, search] (_) throws(ActorError) in
+        let (credentials, from) = (exchange.credentials, clientAddress)
+        respondInTask { [gateway, search] (_) throws(ActorError) in
             let page = try await gateway.page(search, for: steering, authenticatedBy: credentials, from: from)
             return await gateway.applyCommand(
                 steering, toAllOf: page, matching: search.filter, as: identity, authenticatedBy: credentials,
@@ -224,7 +224,7 @@ extension HTTPConnectionHandler {
     }
 
     /// Handles the administrative routes.
-    private func operate(_ exchange: HTTPExchange) {
+    private func serveAdminRoute(_ exchange: HTTPExchange) {
         switch exchange.route {
         case .success(.access(let operation)):
             let access = gateway.access
@@ -240,16 +240,16 @@ extension HTTPConnectionHandler {
             let service = gateway.service
             let identity = Result { () throws(ActorError) in try exchange.identity }
             administer(
-                exchange, route.name, isChange: route.isChange, needs: route.isChange ? .operate : .read
+                exchange, route.name, isChange: route.isMutating, needs: route.isMutating ? .operate : .read
             ) {
                 (body) throws(ActorError) in try await route.perform(body, identity.get(), on: service)
             }
         case .success(.audit(let limit)):
             let trail = gateway.configuration.audit
             administer(exchange, "audit", isChange: false, needs: .operate) { _ in
-                trail?.last(limit) ?? Payload("{\"entries\":[]}")
+                trail?.lastEntries(limit) ?? Payload("{\"entries\":[]}")
             }
-        default: answer(HTTPAnswer(HTTPRoute.notFoundRefusal))
+        default: respond(GatewayResponse(HTTPRoute.notFoundRejection))
         }
     }
 
@@ -259,15 +259,15 @@ extension HTTPConnectionHandler {
     ) {
         let body: Payload
         do throws(ActorError) { body = try exchange.payload(field: "body") ?? .null } catch {
-            return answer(HTTPAnswer(error))
+            return respond(GatewayResponse(error))
         }
-        let (credentials, from) = (exchange.credentials, address)
-        fetch { [gateway] (_) throws(ActorError) in
+        let (credentials, from) = (exchange.credentials, clientAddress)
+        respondInTask { [gateway] (_) throws(ActorError) in
             try await gateway.administer(
                 command, authenticatedBy: credentials, from: from, isChange: isChange, needs: scope
             ) { () throws(ActorError) in try await work(body) }
         }
     }
 
-    var address: String { context?.remoteAddress?.ipAddress ?? "" }
+    var clientAddress: String { context?.remoteAddress?.ipAddress ?? "" }
 }

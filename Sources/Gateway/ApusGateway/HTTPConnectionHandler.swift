@@ -22,13 +22,13 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         /// The response body is being streamed.
         case streaming(any StreamedBody, keepAlive: Bool)
         /// The response is written except for its end, which waits until the channel is writable.
-        case finishing(Ending)
+        case finishing(ClosePolicy)
         /// The last response has been sent. Input is discarded until the client closes.
         case draining
         case closed
     }
 
-    private struct Ending {
+    private struct ClosePolicy {
         var keepAlive: Bool
         /// Whether unread request bytes must be discarded before closing.
         let lingers: Bool
@@ -39,7 +39,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     private let activity: ActivityHandler
     private(set) var context: ChannelHandlerContext?
     private var phase = Phase.idle
-    private var exchanges: UInt64 = 0
+    private var exchangeCount: UInt64 = 0
     /// The client's network origin, without a token.
     private var peer = ClientAuth(from: nil, token: nil)
     private(set) var isStopping = false
@@ -54,11 +54,11 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
         peer = ClientAuth(from: context.remoteAddress, token: nil)
-        if gateway.access.policy.requiresTokens { inbox.tokens.add(self) }
+        if gateway.access.policy.requiresTokens { inbox.tokenWatch.add(self) }
         // `unowned` is safe: `handlerRemoved` replaces these closures on a close or an upgrade.
         activity.activity = { [unowned self] unfinished in self.currentActivity(unfinished) }
-        activity.watch.onClose = { [unowned self] reason in self.deadlinePassed(reason) }
-        activity.watch.onPing = { [unowned self] in self.streamWasIdle() }
+        activity.timer.onClose = { [unowned self] reason in self.deadlinePassed(reason) }
+        activity.timer.onPing = { [unowned self] in self.streamWasIdle() }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
@@ -67,8 +67,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         activity.activity = { _ in .handshake }
         // Until the WebSocket handler is added, a timeout closes the channel directly.
         let channel = context.channel
-        activity.watch.onClose = { _ in channel.close(promise: nil) }
-        activity.watch.onPing = {}
+        activity.timer.onClose = { _ in channel.close(promise: nil) }
+        activity.timer.onPing = {}
     }
 
     func channelInactive(context: ChannelHandlerContext) {
@@ -78,7 +78,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     private func releaseResources() {
-        inbox.tokens.remove(self)
+        inbox.tokenWatch.remove(self)
         if case .answering(let exchange) = phase { exchange.abandon(at: gateway.service) }
         if case .streaming(let stream, _) = phase { stream.end() }
         phase = .closed
@@ -101,23 +101,23 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         case (.head(let head), .idle): begin(head)
         case (.body(let part), .receiving(let exchange)):
             guard exchange.body.readableBytes + part.readableBytes <= exchange.bodyBytesMax else {
-                answer(HTTPAnswer(exchange.oversizedBodyError), closing: true)
+                respond(GatewayResponse(exchange.oversizedBodyError), closing: true)
                 return
             }
             let before = exchange.body.readableBytes
             exchange.body.writeImmutableBuffer(part)
             // A chunked body declares no length, so authenticate when it crosses the threshold.
             if before <= Self.anonymousBodyMax, before + part.readableBytes > Self.anonymousBodyMax,
-                let refusal = refusal(of: exchange)
+                let refusal = authenticationError(for: exchange)
             {
-                return answer(HTTPAnswer(refusal), closing: true)
+                return respond(GatewayResponse(refusal), closing: true)
             }
-            exchange.upload?.proceed(exchange, self)
+            exchange.upload?.sendNextPart(exchange, self)
         case (.end, .receiving(let exchange)):
             activity.messageEnded()
             phase = .answering(exchange)
             perform(exchange)
-            activity.watch.note(currentActivity(false))
+            activity.timer.record(currentActivity(false))
         default:
             // Discard input while draining, or after an early response.
             break
@@ -125,20 +125,20 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     private func begin(_ head: HTTPRequestHead) {
-        exchanges += 1
+        exchangeCount += 1
         let exchange = HTTPExchange(
-            number: exchanges, head: head, from: peer, configuration: gateway.configuration)
+            number: exchangeCount, head: head, from: peer, configuration: gateway.configuration)
         phase = .receiving(exchange)
         // Authenticate before accepting a large body.
-        if exchange.declaredBytes ?? 0 > Self.anonymousBodyMax, let refusal = refusal(of: exchange) {
-            return answer(HTTPAnswer(refusal), closing: true)
+        if exchange.declaredBytes ?? 0 > Self.anonymousBodyMax, let refusal = authenticationError(for: exchange) {
+            return respond(GatewayResponse(refusal), closing: true)
         }
         if let declared = exchange.declaredBytes, declared > exchange.bodyBytesMax {
-            return answer(HTTPAnswer(exchange.oversizedBodyError), closing: true)
+            return respond(GatewayResponse(exchange.oversizedBodyError), closing: true)
         }
         guard exchange.expectsContinue else { return }
         // The client has not sent its body yet, so reject an invalid request now.
-        if case .failure(let refusal) = exchange.route { return answer(HTTPAnswer(refusal), closing: true) }
+        if case .failure(let refusal) = exchange.route { return respond(GatewayResponse(refusal), closing: true) }
         let head = HTTPResponseHead(version: .http1_1, status: .continue)
         context?.writeAndFlush(wrapOutboundOut(.head(head)), promise: nil)
     }
@@ -148,19 +148,19 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         _ values: [String: String] = [:]
     ) {
         do { submit(try exchange.actorRequest(address, definition, values), exchange) } catch {
-            answer(HTTPAnswer(error))
+            respond(GatewayResponse(error))
         }
     }
 
     /// The fully received request that is waiting for its response, if any.
-    var answering: HTTPExchange? { if case .answering(let exchange) = phase { exchange } else { nil } }
+    var pendingExchange: HTTPExchange? { if case .answering(let exchange) = phase { exchange } else { nil } }
 
-    var current: HTTPExchange? { if case .receiving(let exchange) = phase { exchange } else { answering } }
-    func isAnswering(_ exchange: HTTPExchange) -> Bool { answering === exchange }
+    var currentExchange: HTTPExchange? { if case .receiving(let exchange) = phase { exchange } else { pendingExchange } }
+    func isPending(_ exchange: HTTPExchange) -> Bool { pendingExchange === exchange }
 
     func submit(_ request: ActorRequest, _ exchange: HTTPExchange) {
         switch request.operation {
-        case .request, .awaitRun: exchange.waits = true
+        case .request, .awaitRun: exchange.awaitsCompletion = true
         default: break
         }
         let isAuthorizing = gateway.access.authorizeKind(
@@ -171,7 +171,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     private func submit(_ request: ActorRequest, _ exchange: HTTPExchange, _ verdict: KindDecision) {
-        guard isAnswering(exchange) else { return }
+        guard isPending(exchange) else { return }
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         let number = exchange.number
         var request = request
@@ -188,7 +188,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         let token: RequestToken
         do throws(ActorError) {
             token = try gateway.submit(
-                request, authenticatedBy: exchange.credentials, from: self.address, verdict: verdict
+                request, authenticatedBy: exchange.credentials, from: self.clientAddress, verdict: verdict
             ) {
                 [inbox] result in inbox.post(.reply(id: number, result), to: receiver)
             }
@@ -196,7 +196,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             // The path is ambiguous, and the caller may be authorized for its other interpretation.
             guard case .success(.databaseUnlessActor(let owner, _)) = exchange.route,
                 !exchange.isDatabaseRoute
-            else { return answer(HTTPAnswer(error)) }
+            else { return respond(GatewayResponse(error)) }
             return describeDatabase(of: owner, exchange)
         }
         exchange.token = token
@@ -218,37 +218,37 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         switch delivery {
         case .part(let id, let part):
             guard id == exchange.number else { return }
-            if gateway.departure.hasBegun { exchange.keepAlive = false }
+            if gateway.drainTracker.hasBegun { exchange.keepAlive = false }
             let body = ReplyBody(exchange, startingWith: part, service: gateway.service)
             begin(body, head: body.head, exchange)
         case .reply(let id, let result):
             guard id == exchange.number else { return }
             exchange.channel.take()?.close()
             switch result.flatMap(\.readable) {
-            case .success(let reply): answer(exchange.answer(with: reply))
+            case .success(let reply): respond(exchange.response(for: reply))
             case .failure(let error):
-                if error.is(.actorNotFound), let refusal = exchange.refusal {
-                    return answer(HTTPAnswer(refusal))
+                if error.is(.actorNotFound), let refusal = exchange.fallbackError {
+                    return respond(GatewayResponse(refusal))
                 }
                 guard case .success(.databaseUnlessActor(let owner, _)) = exchange.route,
                     error.is(.actorNotFound), !exchange.isDatabaseRoute
-                else { return answer(HTTPAnswer(error)) }
+                else { return respond(GatewayResponse(error)) }
                 describeDatabase(of: owner, exchange)
             }
         case .document(.success(let payload)):
-            var found = HTTPAnswer(status: .ok, body: payload.bytes)
+            var found = GatewayResponse(status: .ok, body: payload.bytes)
             if case .success(.document(let path)) = exchange.route,
                 let document = gateway.configuration.documents[path]
             {
-                found.type = document.type
+                found.contentType = document.contentType
             }
             if case .success(.backup(let operation)) = exchange.route, operation.returnsBytes {
-                found.type = "application/octet-stream"
+                found.contentType = "application/octet-stream"
             }
-            if case .success(.metrics) = exchange.route { found.type = NodeMetric.mediaType }
-            answer(found)
-        case .document(.failure(let error)): answer(HTTPAnswer(error))
-        case .response(let response): answer(response)
+            if case .success(.metrics) = exchange.route { found.contentType = NodeMetric.mediaType }
+            respond(found)
+        case .document(.failure(let error)): respond(GatewayResponse(error))
+        case .response(let response): respond(response)
         case .event, .map, .verdict, .result: break
         }
     }
@@ -259,58 +259,58 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     }
 
     /// Writes the response to the current request. If `closing` is true, the connection closes afterwards.
-    func answer(_ answer: HTTPAnswer, closing: Bool = false) {
+    func respond(_ answer: GatewayResponse, closing: Bool = false) {
         guard let context else { return }
-        let exchange = current
+        let exchange = currentExchange
         let answer = exchange?.mcpCall?.result(from: answer) ?? answer.adapted(to: exchange)
         let keepAlive =
-            exchange?.keepAlive == true && !closing && !isStopping && !gateway.departure.hasBegun
+            exchange?.keepAlive == true && !closing && !isStopping && !gateway.drainTracker.hasBegun
         let isMidRequest = if case .receiving = phase { true } else { false }
-        phase = .finishing(Ending(keepAlive: keepAlive, lingers: isMidRequest || closing))
-        activity.watch.noteWrite(pending: true)
+        phase = .finishing(ClosePolicy(keepAlive: keepAlive, lingers: isMidRequest || closing))
+        activity.timer.setWriteState(pending: true)
         context.write(wrapOutboundOut(.head(answer.head(for: exchange, keepAlive: keepAlive))), promise: nil)
         if exchange?.method != .HEAD, !answer.body.isEmpty { write(answer.body, context) }
         // A short response is flushed together with its end.
         if !context.channel.isWritable { context.flush() }
         // Ending the response starts the next pipelined request. Wait until the client reads, because unread
         // responses would otherwise accumulate in memory.
-        if context.channel.isWritable { finish() }
+        if context.channel.isWritable { finishResponse() }
     }
 
     /// Writes the body in chunks, so that each chunk restarts the write timeout of a slow reader.
     private func write(_ body: [UInt8], _ context: ChannelHandlerContext) {
         var rest = ByteBuffer(bytes: body)
-        let watch = NIOLoopBound(activity.watch, eventLoop: context.eventLoop)
+        let watch = NIOLoopBound(activity.timer, eventLoop: context.eventLoop)
         while let piece = rest.readSlice(length: min(rest.readableBytes, 256 << 10)), piece.readableBytes > 0
         {
             let isLast = rest.readableBytes == 0
             let written = isLast ? nil : context.eventLoop.makePromise(of: Void.self)
-            written?.futureResult.whenComplete { _ in watch.value.noteWriteProgress() }
+            written?.futureResult.whenComplete { _ in watch.value.recordWriteProgress() }
             context.write(wrapOutboundOut(.body(.byteBuffer(piece))), promise: written)
         }
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
-        if context.channel.isWritable { finish() }
+        if context.channel.isWritable { finishResponse() }
         context.fireChannelWritabilityChanged()
     }
 
     /// Writes the end of the current response.
-    private func finish() {
+    private func finishResponse() {
         guard case .finishing(let ending) = phase, let context else { return }
         // Set the phase first, because the write delivers the next pipelined request reentrantly.
         phase = ending.keepAlive ? .idle : .draining
         let written = context.eventLoop.makePromise(of: Void.self)
         let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
         written.futureResult.whenComplete { _ in
-            bound.value.written(closes: !ending.keepAlive, lingers: ending.lingers)
+            bound.value.responseWritten(closes: !ending.keepAlive, lingers: ending.lingers)
         }
         context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: written)
-        if ending.keepAlive { activity.watch.note(currentActivity(activity.hasUnfinishedBytes)) }
+        if ending.keepAlive { activity.timer.record(currentActivity(activity.hasUnfinishedBytes)) }
     }
 
-    private func written(closes: Bool, lingers: Bool) {
-        activity.watch.noteWrite(pending: false)
+    private func responseWritten(closes: Bool, lingers: Bool) {
+        activity.timer.setWriteState(pending: false)
         guard closes, let context else { return }
         guard lingers else { return context.close(promise: nil) }
         // Closing with unread input would reset the connection and could lose the response (RFC 9112 section
@@ -329,22 +329,22 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     // MARK: Events
 
     /// Starts an event stream. If the event is unknown, responds with the description of the actor `other`.
-    func stream(
+    func startEventStream(
         _ exchange: HTTPExchange, _ asked: SubscriptionTable.SubscriptionRequest,
         unlessActor other: ActorAddress?
     ) {
         let isAuthorizing = gateway.access.authorizeKind(
             of: asked.actor, about: .init(event: asked.event), exchange.credentials,
-            reply: inbox.authCallback(for: self) { self.stream(exchange, asked, other, $0) })
-        if !isAuthorizing { stream(exchange, asked, other, .notEvaluated) }
+            reply: inbox.authCallback(for: self) { self.startEventStream(exchange, asked, other, $0) })
+        if !isAuthorizing { startEventStream(exchange, asked, other, .notEvaluated) }
     }
 
-    private func stream(
+    private func startEventStream(
         _ exchange: HTTPExchange, _ asked: SubscriptionTable.SubscriptionRequest, _ other: ActorAddress?,
         _ verdict: KindDecision
     ) {
-        guard isAnswering(exchange) else { return }
-        guard !isStopping else { return answer(HTTPAnswer(.stopping)) }
+        guard isPending(exchange) else { return }
+        guard !isStopping else { return respond(GatewayResponse(.stopping)) }
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
         let stream = EventStream(
             gateway, inbox, authenticatedBy: exchange.credentials, deliveringTo: receiver)
@@ -353,11 +353,11 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
                 exchange.credentials, toEvents: asked.event, of: asked.actor, verdict: verdict)
             try stream.subscribe(asked)
         } catch {
-            guard error.group == "event", let other else { return answer(HTTPAnswer(error)) }
-            exchange.refusal = error
+            guard error.group == "event", let other else { return respond(GatewayResponse(error)) }
+            exchange.fallbackError = error
             return submit(exchange, other, .describe)
         }
-        begin(stream, head: HTTPAnswer.eventStreamHead(for: exchange), exchange)
+        begin(stream, head: GatewayResponse.eventStreamHead(for: exchange), exchange)
     }
 
     private func begin(_ body: any StreamedBody, head: HTTPResponseHead, _ exchange: HTTPExchange) {
@@ -366,7 +366,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         if exchange.method == .HEAD { return endStream() }
         if isStopping, !body.hasKnownLength { return endStream(.moved) }
         // Some clients report the head only together with the first bytes of the body.
-        write(body.acceptsComment ? EventStream.comment : ByteBuffer(), units: 0)
+        write(body.acceptsComment ? EventStream.keepAliveComment : ByteBuffer(), units: 0)
     }
 
     private func receive(_ delivery: Delivery, for body: ReplyBody) {
@@ -386,7 +386,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     private func streamWasIdle() {
         guard case .streaming(let body, _) = phase else { return }
-        if body.acceptsComment { write(EventStream.comment, units: 0) }
+        if body.acceptsComment { write(EventStream.keepAliveComment, units: 0) }
     }
 
     func checkToken() {
@@ -401,7 +401,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         guard let event = gateway.access.visiblePart(of: event, to: stream.credentials) else {
             return endStream()
         }
-        switch stream.take(event, id: id, pauses: pauses) {
+        switch stream.handle(event, id: id, pauses: pauses) {
         case nil: break
         case .over: endStream()
         case .tooSlow:
@@ -414,19 +414,19 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         guard case .streaming(let body, _) = phase, let context else { return }
         let written = context.eventLoop.makePromise(of: Void.self)
         let count = units > 0 ? bytes.readableBytes : 0
-        written.futureResult.assumeIsolated().whenSuccess { self.streamed(body, bytes: count, units: units) }
-        activity.watch.noteWrite(pending: true)
-        activity.watch.note(.streaming)
+        written.futureResult.assumeIsolated().whenSuccess { self.streamOutputWritten(body, bytes: count, units: units) }
+        activity.timer.setWriteState(pending: true)
+        activity.timer.record(.streaming)
         context.writeAndFlush(wrapOutboundOut(.body(.byteBuffer(bytes))), promise: written)
     }
 
-    private func streamed(_ stream: any StreamedBody, bytes: Int, units: Int) {
+    private func streamOutputWritten(_ stream: any StreamedBody, bytes: Int, units: Int) {
         guard case .streaming(let current, _) = phase, current === stream else { return }
-        let canContinue = stream.written(bytes: bytes, units: units)
+        let canContinue = stream.didWrite(bytes: bytes, units: units)
         if stream.isWritten {
-            activity.watch.noteWrite(pending: false)
+            activity.timer.setWriteState(pending: false)
         } else {
-            activity.watch.noteWriteProgress()
+            activity.timer.recordWriteProgress()
         }
         if !canContinue { endStream() }
     }
@@ -442,8 +442,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             context?.close(promise: nil)
             return
         }
-        phase = .finishing(Ending(keepAlive: keepAlive && !isStopping, lingers: false))
-        if context?.channel.isWritable == true { finish() }
+        phase = .finishing(ClosePolicy(keepAlive: keepAlive && !isStopping, lingers: false))
+        if context?.channel.isWritable == true { finishResponse() }
     }
 
     // MARK: Closing
@@ -452,7 +452,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         guard let context else { return }
         switch phase {
         case .receiving:
-            answer(HTTPAnswer(ActorError(.requestTimeout, reason.text)), closing: true)
+            respond(GatewayResponse(ActorError(.requestTimeout, reason.text)), closing: true)
             closeAfterLinger()
         default:
             releaseResources()
@@ -474,7 +474,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             }
             // A half-closed client can still read its response. But close now if the request waits for a run,
             // which could take days.
-            guard case .answering(let exchange) = phase, !exchange.waits else {
+            guard case .answering(let exchange) = phase, !exchange.awaitsCompletion else {
                 return context.close(promise: nil)
             }
             exchange.keepAlive = false
@@ -489,7 +489,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             return
         }
         switch phase {
-        case .idle, .receiving: answer(HTTPAnswer(ActorError(failure)), closing: true)
+        case .idle, .receiving: respond(GatewayResponse(ActorError(failure)), closing: true)
         case .answering, .streaming, .finishing, .draining, .closed: break
         }
     }

@@ -12,10 +12,10 @@ final class HTTPExchange {
     let number: UInt64
     let method: HTTPMethod
     let requestID: String
-    let route: Result<HTTPRoute, HTTPRoute.Refusal>
+    let route: Result<HTTPRoute, HTTPRoute.Rejection>
     let bodyBytesMax: Int
     let idempotencyKey: String?
-    let timeLeft: String?
+    let timeLeftHeader: String?
     /// The `Last-Event-ID` header of a reconnecting client.
     let lastEventID: String?
     let trace: TraceContext?
@@ -51,11 +51,11 @@ final class HTTPExchange {
     /// Receives the parts of a streamed reply; nil if the operation never has one.
     var channel: ReplyChannel?
     /// Whether the request is waiting for a queued message or a workflow run to complete.
-    var waits = false
+    var awaitsCompletion = false
     /// Whether a trailing `/database` is now treated as a route instead of as part of the key.
     var isDatabaseRoute = false
     /// The error to return if the fallback interpretation of an ambiguous path finds no actor.
-    var refusal: ActorError?
+    var fallbackError: ActorError?
 
     init(
         number: UInt64, head: HTTPRequestHead, from peer: ClientAuth, configuration: GatewayConfiguration
@@ -69,7 +69,7 @@ final class HTTPExchange {
         keepAlive = head.isKeepAlive
         isHTTP10 = head.version.major == 1 && head.version.minor == 0
         idempotencyKey = head.headers.first(name: "idempotency-key")
-        timeLeft = head.headers.first(name: "x-time-left-ms")
+        timeLeftHeader = head.headers.first(name: "x-time-left-ms")
         lastEventID = head.headers.first(name: "last-event-id")
         trace = Self.trace(head.headers)
         var credentials = peer
@@ -80,20 +80,20 @@ final class HTTPExchange {
         declaredBytes = head.headers.first(name: "content-length").flatMap { Int($0) }
         let type = head.headers.first(name: "content-type")?.lowercased()
         isMultipart = type?.hasPrefix("multipart/") ?? false
-        let isForeign = configuration.origins.refuses(head.headers)
+        let isForeign = configuration.origins.rejects(head.headers)
         origin = isForeign ? nil : head.headers.first(name: "origin")
         isPreflight =
             origin != nil && head.method == .OPTIONS
             && head.headers.contains(name: "access-control-request-method")
         do throws(HTTPRoute.Refusal) {
-            if isForeign { throw HTTPRoute.Refusal(error: .foreignOrigin) }
+            if isForeign { throw HTTPRoute.Rejection(error: .foreignOrigin) }
             let route = configuration.kindAliases.resolve(
                 try HTTPRoute(method: head.method.rawValue, uri: head.uri))
-            if let hostRejection, !route.isPublic { throw HTTPRoute.Refusal(error: hostRejection) }
+            if let hostRejection, !route.isPublic { throw HTTPRoute.Rejection(error: hostRejection) }
             switch route {
             // These routes pass the body to their handlers unchanged, so it may be compressed.
             case .actor(_, .request, _), .webhook: break
-            default: if let rejection = head.encodingRejection { throw HTTPRoute.Refusal(error: rejection) }
+            default: if let rejection = head.encodingRejection { throw HTTPRoute.Rejection(error: rejection) }
             }
             if case .upload(let address, let name) = route {
                 upload = try BlobUpload(to: address, name: name, head.headers)
@@ -175,11 +175,11 @@ final class HTTPExchange {
     private static let generator = Mutex(SplitMix64(seed: .random(in: .min ... .max)))
 
     /// Returns the body, converted from any Unicode encoding to UTF-8. Rejects multipart forms.
-    private func text() throws(ActorError) -> [UInt8] {
+    private func utf8Body() throws(ActorError) -> [UInt8] {
         guard !isMultipart else {
             throw .badRequest("the body is multipart form data (curl -F); send JSON instead (curl --json)")
         }
-        let text = TypedText.utf8(Array(body.readableBytesView))
+        let text = UserJSON.utf8(Array(body.readableBytesView))
         // The conversion can make the body longer.
         guard text.count <= bodyBytesMax else { throw .tooLarge("the body", limit: bodyBytesMax) }
         return text
@@ -187,14 +187,14 @@ final class HTTPExchange {
 
     /// The body as one JSON value; nil if there is none.
     func payload(field: String) throws(ActorError) -> Payload? {
-        let bytes = try text()
+        let bytes = try utf8Body()
         guard !bytes.isEmpty else { return nil }
         do throws(JSONError) {
             let place = try JSONScanner.validate(bytes.span)
             if let duplicate = DuplicateMembers.first(in: bytes.span) { throw duplicate }
             return place.count == bytes.count
                 ? Payload(bytes) : JSONSlice(place: place).payload(in: bytes.span)
-        } catch { throw .validation("the body is \(TypedText.explain(error, in: bytes))", field: field) }
+        } catch { throw .validation("the body is \(UserJSON.explain(error, in: bytes))", field: field) }
     }
 
     /// The request's idempotency key, which is used to detect duplicates. Throws if the key is invalid.
@@ -215,7 +215,7 @@ final class HTTPExchange {
     }
 
     /// Parses a management command, with the body as its arguments.
-    func steering(_ name: String) throws(ActorError) -> Steering {
+    func parseCommand(_ name: String) throws(ActorError) -> Steering {
         guard let steering = try Steering(name: name, document: try payload(field: "body") ?? .null) else {
             throw .badRequest("unknown command \(name)")
         }
@@ -228,8 +228,8 @@ final class HTTPExchange {
     ) throws(ActorError) -> ActorRequest {
         let identity = try self.identity
         var timeLeftMillis: UInt64?
-        if let timeLeft {
-            guard let millis = UInt64(timeLeft) else {
+        if let timeLeftHeader {
+            guard let millis = UInt64(timeLeftHeader) else {
                 throw .validation("must be an integer number of milliseconds", field: "X-Time-Left-Ms")
             }
             timeLeftMillis = millis
@@ -245,19 +245,19 @@ final class HTTPExchange {
         }
         return ActorRequest(
             target: address, operation: operation,
-            identity: operation.definition.repetition == .readOnly ? nil : identity,
+            identity: operation.definition.idempotency == .readOnly ? nil : identity,
             timeLeftMillis: timeLeftMillis)
     }
 
     /// Converts a reply into a response. The output of an operator command is not wrapped in an object.
-    func answer(with reply: ActorReply) -> HTTPAnswer {
+    func response(for reply: ActorReply) -> GatewayResponse {
         var definition = isDatabaseRoute ? DatabaseRequest(.describe).definition : nil
         if case .success(.actor(_, let routed, _)) = route { definition = routed }
         // The reader already has the final event. This status stops an `EventSource` from reconnecting.
-        if definition == .readStream { return HTTPAnswer(status: .noContent, body: []) }
-        var answer = HTTPAnswer(reply)
+        if definition == .readStream { return GatewayResponse(status: .noContent, body: []) }
+        var answer = GatewayResponse(reply)
         if definition?.reply != .verbatim {
-            answer.body = WrittenDate.asText(answer.body)
+            answer.body = DateMarker.asText(answer.body)
         } else if case .output(let output) = reply {
             answer.body = output.bytes
         }
@@ -266,18 +266,18 @@ final class HTTPExchange {
 }
 
 /// A complete HTTP response.
-struct HTTPAnswer {
+struct GatewayResponse {
     var status: HTTPResponseStatus
     var body: [UInt8]
-    var allow: [String] = []
+    var allowedMethods: [String] = []
     var retryAfterSeconds: Int?
-    var type = "application/json"
+    var contentType = "application/json"
     /// Headers in addition to the standard ones.
     var headers: [(String, String)] = []
 
     init(_ page: InspectorPage) {
         self.init(status: .ok, body: page.bytes)
-        (type, headers) = (page.type, InspectorPage.headers)
+        (contentType, headers) = (page.contentType, InspectorPage.headers)
     }
 
     init(status: HTTPResponseStatus, body: [UInt8]) {
@@ -285,9 +285,9 @@ struct HTTPAnswer {
         self.body = body
     }
 
-    init(_ refusal: HTTPRoute.Refusal) {
+    init(_ refusal: HTTPRoute.Rejection) {
         self.init(refusal.error)
-        allow = refusal.allow
+        allowedMethods = refusal.allowedMethods
     }
 
     init(_ error: ActorError) {
@@ -317,20 +317,20 @@ struct HTTPAnswer {
     /// Adapts an error response for a browser's `EventSource`, which stops reconnecting after any status
     /// other than 200. A 429 or 503 response becomes an empty event stream that tells the browser when to
     /// reconnect.
-    func adapted(to exchange: HTTPExchange?) -> HTTPAnswer {
+    func adapted(to exchange: HTTPExchange?) -> GatewayResponse {
         guard let exchange, exchange.isEventSource, exchange.raw == nil,
             status == .serviceUnavailable || status == .tooManyRequests
         else { return self }
         let text = Array("retry: \((retryAfterSeconds ?? 1) * 1_000)\n: ".utf8) + body + Array("\n\n".utf8)
-        var answer = HTTPAnswer(status: .ok, body: text)
-        (answer.type, answer.headers) = ("text/event-stream", [("cache-control", "no-store")])
+        var answer = GatewayResponse(status: .ok, body: text)
+        (answer.contentType, answer.headers) = ("text/event-stream", [("cache-control", "no-store")])
         return answer
     }
 
     /// The response to a CORS preflight request.
-    static let preflight = HTTPAnswer(status: .noContent, body: [])
+    static let preflight = GatewayResponse(status: .noContent, body: [])
 
-    private static func add(_ exchange: HTTPExchange, to headers: inout HTTPHeaders) {
+    private static func addCORSHeaders(_ exchange: HTTPExchange, to headers: inout HTTPHeaders) {
         guard let origin = exchange.origin else { return }
         headers.add(name: "access-control-allow-origin", value: origin)
         headers.add(name: "vary", value: "Origin")
@@ -352,15 +352,15 @@ struct HTTPAnswer {
     func head(for exchange: HTTPExchange?, keepAlive: Bool) -> HTTPResponseHead {
         var head = HTTPResponseHead(version: .http1_1, status: status)
         head.headers.reserveCapacity(4)
-        if let exchange { Self.add(exchange, to: &head.headers) }
-        head.headers.add(name: "content-type", value: type)
+        if let exchange { Self.addCORSHeaders(exchange, to: &head.headers) }
+        head.headers.add(name: "content-type", value: contentType)
         for (name, value) in headers { head.headers.add(name: name, value: value) }
         head.headers.add(name: "content-length", value: String(body.count))
         if let exchange { head.headers.add(name: "x-request-id", value: exchange.requestID) }
         if status == .unauthorized { head.headers.add(name: "www-authenticate", value: "Bearer") }
         if status == .unsupportedMediaType { head.headers.add(name: "accept-encoding", value: "identity") }
         if let retryAfterSeconds { head.headers.add(name: "retry-after", value: String(retryAfterSeconds)) }
-        if !allow.isEmpty { head.headers.add(name: "allow", value: allow.joined(separator: ", ")) }
+        if !allowedMethods.isEmpty { head.headers.add(name: "allow", value: allowedMethods.joined(separator: ", ")) }
         if status == .upgradeRequired {
             head.headers.add(name: "upgrade", value: "websocket")
             head.headers.add(name: "connection", value: keepAlive ? "upgrade" : "upgrade, close")
@@ -377,7 +377,7 @@ struct HTTPAnswer {
         // Responses to HTTP/1.0 and to HEAD are not chunked, so closing the connection ends them.
         let hasChunks = !exchange.isHTTP10 && exchange.method != .HEAD
         var head = HTTPResponseHead(version: hasChunks ? .http1_1 : .http1_0, status: .ok)
-        add(exchange, to: &head.headers)
+        addCORSHeaders(exchange, to: &head.headers)
         head.headers.add(name: "content-type", value: "text/event-stream")
         head.headers.add(name: "cache-control", value: "no-store")
         // Disable buffering in nginx, which would delay events until several kilobytes accumulate.

@@ -48,33 +48,33 @@ package enum HTTPRoute: Hashable, Sendable {
     case webhook(kind: String, name: String)
 
     /// The error for a request that matches no route or has invalid parameters.
-    package struct Refusal: Error, Hashable {
+    package struct Rejection: Error, Hashable {
         package var error: ActorError
         /// The methods for the `Allow` header of a 405 response.
-        var allow: [String] = []
+        var allowedMethods: [String] = []
     }
 
-    package init(method: String, uri: String) throws(Refusal) {
+    package init(method: String, uri: String) throws(Rejection) {
         let parts = uri.utf8.split(
             separator: UInt8(ascii: "?"), maxSplits: 1, omittingEmptySubsequences: false
         ).map(Substring.init)
         let (path, query) = (parts[0], parts.count > 1 ? parts[1] : "")
-        guard path.first == "/" else { throw Refusal(error: .badRequest("the path must begin with /")) }
+        guard path.first == "/" else { throw Rejection(error: .badRequest("the path must begin with /")) }
         let segments = Self.segments(of: path, method)
         // Convert to `String`, because comparing a `Substring` character by character is slower.
         switch (String(segments[0]), segments.count) {
         case ("webhooks", 3):
             guard let kind = segments[1].percentDecoded, let name = segments[2].percentDecoded else {
-                throw Self.notFoundRefusal
+                throw Self.notFoundRejection
             }
             self = .webhook(kind: kind, name: name)
         case ("api", 2): self = try Self.readOnly(.document("/" + segments.joined(separator: "/")), method)
         case ("actors", 1) where method == "POST" && parts.count > 1:
             self = try Self.parseBulkCommand(query: parts[1])
         case ("actors", 1):
-            self = try Self.readOnly(.search(Self.search(query: query)), method)
+            self = try Self.readOnly(.search(Self.parseSearch(query: query)), method)
         case ("actors", 2) where segments[1] == "count":
-            self = try Self.readOnly(.search(Self.search(query: query, isCount: true)), method)
+            self = try Self.readOnly(.search(Self.parseSearch(query: query, isCount: true)), method)
         case ("actors", 3...):
             let target = ActorRouteParser(method: method, query: query)
             self = try target.parseV1Path(kind: segments[1], segments[2...])
@@ -82,11 +82,11 @@ package enum HTTPRoute: Hashable, Sendable {
             let target = ActorRouteParser(method: method, query: query)
             self = try target.parseV2Path(kind: segments[2], key: segments[3], segments[4...])
         case ("access", 2):
-            guard let name = segments[1].percentDecoded?.nonEmpty else { throw Self.notFoundRefusal }
+            guard let name = segments[1].percentDecoded?.nonEmpty else { throw Self.notFoundRejection }
             self = try Self.choose(["DELETE": .access(.revoke(name))], method)
         case ("limits", _):
             self = .limits(try LimitRoute(method: method, path: path, query: query))
-        case ("backup", 2...3): self = .backup(try Self.backup(segments.dropFirst(), method))
+        case ("backup", 2...3): self = .backup(try Self.parseBackup(segments.dropFirst(), method))
         case ("audit", 1): self = try Self.readOnly(.audit(limit: Self.limit(query, default: 100)), method)
         case ("busiest", 1): self = try Self.readOnly(.busiest(limit: Self.limit(query, default: 10)), method)
         case ("cluster", 2) where segments[1] == "map":
@@ -116,12 +116,12 @@ package enum HTTPRoute: Hashable, Sendable {
     ]
 
     /// Selects one of the routes of a path by the request's method.
-    static func choose<Route>(_ routes: [String: Route], _ method: String) throws(Refusal) -> Route {
+    static func choose<Route>(_ routes: [String: Route], _ method: String) throws(Rejection) -> Route {
         if let route = routes[method == "HEAD" ? "GET" : method] { return route }
         let allow = ["GET", "HEAD", "POST", "PUT", "DELETE"].filter {
             routes[$0 == "HEAD" ? "GET" : $0] != nil
         }
-        throw allow.isEmpty ? notFoundRefusal : notAllowed(method, allow)
+        throw allow.isEmpty ? notFoundRejection : notAllowed(method, allow)
     }
 
     /// Whether the route needs no token and accepts any host, because it reveals nothing or authenticates
@@ -143,12 +143,12 @@ package enum HTTPRoute: Hashable, Sendable {
 
     private static func integer(
         _ name: String, _ query: Substring, in range: ClosedRange<UInt64>? = nil
-    ) throws(Refusal) -> UInt64? {
+    ) throws(Rejection) -> UInt64? {
         let arguments = OperationArguments(.null, texts: parameters(query))
-        do { return try arguments.integer(name, in: range) } catch { throw Refusal(error: error) }
+        do { return try arguments.integer(name, in: range) } catch { throw Rejection(error: error) }
     }
 
-    static func limit(_ query: Substring, default standard: UInt64) throws(Refusal) -> Int {
+    static func limit(_ query: Substring, default standard: UInt64) throws(Rejection) -> Int {
         Int(try integer("limit", query, in: 1...UInt64(ActorSearch.limitMax)) ?? standard)
     }
 
@@ -169,66 +169,66 @@ package enum HTTPRoute: Hashable, Sendable {
         return segments
     }
 
-    static let notFoundRefusal = Refusal(
+    static let notFoundRejection = Rejection(
         error: ActorError(.routeNotFound, "no route matches this path"))
 
     /// Parses the path after `/backup`.
-    private static func backup(
+    private static func parseBackup(
         _ segments: ArraySlice<Substring>, _ method: String
-    ) throws(Refusal) -> BackupOperation {
+    ) throws(Rejection) -> BackupOperation {
         if let step = segments.first.flatMap(BackupOperation.init(step:)), segments.count == 1 {
             guard method == "POST" else { throw notAllowed(method, ["POST"]) }
             return step
         }
         guard segments.count == 2, let partition = segments.first.flatMap({ UInt32($0) }),
             let piece = segments.last.flatMap({ UInt32($0) })
-        else { throw notFoundRefusal }
+        else { throw notFoundRejection }
         guard method == "GET" else { throw notAllowed(method, ["GET"]) }
         return .read(PartitionID(rawValue: partition), piece: Int(piece))
     }
 
-    private static func readOnly(_ route: HTTPRoute, _ method: String) throws(Refusal) -> HTTPRoute {
+    private static func readOnly(_ route: HTTPRoute, _ method: String) throws(Rejection) -> HTTPRoute {
         try choose(["GET": route], method)
     }
 
-    static func notAllowed(_ method: String, _ allow: [String]) -> Refusal {
-        Refusal(
+    static func notAllowed(_ method: String, _ allow: [String]) -> Rejection {
+        Rejection(
             error: ActorError(
                 .methodNotAllowed, "this path does not support \(method.prefix(20))",
                 metadata: ["allow": allow.joined(separator: ", ")]),
-            allow: allow)
+            allowedMethods: allow)
     }
 
-    private static func search(
+    private static func parseSearch(
         query: Substring, isCount: Bool = false, ignoring others: [String] = []
-    ) throws(Refusal) -> ActorSearch {
+    ) throws(Rejection) -> ActorSearch {
         do {
             return try ActorSearch(query: query, isCount: isCount, ignoring: others + ["access_token"])
         } catch {
-            throw Refusal(error: error)
+            throw Rejection(error: error)
         }
     }
 
     /// Parses a bulk command: the `command` parameter and the filter.
-    private static func parseBulkCommand(query: Substring) throws(Refusal) -> HTTPRoute {
+    private static func parseBulkCommand(query: Substring) throws(Rejection) -> HTTPRoute {
         let pairs = query.split(separator: "&")
         guard let command = pairs.last(where: { $0.hasPrefix("command=") }).map({ String($0.dropFirst(8)) })
         else { throw notAllowed("POST", ["GET", "HEAD"]) }
         guard Steering.names.contains(command) else {
             let known = Steering.names.joined(separator: ", ")
-            throw Refusal(error: .validation("unknown command; expected one of: \(known)", field: "command"))
+            throw Rejection(error: .validation("unknown command; expected one of: \(known)", field: "command"))
         }
         guard command != "cancel-message" else {
-            throw Refusal(error: .badRequest("cancel-message applies to one actor; use the actor's path"))
+            throw Rejection(error: .badRequest("cancel-message applies to one actor; use the actor's path"))
         }
-        let search = try search(query: query, ignoring: ["command"])
+        let search = try parseSearch(query: query, ignoring: ["command"])
         // Require key order. A command can change other sort values, so actors could reappear on later pages.
         guard search.sort == ActorSort(), search.filter.fields.isEmpty else {
-            throw Refusal(error: .badRequest("a bulk command does not accept sort or fields"))
+            throw Rejection(error: .badRequest("a bulk command does not accept sort or fields"))
         }
-        do { try search.filter.validateForCommand() } catch { throw Refusal(error: error) }
+        do { try search.filter.validateForCommand() } catch { throw Rejection(error: error) }
         guard search.filter.isSelective else {
-            throw Refusal(error: .badRequest("select the actors with a filter such as kind= or status="))
+            throw Rejection(error: .badRequest("select the actors with a filter such as kind= or status="))
         }
         return .bulkCommand(command, search)
     }

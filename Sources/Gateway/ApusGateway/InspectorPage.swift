@@ -3,7 +3,7 @@ import CApusInspector
 /// A static file of the inspector, embedded in the executable.
 package struct InspectorPage: Hashable, Sendable {
     package var path: String
-    package var type: String
+    package var contentType: String
     package var bytes: [UInt8]
 
     /// Security headers, which restrict each page to resources from the node itself.
@@ -22,7 +22,7 @@ package struct InspectorPage: Hashable, Sendable {
         let first = apus_pages(&count)
         let pages = UnsafeBufferPointer(start: first, count: count).map { page in
             InspectorPage(
-                path: String(cString: page.path), type: String(cString: page.type),
+                path: String(cString: page.path), contentType: String(cString: page.type),
                 bytes: Array(UnsafeBufferPointer(start: page.bytes, count: page.count)))
         }
         return Dictionary(pages.map { ($0.path, $0) }, uniquingKeysWith: { $1 })

@@ -10,7 +10,7 @@ enum LimitHolders {
     private static let limitsMax = 8
     private static let listedHoldersMax = 5
 
-    static func adding(from service: any ActorService, to reply: @escaping Reply) -> Reply {
+    static func addingHolders(from service: any ActorService, to reply: @escaping Reply) -> Reply {
         { result in
             // `limits` is always the last JSON member, so checking the suffix avoids parsing most
             // descriptions.
@@ -35,12 +35,12 @@ enum LimitHolders {
         guard let run = description["run"], let explanation = run["explanation"]?.string else {
             return description
         }
-        let text = Payload(encoding: ([explanation] + limits.compactMap(sentence)).joined(separator: " "))
+        let text = Payload(encoding: ([explanation] + limits.compactMap(summary)).joined(separator: " "))
         return description.replacing("limits", with: Payload(encoding: limits.map(\.verbatim)))
             .replacing("run", with: run.replacing("explanation", with: text))
     }
 
-    private static func sentence(about limit: Payload) -> String? {
+    private static func summary(of limit: Payload) -> String? {
         guard let key = limit["key"]?.string, let used = limit["used"].flatMap({ Int($0.text) })
         else { return nil }
         var facts: [String] = []
@@ -67,7 +67,7 @@ enum LimitHolders {
 
 extension Payload {
     fileprivate func replacing(_ name: String, with value: Payload) -> Payload {
-        guard let place = try? JSONSlice.members(of: bytes.span)[name]?.place else { return self }
+        guard let place = try? JSONSlice.members(of: bytes.span)[name]?.range else { return self }
         return Payload(Array(bytes[..<place.lowerBound] + value.bytes + bytes[place.upperBound...]))
     }
 }

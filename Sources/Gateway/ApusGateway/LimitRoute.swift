@@ -9,7 +9,7 @@ package enum LimitRoute: Hashable, Sendable {
     case reset(ActorAddress)
 
     /// Parses a request. Everything in `path` after `/limits/` is the key, which may contain slashes.
-    init(method: String, path: Substring, query: Substring) throws(HTTPRoute.Refusal) {
+    init(method: String, path: Substring, query: Substring) throws(HTTPRoute.Rejection) {
         let key = Substring(path.utf8.dropFirst("/limits/".utf8.count))
         guard !key.isEmpty else {
             self = try HTTPRoute.choose(["GET": Self.list(query)], method)
@@ -22,7 +22,7 @@ package enum LimitRoute: Hashable, Sendable {
         self = try HTTPRoute.choose(routes, method)
     }
 
-    private static func list(_ query: Substring) throws(HTTPRoute.Refusal) -> LimitRoute {
+    private static func list(_ query: Substring) throws(HTTPRoute.Rejection) -> LimitRoute {
         var after: ActorAddress?
         for pair in query.split(separator: "&") {
             let name = pair.prefix { $0 != "=" }
@@ -38,7 +38,7 @@ package enum LimitRoute: Hashable, Sendable {
         return .list(after: after, limit: try HTTPRoute.limit(query, default: 100))
     }
 
-    private static func address(_ text: Substring, field: String) throws(HTTPRoute.Refusal) -> ActorAddress {
+    private static func address(_ text: Substring, field: String) throws(HTTPRoute.Rejection) -> ActorAddress {
         guard let address = HTTPRoute.percentDecoded(text).flatMap(ActorAddress.init(limit:)) else {
             let message = "a limit key must be 1 to \(ActorKey.partBytesMax) bytes of percent-encoded UTF-8"
             throw .init(error: .validation(message, field: field))
@@ -46,7 +46,7 @@ package enum LimitRoute: Hashable, Sendable {
         return address
     }
 
-    var isChange: Bool {
+    var isMutating: Bool {
         switch self {
         case .list, .show: false
         case .override, .reset: true

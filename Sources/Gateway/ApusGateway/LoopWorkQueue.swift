@@ -12,7 +12,7 @@ enum Delivery: Sendable {
     case verdict(KindDecision, then: NIOLoopBound<(KindDecision) -> Void>)
     case result(Result<ActorReply, ActorError>, then: NIOLoopBound<(Result<ActorReply, ActorError>) -> Void>)
     case document(Result<Payload, ActorError>)
-    case response(HTTPAnswer)
+    case response(GatewayResponse)
     case map(id: UInt64, Result<Payload, ActorError>)
 }
 
@@ -36,7 +36,7 @@ final class LoopWorkQueue: Sendable {
     }
 
     let loop: any EventLoop
-    let tokens: TokenWatch
+    let tokenWatch: TokenWatch
     private struct State {
         var entries: [Entry] = []
         var isClosed = false
@@ -44,7 +44,7 @@ final class LoopWorkQueue: Sendable {
 
     private let state = Mutex(State())
 
-    init(loop: any EventLoop) { (self.loop, tokens) = (loop, TokenWatch(loop: loop)) }
+    init(loop: any EventLoop) { (self.loop, tokenWatch) = (loop, TokenWatch(loop: loop)) }
 
     func post(_ delivery: Delivery, to receiver: NIOLoopBound<any DeliveryReceiver>) {
         let isFirst = state.withLock { state in

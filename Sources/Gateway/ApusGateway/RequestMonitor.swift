@@ -9,7 +9,7 @@ import Synchronization
 final class RequestMonitor: Sendable {
     private struct Series {
         var durations = LatencyHistogram()
-        var errors: UInt64 = 0
+        var errorCount: UInt64 = 0
     }
 
     private let service: any ActorService
@@ -28,7 +28,7 @@ final class RequestMonitor: Sendable {
         let (operation, start) = (request.monitoredOperation, NIODeadline.now())
         let span = tracer.flatMap {
             TraceSpan.start(operation, kind: .server, tracer: $0, parent: request.trace) {
-                $0.identify(request.target)
+                $0.setActor(request.target)
             }
         }
         let name =
@@ -39,7 +39,7 @@ final class RequestMonitor: Sendable {
             let error: ActorError? = if case .failure(let error) = result { error } else { nil }
             series.withLock { series in
                 series[operation, default: Series()].durations.observe(micros: micros)
-                if error != nil { series[operation]?.errors += 1 }
+                if error != nil { series[operation]?.errorCount += 1 }
             }
             observer?(.requests, operation, micros)
             // Tracing backends index span names, so keep unknown kinds and actions out of them.
@@ -55,7 +55,7 @@ final class RequestMonitor: Sendable {
             + series.sorted { $0.key < $1.key }.map { operation, series in
                 NodeMetric(
                     "apus_request_errors_total", .counter,
-                    "Accepted client requests that ended with an error, by operation.", Double(series.errors),
+                    "Accepted client requests that ended with an error, by operation.", Double(series.errorCount),
                     labels: ["operation": operation])
             }
     }

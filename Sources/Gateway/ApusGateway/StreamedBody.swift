@@ -13,11 +13,11 @@ protocol StreamedBody: AnyObject {
     /// Whether all output has reached the socket.
     var isWritten: Bool { get }
 
-    /// The output since the last call, and a count to pass to `written`. Returns nil if there is none.
+    /// The output since the last call, and a count to pass to `didWrite`. Returns nil if there is none.
     func takeOutput() -> (bytes: ByteBuffer, units: Int)?
     /// Records that output has reached the socket.
     /// - Returns: `false` if the body cannot continue.
-    func written(bytes: Int, units: Int) -> Bool
+    func didWrite(bytes: Int, units: Int) -> Bool
     /// Adds the reason for an early end to the output, if the format can express it.
     /// - Returns: false if only closing the connection can tell the client that the body is incomplete.
     func fail(with error: ActorError) -> Bool
@@ -31,7 +31,7 @@ extension ByteBuffer {
         if let name { writeString("event: \(name)\n") }
         if let id { writeString("id: \(id)\n") }
         // JSON may contain line breaks between its tokens, and each of them would end the field.
-        for line in WrittenDate.asText(json).split(whereSeparator: { $0 == 0x0A || $0 == 0x0D }) {
+        for line in DateMarker.asText(json).split(whereSeparator: { $0 == 0x0A || $0 == 0x0D }) {
             writeString("data: ")
             writeBytes(line)
             writeString("\n")
@@ -66,7 +66,7 @@ final class ReplyBody: StreamedBody {
             rawHeaders = headers
             head = RawExchange.responseHead(status: status, headers, for: exchange)
         } else {
-            head = HTTPAnswer.eventStreamHead(for: exchange)
+            head = GatewayResponse.eventStreamHead(for: exchange)
         }
         self.exchange = exchange
         self.service = service
@@ -116,9 +116,9 @@ final class ReplyBody: StreamedBody {
         return (output, outputCost)
     }
 
-    func written(bytes: Int, units: Int) -> Bool {
+    func didWrite(bytes: Int, units: Int) -> Bool {
         unwrittenCost -= units
-        exchange.channel?.consumed(units)
+        exchange.channel?.returnCredit(units)
         return true
     }
 

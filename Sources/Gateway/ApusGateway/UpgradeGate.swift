@@ -3,28 +3,28 @@ import NIOHTTP1
 
 /// An HTTP request decoder that can be reset. NIO's decoder stops after an upgrade request, even if the
 /// upgrade is declined (as for `Upgrade: h2c`), so a new decoder must take over.
-final class RenewableDecoder: ByteToMessageDecoder {
+final class ResettableDecoder: ByteToMessageDecoder {
     typealias InboundOut = HTTPServerRequestPart
 
-    private let make: () -> HTTPRequestDecoder
+    private let makeDecoder: () -> HTTPRequestDecoder
     private var decoder: HTTPRequestDecoder
-    private var mustRenew = false
+    private var needsReset = false
     /// Whether undecoded bytes remain in the buffer.
     private(set) var hasUndecodedBytes = false
 
     init(_ make: @escaping () -> HTTPRequestDecoder) {
-        self.make = make
+        self.makeDecoder = make
         decoder = make()
     }
 
     /// Replaces the decoder before the next read. Call this only between requests.
-    func renew() { mustRenew = true }
+    func reset() { needsReset = true }
 
-    private func renewIfNeeded(_ context: ChannelHandlerContext) {
-        guard mustRenew else { return }
-        mustRenew = false
+    private func resetIfNeeded(_ context: ChannelHandlerContext) {
+        guard needsReset else { return }
+        needsReset = false
         decoder.decoderRemoved(context: context)
-        decoder = make()
+        decoder = makeDecoder()
         decoder.decoderAdded(context: context)
     }
 
@@ -32,17 +32,17 @@ final class RenewableDecoder: ByteToMessageDecoder {
     func decoderRemoved(context: ChannelHandlerContext) { decoder.decoderRemoved(context: context) }
 
     func decode(context: ChannelHandlerContext, buffer: inout ByteBuffer) throws -> DecodingState {
-        renewIfNeeded(context)
+        resetIfNeeded(context)
         let state = try decoder.decode(context: context, buffer: &buffer)
         hasUndecodedBytes = buffer.readableBytes > 0
         // The response may have been written reentrantly during `decode`.
-        return mustRenew && hasUndecodedBytes ? .continue : state
+        return needsReset && hasUndecodedBytes ? .continue : state
     }
 
     func decodeLast(
         context: ChannelHandlerContext, buffer: inout ByteBuffer, seenEOF: Bool
     ) throws -> DecodingState {
-        renewIfNeeded(context)
+        resetIfNeeded(context)
         return try decoder.decodeLast(context: context, buffer: &buffer, seenEOF: seenEOF)
     }
 }
@@ -58,26 +58,26 @@ final class UpgradeGate: ChannelDuplexHandler, RemovableChannelHandler {
 
     private let upgrader: any HTTPServerProtocolUpgrader & Sendable
     private let encoder: HTTPResponseEncoder
-    private let decoder: RenewableDecoder
-    private let decoding: ByteToMessageHandler<RenewableDecoder>
+    private let decoder: ResettableDecoder
+    private let decoderHandler: ByteToMessageHandler<ResettableDecoder>
     /// The other handlers to remove on an upgrade.
-    private let others: [any RemovableChannelHandler]
+    private let otherHandlers: [any RemovableChannelHandler]
     /// Whether the current request asks for an upgrade.
     private var isUpgradeRequested = false
     /// Whether the current request has been read completely.
-    private var hasEnded = false
+    private var isRequestComplete = false
 
     /// Creates the gate. `decoding` must be the pipeline handler that wraps `decoder`.
     init(
         _ upgrader: any HTTPServerProtocolUpgrader & Sendable, encoder: HTTPResponseEncoder,
-        decoder: RenewableDecoder, decoding: ByteToMessageHandler<RenewableDecoder>,
+        decoder: ResettableDecoder, decoding: ByteToMessageHandler<ResettableDecoder>,
         others: [any RemovableChannelHandler]
     ) {
         self.upgrader = upgrader
         self.encoder = encoder
         self.decoder = decoder
-        self.decoding = decoding
-        self.others = others
+        self.decoderHandler = decoding
+        self.otherHandlers = others
     }
 
     private static func requestsUpgrade(_ head: HTTPRequestHead) -> Bool {
@@ -94,17 +94,17 @@ final class UpgradeGate: ChannelDuplexHandler, RemovableChannelHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch unwrapInboundIn(data) {
         case .head(let head) where Self.requestsUpgrade(head):
-            (isUpgradeRequested, hasEnded) = (true, false)
+            (isUpgradeRequested, isRequestComplete) = (true, false)
             // NIO's upgrade handler would wait forever if the body never arrived.
             guard !Self.hasBody(head) else { break }
             // Remove the decoder last, because it forwards its leftover bytes to the new handlers.
             let upgrade = HTTPServerUpgradeHandler(
-                upgraders: [upgrader], httpEncoder: encoder, extraHTTPHandlers: others + [self, decoding],
+                upgraders: [upgrader], httpEncoder: encoder, extraHTTPHandlers: otherHandlers + [self, decoderHandler],
                 upgradeCompletionHandler: { _ in })
             do { try context.pipeline.syncOperations.addHandler(upgrade, position: .after(self)) } catch {
                 return context.fireErrorCaught(error)
             }
-        case .end: hasEnded = true
+        case .end: isRequestComplete = true
         case .head, .body: break
         }
         context.fireChannelRead(data)
@@ -116,12 +116,12 @@ final class UpgradeGate: ChannelDuplexHandler, RemovableChannelHandler {
         }
         isUpgradeRequested = false
         // A response before the end of the request closes the connection, so it needs no new decoder.
-        if hasEnded { decoder.renew() }
+        if isRequestComplete { decoder.reset() }
         context.write(data, promise: promise)
-        guard hasEnded, decoder.hasUndecodedBytes,
-            let place = try? context.pipeline.syncOperations.context(handler: decoding)
+        guard isRequestComplete, decoder.hasUndecodedBytes,
+            let place = try? context.pipeline.syncOperations.context(handler: decoderHandler)
         else { return }
         // An empty read makes the decoder process its buffered bytes.
-        decoding.channelRead(context: place, data: NIOAny(ByteBuffer()))
+        decoderHandler.channelRead(context: place, data: NIOAny(ByteBuffer()))
     }
 }

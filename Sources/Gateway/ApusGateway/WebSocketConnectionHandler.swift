@@ -33,7 +33,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     private var session: ClientSession
     private var assembler: MessageAssembler
     /// The message that is being read.
-    private var incoming: [UInt8] = []
+    private var incomingMessage: [UInt8] = []
     /// A reusable buffer for encoding a frame.
     private var scratch: [UInt8] = []
     private var output = ByteBuffer()
@@ -71,23 +71,23 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
         activity.activity = { [unowned self] _ in self.currentActivity() }
-        activity.watch.onClose = { [unowned self] reason in
+        activity.timer.onClose = { [unowned self] reason in
             self.close(reason == .handshakeTimedOut ? .helloTimedOut : reason)
         }
-        activity.watch.onPing = { [unowned self] in
+        activity.timer.onPing = { [unowned self] in
             self.append(opcode: 9, [])
             self.flush()
         }
-        activity.watch.noteUpgraded()
-        if gateway.access.policy.requiresTokens { inbox.tokens.add(self) }
+        activity.timer.recordUpgrade()
+        if gateway.access.policy.requiresTokens { inbox.tokenWatch.add(self) }
     }
 
     func handlerRemoved(context: ChannelHandlerContext) {
         releaseResources()
         self.context = nil
         activity.activity = { _ in .handshake }
-        activity.watch.onClose = { _ in }
-        activity.watch.onPing = {}
+        activity.timer.onClose = { _ in }
+        activity.timer.onPing = {}
     }
 
     func channelInactive(context: ChannelHandlerContext) {
@@ -96,10 +96,10 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         context.fireChannelInactive()
     }
 
-    func checkToken() { if credentials.hasEnded(at: gateway.access) { close(.tokenExpired) } }
+    func checkToken() { if credentials.isInvalidated(at: gateway.access) { close(.tokenExpired) } }
 
     private func releaseResources() {
-        inbox.tokens.remove(self)
+        inbox.tokenWatch.remove(self)
         let remains = session.end()
         for token in remains.requests { gateway.service.abandon(token) }
         for subscription in remains.subscriptions { gateway.service.unsubscribe(subscription) }
@@ -123,17 +123,17 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         guard phase == .open else { return }
         isReading = true
         let frame = unwrapInboundIn(data)
-        let decision = assembler.received(
+        let decision = assembler.receive(
             MessageAssembler.Frame(
                 opcode: UInt8(webSocketOpcode: frame.opcode), isFinal: frame.fin,
                 isMasked: frame.maskKey != nil,
                 hasReservedBits: frame.rsv1 || frame.rsv2 || frame.rsv3, byteCount: frame.length))
         switch decision {
         case .message, .lastFragment:
-            WebSocketBytes.appendPayload(of: frame, to: &incoming)
-            received()
-            incoming.removeAll(keepingCapacity: incoming.capacity <= 64 << 10)
-        case .fragment: WebSocketBytes.appendPayload(of: frame, to: &incoming)
+            WebSocketBytes.appendPayload(of: frame, to: &incomingMessage)
+            handleMessage()
+            incomingMessage.removeAll(keepingCapacity: incomingMessage.capacity <= 64 << 10)
+        case .fragment: WebSocketBytes.appendPayload(of: frame, to: &incomingMessage)
         case .ping:
             var payload: [UInt8] = []
             WebSocketBytes.appendPayload(of: frame, to: &payload)
@@ -150,11 +150,11 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         context.fireChannelReadComplete()
     }
 
-    private func received() {
+    private func handleMessage() {
         if isCBOR {
             let limit = gateway.configuration.session.messageBytesMax
             do throws(CBORError) {
-                incoming = try CBORReader.json(from: incoming, jsonBytesMax: limit)
+                incomingMessage = try CBORReader.json(from: incomingMessage, jsonBytesMax: limit)
             } catch {
                 let reason: CloseReason =
                     error.reason == .tooLarge ? .tooLarge(limit: limit) : .violation("\(error)")
@@ -163,22 +163,22 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         }
         let frame: ClientFrame
         do throws(FrameError) {
-            frame = gateway.configuration.kindAliases.resolve(try ClientFrame.decode(incoming.span))
+            frame = gateway.configuration.kindAliases.resolve(try ClientFrame.decode(incomingMessage.span))
         } catch {
-            if session.hasReceivedHello, let refusal = ClientFrame.refusal(of: incoming, error) {
+            if session.hasReceivedHello, let refusal = ClientFrame.rejectionFrame(for: incomingMessage, error) {
                 return append(refusal)
             }
             return close(CloseReason(code: error.closeCode, text: error.description))
         }
-        if awaitsAuth { return heldFrames.append((frame, incoming.count)) }
-        perform(frame, bytes: incoming.count)
+        if awaitsAuth { return heldFrames.append((frame, incomingMessage.count)) }
+        perform(frame, bytes: incomingMessage.count)
     }
 
     private func perform(_ frame: ClientFrame, bytes: Int) {
         if case .hello(_, _, let token) = frame, !session.hasReceivedHello {
             credentials.setToken(token)
             // Mark the token as accepted now, so that its expiry also closes an idle connection.
-            let then = { [self] (_: KindDecision) in credentials.noteAccepted(ifValidAt: gateway.access) }
+            let then = { [self] (_: KindDecision) in credentials.markAccepted(ifValidAt: gateway.access) }
             awaitsAuth = gateway.access.awaitKey(for: credentials, reply: inbox.authCallback(for: self, then))
             if !awaitsAuth { then(.notEvaluated) }
         }
@@ -186,7 +186,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             return renew(token, id: id)
         }
         if case .cancel(let id) = frame { channels.removeValue(forKey: id)?.close() }
-        switch session.received(frame, bytes: bytes) {
+        switch session.receive(frame, bytes: bytes) {
         case .nothing: break
         case .send(let frame): append(frame)
         case .submit(let id, var request):
@@ -236,8 +236,8 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
                 request, authenticatedBy: credentials, from: context?.remoteAddress?.ipAddress ?? "",
                 verdict: verdict
             ) { [inbox] result in inbox.post(.reply(id: id, result), to: receiver) }
-            credentials.noteAccepted()
-            session.submitted(id: id, token: token)
+            credentials.markAccepted()
+            session.recordSubmission(id: id, token: token)
         } catch {
             // The client reconnects with a new token and resends the request.
             if credentials.hasExpired(by: error) { return close(.tokenExpired) }
@@ -248,16 +248,16 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     /// Subscribes to an event. If that fails, notifies the client and returns `false`.
     private func subscribe(_ asked: SubscriptionTable.SubscriptionRequest, _ verdict: KindDecision) -> Bool {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
-        let (id, pauses) = (asked.id, asked.pauses)
+        let (id, pauses) = (asked.id, asked.pauseCount)
         do throws(ActorError) {
             try gateway.access.admit(credentials, toEvents: asked.event, of: asked.actor, verdict: verdict)
             let subscription = try gateway.service.subscribe(
-                to: asked.event, of: asked.actor, after: asked.after
+                to: asked.event, of: asked.actor, after: asked.lastPosition
             ) { [inbox] delivery in
                 inbox.post(.event(id: id, pauses: pauses, delivery), to: receiver)
             }
-            credentials.noteAccepted()
-            session.subscriptions.subscribed(asked, as: subscription)
+            credentials.markAccepted()
+            session.subscriptions.add(asked, as: subscription)
             return true
         } catch {
             if credentials.hasExpired(by: error) {
@@ -271,20 +271,20 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     }
 
     /// Resumes the subscriptions and streams that were paused for a slow reader.
-    private func renewSubscriptions() {
+    private func resumeSubscriptions() {
         guard phase == .open else { return }
-        for asked in session.renewals() { _ = subscribe(asked, .allowed) }
+        for asked in session.takeResumable() { _ = subscribe(asked, .allowed) }
         sendStreams()
         if outputFrames > 0 { flush() }
     }
 
     private func requestMap(_ id: UInt64, _ mapRequest: ClusterOperation) {
         let receiver = NIOLoopBound<any DeliveryReceiver>(self, eventLoop: inbox.loop)
-        if !gateway.access.rejects(credentials) { credentials.noteAccepted() }
+        if !gateway.access.rejects(credentials) { credentials.markAccepted() }
         mapRequests[id] = Task { [inbox, credentials, access = gateway.access, cluster = gateway.cluster] in
             let result: Result<Payload, ActorError>
             do throws(ActorError) {
-                _ = try access.caller(credentials)
+                _ = try access.authenticate(credentials)
                 result = .success(try await cluster.perform(mapRequest, .null))
             } catch { result = .failure(error) }
             inbox.post(.map(id: id, result), to: receiver)
@@ -307,13 +307,13 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
                 return close(.tokenExpired)
             }
             if let ending = event.ending {
-                guard let subscription = session.subscriptions.ended(id: id, pauses: pauses) else { return }
+                guard let subscription = session.subscriptions.removeEnded(id: id, pauses: pauses) else { return }
                 gateway.service.unsubscribe(subscription)
                 return append(.error(id: id, ending))
             }
             let frame = ServerFrame.event(
                 id: id, name: event.event, payload: event.payload, at: event.position)
-            switch session.delivered(event, id: id, pauses: pauses) {
+            switch session.handleEvent(event, id: id, pauses: pauses) {
             case .send: append(frame)
             case .pause(let subscription, let sends):
                 gateway.service.unsubscribe(subscription)
@@ -323,7 +323,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             }
         case .map(let id, let result):
             mapRequests[id] = nil
-            guard session.mapReplied(id: id) else { return }
+            guard session.completeMapRequest(id: id) else { return }
             switch result {
             case .success(let map): append(.reply(id: id, .document(map)))
             case .failure(let error): append(.error(id: id, error))
@@ -342,7 +342,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     private func finish(_ id: UInt64, _ result: Result<ActorReply, ActorError>) {
         channels.removeValue(forKey: id)?.close()
-        guard session.replied(id: id) else { return }
+        guard session.completeRequest(id: id) else { return }
         switch result {
         case .success(let reply): append(.reply(id: id, reply))
         case .failure(let error): append(.error(id: id, error))
@@ -356,7 +356,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             case .end(let id, let result): finish(id, result)
             case .value(let id, let frame, let cost):
                 append(frame)
-                channels[id]?.consumed(cost)
+                channels[id]?.returnCredit(cost)
             }
         }
     }
@@ -365,11 +365,11 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     private func append(_ frame: ServerFrame) {
         scratch.removeAll(keepingCapacity: scratch.capacity <= 64 << 10)
-        frame.readable.encode(into: &scratch)
+        frame.sanitized.encode(into: &scratch)
         guard isCBOR else { return append(opcode: 1, scratch) }
         var cbor: [UInt8] = []
         cbor.reserveCapacity(scratch.count)
-        // `readable` guarantees valid JSON.
+        // `sanitized` guarantees valid JSON.
         do throws(JSONError) { try CBORWriter.append(json: scratch.span, to: &cbor) } catch {
             return close(CloseReason(code: 1011, text: "cannot encode a response as CBOR: \(error)"))
         }
@@ -379,7 +379,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     private func append(opcode: UInt8, _ payload: [UInt8]) {
         let before = output.readableBytes
         WebSocketBytes.append(opcode: opcode, payload, to: &output)
-        session.outbound.wrote(bytes: output.readableBytes - before)
+        session.outbound.recordWrite(bytes: output.readableBytes - before)
         outputFrames += 1
     }
 
@@ -392,24 +392,24 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             let buffer = output
             output = ByteBuffer()
             outputFrames = 0
-            activity.watch.noteWrite(pending: true)
+            activity.timer.setWriteState(pending: true)
             let written = context.eventLoop.makePromise(of: Void.self)
             let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
-            written.futureResult.whenComplete { _ in bound.value.written(bytes: bytes, frames: frames) }
+            written.futureResult.whenComplete { _ in bound.value.didWrite(bytes: bytes, frames: frames) }
             context.writeAndFlush(wrapOutboundOut(buffer), promise: written)
         }
         resumeReading()
         closeIfDrained()
     }
 
-    private func written(bytes: Int, frames: Int) {
-        session.outbound.flushed(bytes: bytes, frames: frames)
+    private func didWrite(bytes: Int, frames: Int) {
+        session.outbound.recordFlush(bytes: bytes, frames: frames)
         if session.outbound.pendingFrames == 0 {
-            activity.watch.noteWrite(pending: false)
+            activity.timer.setWriteState(pending: false)
         } else {
-            activity.watch.noteWriteProgress()
+            activity.timer.recordWriteProgress()
         }
-        renewSubscriptions()
+        resumeSubscriptions()
         resumeReading()
         closeIfDrained()
     }

@@ -95,7 +95,7 @@ final class WebSocketUpgrader: HTTPServerProtocolUpgrader, Sendable {
             shouldUpgrade: { channel, head in
                 let head = head.inOriginForm
                 let isPath = head.uri == path || head.uri.hasPrefix(path + "?")
-                guard head.method == .GET, isPath, !configuration.origins.refuses(head.headers),
+                guard head.method == .GET, isPath, !configuration.origins.rejects(head.headers),
                     configuration.hostRejection(of: head) == nil,
                     let spoken = Self.selectSubprotocol(head.headers, subprotocols)
                 else { return channel.eventLoop.makeSucceededFuture(nil) }

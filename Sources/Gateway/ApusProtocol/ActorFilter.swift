@@ -155,12 +155,12 @@ public struct ActorFilter: Hashable, Sendable {
         let page = try ActorPage(document)
         var (found, rest) = (ActorPage(), page.actors[...])
         while found.actors.count < limit, let (address, description) = rest.popFirst() {
-            found.next = SearchPosition(address: address)
+            found.nextCursor = SearchPosition(address: address)
             guard !leavesOut || matches(description["run"], latest: latest) else { continue }
             found.actors.append((address, Self.project(description, to: fields)))
         }
         (found.hasMore, found.olderSeconds) = (page.hasMore || !rest.isEmpty, olderSeconds)
-        if !found.hasMore { found.next = nil }
+        if !found.hasMore { found.nextCursor = nil }
         return found
     }
 

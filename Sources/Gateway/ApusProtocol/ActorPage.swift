@@ -5,7 +5,7 @@ package struct ActorPage {
     package var actors: [(address: ActorAddress, description: Payload)] = []
     package var hasMore = false
     /// The cursor for the next page. After filtering, it can be beyond the last returned actor.
-    package var next: SearchPosition?
+    package var nextCursor: SearchPosition?
     /// The minimum age by which the page was filtered. The response echoes it so that clients can detect an
     /// older node that ignores this filter.
     package var olderSeconds: UInt64?
@@ -14,7 +14,7 @@ package struct ActorPage {
     /// search parameters.
     package var isIndexed = false
     /// The number of actors whose search attributes are not backfilled yet.
-    package var unindexed = 0
+    package var unindexedCount = 0
 
     package init() {}
 
@@ -48,9 +48,9 @@ package struct ActorPage {
 
     package var document: Payload {
         .object([
-            "actors": actors.map(\.description.verbatim), "more": hasMore, "next": next?.description,
-            "olderSeconds": olderSeconds, "indexed": isIndexed.ifTrue,
-            "unindexed": unindexed > 0 ? unindexed : nil,
+            "actors": actors.map(\.description.verbatim), "more": hasMore, "next": nextCursor?.description,
+            "olderSeconds": olderSeconds, "indexed": isIndexed.nilIfFalse,
+            "unindexed": unindexedCount > 0 ? unindexedCount : nil,
         ])
     }
 }

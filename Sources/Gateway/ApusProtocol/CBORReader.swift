@@ -42,7 +42,7 @@ package struct CBORReader {
     /// Converts one CBOR value, and fails if the JSON would exceed `jsonBytesMax`.
     package static func json(from bytes: [UInt8], jsonBytesMax: Int) throws(CBORError) -> [UInt8] {
         var reader = CBORReader(bytes, jsonBytesMax: jsonBytesMax)
-        try reader.value(depth: 0)
+        try reader.appendValue(depth: 0)
         guard reader.index == bytes.count else { throw reader.error(.trailingBytes) }
         guard reader.json.count <= jsonBytesMax else { throw reader.error(.tooLarge) }
         return reader.json
@@ -50,19 +50,19 @@ package struct CBORReader {
 
     private func error(_ reason: CBORError.Reason) -> CBORError { CBORError(reason: reason, offset: index) }
 
-    private mutating func byte() throws(CBORError) -> UInt8 {
+    private mutating func readByte() throws(CBORError) -> UInt8 {
         guard index < bytes.count else { throw error(.truncated) }
         defer { index += 1 }
         return bytes[index]
     }
 
     /// The argument of a head (section 3); nil for an indefinite length.
-    private mutating func argument(_ information: UInt8) throws(CBORError) -> UInt64? {
+    private mutating func readArgument(_ information: UInt8) throws(CBORError) -> UInt64? {
         switch information {
         case 0..<24: return UInt64(information)
         case 24...27:
             var value: UInt64 = 0
-            for _ in 0..<(1 << (information - 24)) { value = value << 8 | UInt64(try byte()) }
+            for _ in 0..<(1 << (information - 24)) { value = value << 8 | UInt64(try readByte()) }
             return value
         case 31: return nil
         default: throw error(.unsupported("with a reserved initial byte"))
@@ -71,10 +71,10 @@ package struct CBORReader {
 
     private var isAtBreak: Bool { index < bytes.count && bytes[index] == 0xFF }
 
-    private mutating func value(depth: Int) throws(CBORError) {
+    private mutating func appendValue(depth: Int) throws(CBORError) {
         guard json.count <= jsonBytesMax else { throw error(.tooLarge) }
-        let head = try byte()
-        let argument = try argument(head & 0x1F)
+        let head = try readByte()
+        let argument = try readArgument(head & 0x1F)
         switch head >> 5 {
         case 0: JSONWriter.append(integer: try requireDefinite(argument), to: &json)
         case 1:
@@ -82,15 +82,15 @@ package struct CBORReader {
             guard rest < .max else { throw error(.unsupported("number below -2^64")) }
             json.append(UInt8(ascii: "-"))
             JSONWriter.append(integer: rest + 1, to: &json)
-        case 2: appendBase64URL(try string(argument, major: 2))
+        case 2: appendBase64URL(try readString(argument, major: 2))
         case 3: try appendText(argument)
-        case 4: try elements(argument, depth: depth)
-        case 5: try members(argument, depth: depth)
+        case 4: try appendElements(argument, depth: depth)
+        case 5: try appendMembers(argument, depth: depth)
         case 6:
             // Tags can be nested, so they count toward the depth limit.
             guard depth < JSONScanner.depthMax else { throw error(.tooDeep) }
             _ = try requireDefinite(argument)
-            try value(depth: depth + 1)
+            try appendValue(depth: depth + 1)
         default: try appendSimpleValue(head & 0x1F, argument)
         }
     }
@@ -119,13 +119,13 @@ package struct CBORReader {
     }
 
     /// Reads the bytes of a string, and concatenates its chunks if it has an indefinite length.
-    private mutating func string(_ argument: UInt64?, major: UInt8) throws(CBORError) -> [UInt8] {
+    private mutating func readString(_ argument: UInt64?, major: UInt8) throws(CBORError) -> [UInt8] {
         if let argument { return Array(try take(argument)) }
         var joined: [UInt8] = []
         while !isAtBreak {
-            let head = try byte()
+            let head = try readByte()
             guard head >> 5 == major else { throw error(.unsupported("string chunk of the wrong type")) }
-            joined += try take(try requireDefinite(try self.argument(head & 0x1F)))
+            joined += try take(try requireDefinite(try self.readArgument(head & 0x1F)))
         }
         index += 1
         return joined
@@ -138,36 +138,36 @@ package struct CBORReader {
     }
 
     private mutating func appendText(_ argument: UInt64?) throws(CBORError) {
-        let utf8 = try string(argument, major: 3)
+        let utf8 = try readString(argument, major: 3)
         guard let text = String(validating: utf8, as: UTF8.self) else { throw error(.notUTF8) }
         JSONWriter.append(string: text, to: &json)
         // Escaping can make a string up to six times as long.
         guard json.count <= jsonBytesMax else { throw error(.tooLarge) }
     }
 
-    private mutating func elements(_ count: UInt64?, depth: Int) throws(CBORError) {
+    private mutating func appendElements(_ count: UInt64?, depth: Int) throws(CBORError) {
         guard depth < JSONScanner.depthMax else { throw error(.tooDeep) }
         json.append(UInt8(ascii: "["))
         var done: UInt64 = 0
         while try hasMoreElements(done, of: count) {
             if done > 0 { json.append(UInt8(ascii: ",")) }
-            try value(depth: depth + 1)
+            try appendValue(depth: depth + 1)
             done += 1
         }
         json.append(UInt8(ascii: "]"))
     }
 
-    private mutating func members(_ count: UInt64?, depth: Int) throws(CBORError) {
+    private mutating func appendMembers(_ count: UInt64?, depth: Int) throws(CBORError) {
         guard depth < JSONScanner.depthMax else { throw error(.tooDeep) }
         json.append(UInt8(ascii: "{"))
         var done: UInt64 = 0
         while try hasMoreElements(done, of: count) {
             if done > 0 { json.append(UInt8(ascii: ",")) }
-            let head = try byte()
+            let head = try readByte()
             guard head >> 5 == 3 else { throw error(.unsupported("map with a key that is not a string")) }
-            try appendText(try argument(head & 0x1F))
+            try appendText(try readArgument(head & 0x1F))
             json.append(UInt8(ascii: ":"))
-            try value(depth: depth + 1)
+            try appendValue(depth: depth + 1)
             done += 1
         }
         json.append(UInt8(ascii: "}"))

@@ -22,7 +22,7 @@ package struct CBORWriter {
         case UInt8(ascii: "{"):
             let inner = bytes.extracting(place)
             var members: [(name: Range<Int>, value: Range<Int>)] = []
-            try JSONScanner.members(inner) { (name, value) throws(JSONError) in
+            try JSONScanner.forEachMember(inner) { (name, value) throws(JSONError) in
                 members.append((name, value))
             }
             appendHead(major: 5, UInt64(members.count), to: &cbor)

@@ -5,9 +5,9 @@ package enum ClientWire {
     /// The newest supported protocol version. Version 2 adds the `map` frame.
     package static let version: UInt64 = 2
     /// The first version in which nodes provide the routing map.
-    package static let versionOfMaps: UInt64 = 2
+    package static let firstVersionWithMaps: UInt64 = 2
     /// The built-in event that reports changes to an actor's state and run.
-    package static let changes = "@changes"
+    package static let changesEvent = "@changes"
     /// The maximum time for which a node holds a `map` long poll.
     package static let mapWaitMillisMax: UInt64 = 30_000
     /// The WebSocket subprotocol of version 1 in JSON.
@@ -103,9 +103,9 @@ extension ClientFrame {
         case "call", "send", "request", "create", "get", "history", "destroy":
             let id = try envelope.integer(.id, bytes)
             if let value = envelope[.input] ?? envelope[.body],
-                var duplicate = DuplicateMembers.first(in: bytes.extracting(value.place))
+                var duplicate = DuplicateMembers.first(in: bytes.extracting(value.range))
             {
-                duplicate.offset += value.place.lowerBound
+                duplicate.offset += value.range.lowerBound
                 throw .malformed(duplicate)
             }
             return .request(id: id, try RequestFrame(type: type, envelope, bytes))

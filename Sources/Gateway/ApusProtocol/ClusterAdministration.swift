@@ -24,7 +24,7 @@ package enum ClusterOperation: Hashable, Sendable {
 package struct NoCluster: ClusterAdministration {
     package init() {}
 
-    private static let sentence =
+    private static let singleNodeMessage =
         """
         this node is running as a single node; to add it to a cluster, start it with --mesh and an empty \
         data directory
@@ -34,8 +34,8 @@ package struct NoCluster: ClusterAdministration {
         _ operation: ClusterOperation, _ body: Payload
     ) async throws(ActorError) -> Payload {
         guard operation == .describe else {
-            throw ActorError(.notClustered, Self.sentence)
+            throw ActorError(.notClustered, Self.singleNodeMessage)
         }
-        return Payload(encoding: ClusterDocument(member: false, message: Self.sentence))
+        return Payload(encoding: ClusterDocument(member: false, message: Self.singleNodeMessage))
     }
 }

@@ -96,7 +96,7 @@ struct Envelope {
     init(_ bytes: borrowing Span<UInt8>) throws(FrameError) {
         var found: [Entry] = []
         found.reserveCapacity(12)
-        try JSONScanner.members(bytes, wrap: FrameError.malformed) { (name, value) throws(FrameError) in
+        try JSONScanner.forEachMember(bytes, wrap: FrameError.malformed) { (name, value) throws(FrameError) in
             let field = Self.field(name, bytes)
             for entry in found {
                 let isSame = field == nil ? Self.areEqual(entry.name, name, bytes) : entry.field == field

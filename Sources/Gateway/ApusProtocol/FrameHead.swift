@@ -7,7 +7,7 @@ struct FrameHead {
         var type: String?
         var id: UInt64?
         // The scanner visits the members that precede the error.
-        try? JSONScanner.members(bytes) { (name, value) throws(JSONError) in
+        try? JSONScanner.forEachMember(bytes) { (name, value) throws(JSONError) in
             switch JSONSlice.text(of: name, in: bytes) {
             case "type": type = JSONSlice(place: value).string(in: bytes)
             case "id": id = JSONSlice(place: value).integer(in: bytes)
@@ -21,7 +21,7 @@ struct FrameHead {
 extension ClientFrame {
     /// The response to a request whose value nests too deeply or has a duplicate member; nil for other
     /// faults, and if the request cannot be identified.
-    package static func refusal(of bytes: [UInt8], _ error: FrameError) -> ServerFrame? {
+    package static func rejectionFrame(for bytes: [UInt8], _ error: FrameError) -> ServerFrame? {
         guard case .malformed(let fault) = error else { return nil }
         let isInValue = fault.reason == .duplicateMember && (try? Envelope(bytes.span)) != nil
         guard fault.reason == .tooDeep || isInValue else { return nil }
@@ -37,15 +37,15 @@ extension ClientFrame {
 extension ServerFrame {
     /// Returns an error frame for the request or subscription that an undecodable message belongs to, or
     /// `nil` if it cannot be identified.
-    package static func failure(of bytes: [UInt8], _ error: FrameError) -> ServerFrame? {
+    package static func errorFrame(for bytes: [UInt8], _ error: FrameError) -> ServerFrame? {
         let head = FrameHead(bytes.span)
         guard let id = head.id, ["reply", "event", "value"].contains(head.type) else { return nil }
-        return .error(id: id, .unreadable("\(error)"))
+        return .error(id: id, .undecodableReply("\(error)"))
     }
 
     /// The frame with any undecodable payload replaced. Earlier releases could store invalid or too deeply
     /// nested JSON, which would force the client to disconnect.
-    package var readable: ServerFrame {
+    package var sanitized: ServerFrame {
         switch self {
         case .reply(let id, let reply):
             switch reply.readable {
@@ -53,7 +53,7 @@ extension ServerFrame {
             case .failure(let error): .error(id: id, error)
             }
         case .event(let id, let name, let payload, let position):
-            payload.fault(inside: 1) == nil
+            payload.validationError(atDepth: 1) == nil
                 ? self : .event(id: id, name: name, payload: Payload(textOf: payload), at: position)
         default: self
         }
@@ -70,14 +70,14 @@ extension ActorReply {
         case .completed(let response): payload = response
         case .accepted, .timedOut, .destroyed: return .success(self)
         }
-        guard let fault = payload.fault(inside: 1) else { return .success(self) }
-        return .failure(.unreadable("the value is \(fault)"))
+        guard let fault = payload.validationError(atDepth: 1) else { return .success(self) }
+        return .failure(.undecodableReply("the value is \(fault)"))
     }
 }
 
 extension Payload {
     /// Returns the error that this value would cause when nested `levels` deep in a document, if any.
-    func fault(inside levels: Int) -> JSONError? {
+    func validationError(atDepth levels: Int) -> JSONError? {
         do throws(JSONError) {
             try JSONScanner.check(written: bytes.span, levels: JSONScanner.depthMax - levels)
             return nil
@@ -94,7 +94,7 @@ extension Payload {
 
 extension ActorError {
     /// The request was executed, but clients could not decode its reply.
-    static func unreadable(_ why: String) -> ActorError {
+    static func undecodableReply(_ why: String) -> ActorError {
         ActorError(
             .unreadableReply, "the request was executed, but its response cannot be decoded: \(why)")
     }

@@ -43,15 +43,15 @@ package enum JSONScanner {
         return start..<end
     }
 
-    static func members(
+    static func forEachMember(
         _ bytes: borrowing Span<UInt8>,
         visit: (_ name: Range<Int>, _ value: Range<Int>) throws(JSONError) -> Void
     ) throws(JSONError) {
-        try members(bytes, wrap: { $0 }, visit: visit)
+        try forEachMember(bytes, wrap: { $0 }, visit: visit)
     }
 
     /// Visits the members of an object in order, with the ranges of each name (without quotes) and value.
-    static func members<Failure: Error>(
+    static func forEachMember<Failure: Error>(
         _ bytes: borrowing Span<UInt8>, wrap: (JSONError) -> Failure,
         visit: (_ name: Range<Int>, _ value: Range<Int>) throws(Failure) -> Void
     ) throws(Failure) {
@@ -255,7 +255,7 @@ extension JSONScanner {
             case UInt8(ascii: "\\"): try skipEscape(bytes, &index)
             case 0..<0x20: throw JSONError(reason: .syntax, offset: index)
             case 0x20..<0x80: index += 1
-            default: try skipScalarValue(byte, bytes, &index)
+            default: try skipUTF8Sequence(byte, bytes, &index)
             }
         }
         throw JSONError(reason: .truncated, offset: index)
@@ -278,7 +278,7 @@ extension JSONScanner {
     }
 
     /// Validates and skips a multi-byte UTF-8 sequence (RFC 3629 section 4).
-    private static func skipScalarValue(
+    private static func skipUTF8Sequence(
         _ first: UInt8, _ bytes: borrowing Span<UInt8>, _ index: inout Int
     ) throws(JSONError) {
         let second: ClosedRange<UInt8>

@@ -1,10 +1,10 @@
 /// The location of a value in validated JSON text. The accessors decode the value on demand.
 package struct JSONSlice: Hashable, Sendable {
     /// The value's byte range, without surrounding whitespace.
-    package var place: Range<Int>
+    package var range: Range<Int>
 
     /// The range must cover exactly one value that `JSONScanner` has validated.
-    package init(place: Range<Int>) { self.place = place }
+    package init(place: Range<Int>) { self.range = place }
 
     /// Checks that the bytes are one JSON value.
     /// - Returns: a copy of it without the white space around it.
@@ -14,21 +14,21 @@ package struct JSONSlice: Hashable, Sendable {
 
     /// A copy of the value as it was written.
     package func payload(in bytes: borrowing Span<UInt8>) -> Payload {
-        Payload(bytes.extracting(place).withUnsafeBufferPointer { Array($0) })
+        Payload(bytes.extracting(range).withUnsafeBufferPointer { Array($0) })
     }
 
     /// Decodes a string. Returns `nil` for other types, and for a string with a lone surrogate.
     package func string(in bytes: borrowing Span<UInt8>) -> String? {
-        guard bytes[place.lowerBound] == UInt8(ascii: "\"") else { return nil }
-        return Self.text(of: (place.lowerBound + 1)..<(place.upperBound - 1), in: bytes)
+        guard bytes[range.lowerBound] == UInt8(ascii: "\"") else { return nil }
+        return Self.text(of: (range.lowerBound + 1)..<(range.upperBound - 1), in: bytes)
     }
 
     /// Decodes an integer from 0 to 2^53 - 1, the range that all JSON parsers represent exactly (RFC 7493
     /// section 2.2). Returns `nil` for any other value.
     package func integer(in bytes: borrowing Span<UInt8>) -> UInt64? {
-        guard place.count <= 16 else { return nil }
+        guard range.count <= 16 else { return nil }
         var value: UInt64 = 0
-        for index in place {
+        for index in range {
             guard 0x30...0x39 ~= bytes[index] else { return nil }
             value = value * 10 + UInt64(bytes[index] - 0x30)
         }
@@ -38,7 +38,7 @@ package struct JSONSlice: Hashable, Sendable {
     package static let integerMax: UInt64 = 1 << 53 - 1
 
     package func boolean(in bytes: borrowing Span<UInt8>) -> Bool? {
-        switch bytes[place.lowerBound] {
+        switch bytes[range.lowerBound] {
         case UInt8(ascii: "t"): true
         case UInt8(ascii: "f"): false
         default: nil
@@ -46,14 +46,14 @@ package struct JSONSlice: Hashable, Sendable {
     }
 
     package func isNull(in bytes: borrowing Span<UInt8>) -> Bool {
-        bytes[place.lowerBound] == UInt8(ascii: "n")
+        bytes[range.lowerBound] == UInt8(ascii: "n")
     }
 
     /// Decodes a string or an array of strings, the two forms of a key. Returns `nil` for other types.
     package func strings(in bytes: borrowing Span<UInt8>) -> [String]? {
         if let single = string(in: bytes) { return [single] }
-        guard bytes[place.lowerBound] == UInt8(ascii: "["),
-            let elements = try? JSONScanner.elements(bytes, in: place)
+        guard bytes[range.lowerBound] == UInt8(ascii: "["),
+            let elements = try? JSONScanner.elements(bytes, in: range)
         else { return nil }
         var texts: [String] = []
         for element in elements {
@@ -65,9 +65,9 @@ package struct JSONSlice: Hashable, Sendable {
 
     /// The members of an object whose values are all strings; nil for anything else.
     package func stringMembers(in bytes: borrowing Span<UInt8>) -> [String: String]? {
-        guard let members = try? Self.members(of: bytes.extracting(place)) else { return nil }
+        guard let members = try? Self.members(of: bytes.extracting(range)) else { return nil }
         var found: [String: String] = [:]
-        let inner = bytes.extracting(place)
+        let inner = bytes.extracting(range)
         for (name, slice) in members {
             guard let text = slice.string(in: inner) else { return nil }
             found[name] = text
@@ -78,7 +78,7 @@ package struct JSONSlice: Hashable, Sendable {
     /// Returns the members of an object by name. A duplicate name is an error.
     package static func members(of bytes: borrowing Span<UInt8>) throws(JSONError) -> [String: JSONSlice] {
         var found: [String: JSONSlice] = [:]
-        try JSONScanner.members(bytes) { (name, value) throws(JSONError) in
+        try JSONScanner.forEachMember(bytes) { (name, value) throws(JSONError) in
             guard let text = Self.text(of: name, in: bytes) else {
                 throw JSONError(reason: .syntax, offset: name.lowerBound)
             }
@@ -93,7 +93,7 @@ package struct JSONSlice: Hashable, Sendable {
     package static func orderedMembers(of bytes: borrowing Span<UInt8>) -> [(name: String, value: JSONSlice)]
     {
         var found: [(name: String, value: JSONSlice)] = []
-        _ = try? JSONScanner.members(bytes) { (name, value) throws(JSONError) in
+        _ = try? JSONScanner.forEachMember(bytes) { (name, value) throws(JSONError) in
             if let text = Self.text(of: name, in: bytes) { found.append((text, JSONSlice(place: value))) }
         }
         return found

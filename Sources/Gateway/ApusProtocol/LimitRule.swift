@@ -16,7 +16,7 @@ package struct LimitRule: Hashable, Sendable {
     package static let countMax: UInt64 = 1_000_000_000_000
     package static let ratesMax: Int = 4
     /// The valid periods, from one millisecond to 366 days.
-    package static let periodMicros: ClosedRange<UInt64> = 1_000...31_622_400_000_000
+    package static let validPeriodMicros: ClosedRange<UInt64> = 1_000...31_622_400_000_000
 
     package var concurrency: UInt64?
     /// The rates in the order of their declaration. All of them apply.
@@ -30,7 +30,7 @@ package struct LimitRule: Hashable, Sendable {
     package var isEmpty: Bool { concurrency == nil && rate == nil }
 
     /// Returns this rule, with any unset bounds taken from `other`.
-    package func falling(backTo other: LimitRule) -> LimitRule {
+    package func fallingBack(to other: LimitRule) -> LimitRule {
         var rule = LimitRule(concurrency: concurrency ?? other.concurrency)
         rule.rates = rates.isEmpty ? other.rates : rates
         return rule
@@ -66,17 +66,17 @@ package struct LimitRule: Hashable, Sendable {
     }
 
     package init(from reader: inout ByteReader) throws(WireError) {
-        concurrency = try reader.optional { reader throws(WireError) in try Self.count(&reader) }
+        concurrency = try reader.optional { reader throws(WireError) in try Self.readCount(&reader) }
         for _ in 0..<(try reader.count("rates", limit: Self.ratesMax)) {
-            rates.append(Rate(count: try Self.count(&reader), periodMicros: try reader.varint()))
+            rates.append(Rate(count: try Self.readCount(&reader), periodMicros: try reader.varint()))
         }
-        guard rates.allSatisfy({ Self.periodMicros.contains($0.periodMicros) }) else {
+        guard rates.allSatisfy({ Self.validPeriodMicros.contains($0.periodMicros) }) else {
             throw .invalid("the period of a rate limit is out of range")
         }
     }
 
     /// Reads a concurrency, a rate or a cost.
-    package static func count(_ reader: inout ByteReader) throws(WireError) -> UInt64 {
+    package static func readCount(_ reader: inout ByteReader) throws(WireError) -> UInt64 {
         UInt64(try reader.count("a limit", limit: Int(countMax)))
     }
 
@@ -113,7 +113,7 @@ package struct LimitRule: Hashable, Sendable {
             return
         }
         guard let seconds = period.flatMap({ Double($0) }),
-            let micros = UInt64(exactly: (seconds * 1e6).rounded()), Self.periodMicros.contains(micros)
+            let micros = UInt64(exactly: (seconds * 1e6).rounded()), Self.validPeriodMicros.contains(micros)
         else {
             throw .validation(
                 "rate requires periodSeconds, a number from 0.001 to 31622400 (366 days)",

@@ -41,7 +41,7 @@ package struct NodeMetric: Hashable, Sendable {
     package static let mediaType = "text/plain; version=0.0.4; charset=utf-8"
 
     /// Renders the Prometheus text format, which requires samples to be grouped by name.
-    package static func text(_ metrics: [NodeMetric]) -> String {
+    package static func prometheusText(_ metrics: [NodeMetric]) -> String {
         var order: [String] = []
         var groups: [String: [NodeMetric]] = [:]
         for metric in metrics {
@@ -58,13 +58,13 @@ package struct NodeMetric: Hashable, Sendable {
     }
 
     private var lines: String {
-        let suffix = "\(Self.text(labels)) \(Self.number(value))\n"
+        let suffix = "\(Self.text(labels)) \(Self.formatted(value))\n"
         guard let histogram else { return name + suffix }
         let bounds = LatencyHistogram.boundsMicros.map { Double($0) / 1e6 } + [.infinity]
         var (text, count) = ("", 0 as UInt64)
         for (bound, own) in zip(bounds, histogram.counts) {
             count += own
-            let bucket = labels + [Label(name: "le", value: Self.number(bound))]
+            let bucket = labels + [Label(name: "le", value: Self.formatted(bound))]
             text += "\(name)_bucket\(Self.text(bucket)) \(count)\n"
         }
         return text + "\(name)_sum\(suffix)\(name)_count\(Self.text(labels)) \(count)\n"
@@ -89,7 +89,7 @@ package struct NodeMetric: Hashable, Sendable {
         return escaped
     }
 
-    private static func number(_ value: Double) -> String {
+    private static func formatted(_ value: Double) -> String {
         if let whole = Int64(exactly: value) { return String(whole) }
         if value.isNaN { return "NaN" }
         return value.isInfinite ? (value > 0 ? "+Inf" : "-Inf") : "\(value)"

@@ -94,7 +94,7 @@ extension RoutingMap {
             return rows
         }
         let cluster = try member("cluster") { $0.string.flatMap { ClusterID($0) } }
-        let seed = try member("seed") { $0.strings.flatMap(words) }
+        let seed = try member("seed") { $0.strings.flatMap(parseSeed) }
         let count = Int(try member("partitions", \.integer))
         guard let ring = HashRing(partitionCount: count, seed: seed) else { throw .field("seed") }
         let (sourceNode, version) = try (member("node", nodeID), member("version", \.integer))
@@ -120,7 +120,7 @@ extension RoutingMap {
         json.integer.flatMap { $0 > 0 ? NodeID(rawValue: $0) : nil }
     }
 
-    private static func words(_ texts: [String]) -> (UInt64, UInt64)? {
+    private static func parseSeed(_ texts: [String]) -> (UInt64, UInt64)? {
         guard texts.count == 2,
             texts.allSatisfy({ $0.utf8.count == 16 && $0.utf8.first != UInt8(ascii: "+") }),
             let first = UInt64(texts[0], radix: 16), let second = UInt64(texts[1], radix: 16)

@@ -23,7 +23,7 @@ package struct RunsDocument<Run: Decodable & Sendable>: Decodable, Sendable {
     private var next: String?
 
     /// The cursor for the next page, or `nil` on the last page.
-    package var following: SearchPosition? {
+    package var nextCursor: SearchPosition? {
         get throws {
             guard more else { return nil }
             return try next.flatMap(SearchPosition.init)
@@ -33,8 +33,8 @@ package struct RunsDocument<Run: Decodable & Sendable>: Decodable, Sendable {
 
     /// Throws if the node has ignored a part of the search, as earlier releases do.
     /// - Parameter checksAge: false if the caller applies `older` itself.
-    package func confirm(_ search: ActorSearch, checksAge: Bool = true) throws(ActorError) {
-        if !search.isBasic, indexed != true {
+    package func checkApplied(_ search: ActorSearch, checksAge: Bool = true) throws(ActorError) {
+        if !search.isLegacyCompatible, indexed != true {
             throw .badRequest(
                 "the node runs an older release that cannot perform this search; upgrade the node")
         }

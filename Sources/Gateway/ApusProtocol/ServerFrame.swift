@@ -136,7 +136,7 @@ extension ServerFrame {
         _ envelope: Envelope, _ bytes: borrowing Span<UInt8>
     ) throws(FrameError) -> ActorError {
         guard let slice = envelope[.error] else { throw .field("error") }
-        let inner = bytes.extracting(slice.place)
+        let inner = bytes.extracting(slice.range)
         guard let members = try? JSONSlice.members(of: inner),
             let group = members["group"]?.string(in: inner),
             let code = members["code"]?.string(in: inner), let message = members["message"]?.string(in: inner)

@@ -83,7 +83,7 @@ extension Steering {
         switch command {
         case .rewind(_, let isPreview): isPreview
         case .redeliver(_, let message, _): message != nil
-        default: definition.repetition == .idempotent
+        default: definition.idempotency == .idempotent
         }
     }
 
@@ -179,7 +179,7 @@ public struct SteeringOutcome: Codable, Hashable, Sendable {
 }
 
 extension Steering {
-    /// The prefix of an actor's park reason during a restore. `restored` replaces it after the last chunk.
-    package static let halfRestored = "its restore has not ended: "
-    package static let restored = "it is restored and not released: "
+    /// The prefix of an actor's park reason during a restore. `restoredPrefix` replaces it after the last chunk.
+    package static let restoringPrefix = "its restore has not ended: "
+    package static let restoredPrefix = "it is restored and not released: "
 }

@@ -7,7 +7,7 @@ import Synchronization
 /// Opens connections to the client ports of nodes, with TLS for `https` addresses.
 package final class NodeDialer: Sendable {
     private let caFile: String?
-    private let loaded = Mutex<(any ClientTLS)?>(nil)
+    private let cachedTLS = Mutex<(any ClientTLS)?>(nil)
 
     /// - Parameter caFile: A PEM file of trusted certificate authorities, or `nil` for the system's.
     package init(caFile: String?) { self.caFile = caFile }
@@ -15,7 +15,7 @@ package final class NodeDialer: Sendable {
     /// Loads the trusted certificate authorities on first use.
     @discardableResult
     package func loadTLS() throws(HTTPFailure) -> any ClientTLS {
-        if let tls = loaded.withLock({ $0 }) { return tls }
+        if let tls = cachedTLS.withLock({ $0 }) { return tls }
         guard let type = NSClassFromString("ApusClientTLS.NIOSSLClientTLS") as? any ClientTLS.Type else {
             throw .tls(
                 """
@@ -24,7 +24,7 @@ package final class NodeDialer: Sendable {
                 """)
         }
         let tls = try type.init(caFile: caFile)
-        loaded.withLock { $0 = tls }
+        cachedTLS.withLock { $0 = tls }
         return tls
     }
 
@@ -44,7 +44,7 @@ package final class NodeDialer: Sendable {
             .flatMapErrorThrowing { throw HTTPFailure.unreachable(HTTPFailure.reason($0)) }
             .flatMap { channel in
                 guard let tls else { return loop.makeSucceededFuture(channel) }
-                let timer = Self.expire(channel, at: deadline)
+                let timer = Self.scheduleTimeout(channel, at: deadline)
                 return tls.secure(channel, host: address.host).always { _ in timer.cancel() }.map { channel }
             }
     }
@@ -109,7 +109,7 @@ package final class NodeDialer: Sendable {
         return HTTPRequestHead(version: .http1_1, method: method, uri: target, headers: fields)
     }
 
-    private static func expire(_ channel: any Channel, at deadline: NIODeadline) -> Scheduled<Void> {
+    private static func scheduleTimeout(_ channel: any Channel, at deadline: NIODeadline) -> Scheduled<Void> {
         channel.eventLoop.scheduleTask(deadline: deadline) {
             channel.pipeline.fireErrorCaught(HTTPFailure.timedOut)
         }

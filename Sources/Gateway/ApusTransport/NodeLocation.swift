@@ -5,7 +5,7 @@ package struct NodeLocation: Hashable, Sendable, CustomStringConvertible {
     package var host: String { address.host }
     package var port: Int { address.port }
 
-    package static let standard = NodeLocation(host: "127.0.0.1", port: 7420)
+    package static let localDefault = NodeLocation(host: "127.0.0.1", port: 7420)
 
     package init(host: String, port: Int, isSecure: Bool = false) {
         address = NodeAddress(host: host, port: port, isSecure: isSecure)

@@ -6,10 +6,10 @@ import Foundation
 
 /// Describes one backup, which is a consistent snapshot of all partitions.
 package struct BackupManifest: Codable, Sendable {
-    package static let formatNewest = 2
-    /// The format number of a partial backup. It exceeds `formatNewest` so that earlier releases reject the
+    package static let newestFormat = 2
+    /// The format number of a partial backup. It exceeds `newestFormat` so that earlier releases reject the
     /// backup instead of restoring it as if it were complete.
-    package static let formatPartial: Int = 3
+    package static let partialFormat: Int = 3
 
     package struct Part: Codable, Hashable, Sendable {
         package var partition: UInt32
@@ -48,7 +48,7 @@ package struct BackupManifest: Codable, Sendable {
         }
     }
 
-    package var format = formatNewest
+    package var format = newestFormat
     /// The release that created the backup.
     package var release: String
     package var cluster: String
@@ -78,7 +78,7 @@ package struct BackupManifest: Codable, Sendable {
     package static func decode(_ bytes: [UInt8], path: String) throws(OperatorFailure) -> BackupManifest {
         struct Head: Decodable { var format: Int }
         let data = Data(bytes)
-        if let head = try? JSONDecoder().decode(Head.self, from: data), head.format > formatPartial {
+        if let head = try? JSONDecoder().decode(Head.self, from: data), head.format > partialFormat {
             throw .ended("\(path) was created by a newer release; use that release's `apus` tool")
         }
         let manifest: BackupManifest

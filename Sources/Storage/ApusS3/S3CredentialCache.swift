@@ -7,9 +7,9 @@ actor S3CredentialCache {
     private let file: String?
     private let environment: [String: String]
     private var cached: S3Credentials?
-    private var renewal: Date = .distantPast
+    private var renewAt: Date = .distantPast
     /// The running renewal, which concurrent requests share.
-    private var loading: Task<S3Credentials, any Error>?
+    private var renewalTask: Task<S3Credentials, any Error>?
 
     /// Checks the settings without using the network.
     init(file: String?, environment: [String: String]) throws(OperatorFailure) {
@@ -22,22 +22,22 @@ actor S3CredentialCache {
     func current(
         replacing rejected: S3Credentials? = nil, at now: Date = Date()
     ) async throws -> S3Credentials {
-        if let cached, cached != rejected, now < renewal { return cached }
-        let task = loading ?? Task { try await renew(at: now) }
-        loading = task
+        if let cached, cached != rejected, now < renewAt { return cached }
+        let task = renewalTask ?? Task { try await renew(at: now) }
+        renewalTask = task
         do { return try await task.value } catch {
             // If the credential source is unavailable, keep using the cached key until it expires.
             guard let cached, cached != rejected, now < cached.expiry ?? .distantFuture else { throw error }
-            renewal = now + 30
+            renewAt = now + 30
             return cached
         }
     }
 
     private func renew(at now: Date) async throws -> S3Credentials {
-        defer { loading = nil }
+        defer { renewalTask = nil }
         let key = try await S3CredentialSource.select(file: file, environment: environment).load(
             environment: environment)
-        (cached, renewal) = (key, now + max(10, key.expiry.map { $0.timeIntervalSince(now) / 2 } ?? 300))
+        (cached, renewAt) = (key, now + max(10, key.expiry.map { $0.timeIntervalSince(now) / 2 } ?? 300))
         return key
     }
 }

@@ -8,7 +8,7 @@ package struct S3Listing {
     /// The objects, by the last segment of their keys.
     var files: [String: StoredFile] = [:]
     /// The token for the next page, or `nil` on the last page.
-    var next: String?
+    var continuationToken: String?
 
     /// Returns `nil` unless the bytes are a complete listing.
     package init?(_ bytes: [UInt8]) {
@@ -28,7 +28,7 @@ package struct S3Listing {
         }
         guard Self.text(of: "IsTruncated", in: bytes[...]) == "true" else { return }
         guard let token = Self.text(of: "NextContinuationToken", in: bytes[...]) else { return nil }
-        next = token
+        continuationToken = token
     }
 
     /// Returns the text of the first element with this name.

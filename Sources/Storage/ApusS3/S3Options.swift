@@ -59,7 +59,7 @@ package struct S3Options: ParsableArguments {
     /// Rejects a location that is neither a folder nor an S3 URL.
     package func validate(location: String) throws {
         do { if try S3Location(location) != nil { return } } catch { throw ValidationError("\(error)") }
-        if let validationError = LocalStore.validationError(to: location) {
+        if let validationError = LocalStore.validationError(for: location) {
             throw ValidationError(validationError + " or s3://BUCKET/PREFIX")
         }
         guard endpoint == nil, region == nil, credentialsFile == nil, encryption == nil, !isVirtualHosted
@@ -99,7 +99,7 @@ package struct S3Options: ParsableArguments {
         return S3Store(
             folder: bucket, signer: signer,
             credentials: try S3CredentialCache(file: credentialsFile, environment: environment),
-            transport: HTTPTransport(environment: environment), encryption: try encryptionHeaders())
+            transport: HTTPTransport(environment: environment), encryptionHeaders: try encryptionHeaders())
         #else
         throw .ended(
             """

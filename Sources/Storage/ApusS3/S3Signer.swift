@@ -11,7 +11,7 @@ struct S3Signer: Sendable {
     private let scheme: String
     private let host: String
     /// The path of the bucket, without a trailing slash.
-    private let root: String
+    private let bucketPath: String
 
     /// - Parameters:
     ///   - endpoint: The URL of an S3-compatible server, or `nil` for Amazon S3.
@@ -28,7 +28,7 @@ struct S3Signer: Sendable {
             let service = "s3.\(region).amazonaws.\(domain)"
             // Amazon's wildcard certificate covers one DNS label, so other bucket names go in the path.
             let isLabel = bucket.wholeMatch(of: /[a-z0-9-]+/) != nil
-            (scheme, host, root) =
+            (scheme, host, bucketPath) =
                 isLabel ? ("https", "\(bucket).\(service)", "") : ("https", service, "/" + bucket)
             return
         }
@@ -40,7 +40,7 @@ struct S3Signer: Sendable {
         let port = url.port.map { $0 == (scheme == "https" ? 443 : 80) ? "" : ":\($0)" } ?? ""
         host = (isVirtualHosted ? "\(bucket).\(name)" : name) + port
         let base: String = url.path.split(separator: "/").map { "/" + $0 }.joined()
-        root = isVirtualHosted ? base : "\(base)/\(bucket)"
+        bucketPath = isVirtualHosted ? base : "\(base)/\(bucket)"
     }
 
     /// The server's URL, for messages.
@@ -51,7 +51,7 @@ struct S3Signer: Sendable {
         _ method: String, key: String?, query: [String: String] = [:], headers: [String: String] = [:],
         body: [UInt8] = [], as credentials: S3Credentials, at time: Date
     ) -> HTTPCall {
-        let path = Self.escape(key.map { root + "/" + $0 } ?? (root.isEmpty ? "/" : root), keeping: "/")
+        let path = Self.escape(key.map { bucketPath + "/" + $0 } ?? (bucketPath.isEmpty ? "/" : bucketPath), keeping: "/")
         let query = Self.encoded(query: query)
         let stamp = Date.ISO8601FormatStyle(dateSeparator: .omitted, timeSeparator: .omitted).format(time)
         let bodyHash = HashFunction.sha256.hash(body).hex

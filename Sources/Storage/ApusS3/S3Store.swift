@@ -19,7 +19,7 @@ struct S3Store: BackupStore {
     let credentials: S3CredentialCache
     let transport: HTTPTransport
     /// The headers that request server-side encryption.
-    let encryption: [String: String]
+    let encryptionHeaders: [String: String]
     var sleep: @Sendable (Duration) async throws -> Void = { try await Task.sleep(for: $0) }
 
     var location: String { folder.description }
@@ -37,7 +37,7 @@ struct S3Store: BackupStore {
         if Self.isAbsent(response) { return nil }
         // The object ends before the range.
         if response.status == 416 { return [] }
-        try require(response, to: "read \(path(name))")
+        try requireSuccess(response, to: "read \(path(name))")
         guard let range, response.status != 206 else { return response.body }
         return Array(response.body.dropFirst(range.lowerBound).prefix(range.count))
     }
@@ -47,13 +47,13 @@ struct S3Store: BackupStore {
         let headers = [
             "content-md5": Data(HashFunction.md5.hash(bytes)).base64EncodedString(),
             "content-type": "application/octet-stream",
-        ].merging(encryption) { $1 }
-        try require(await send("PUT", name, headers: headers, body: bytes), to: "write \(path(name))")
+        ].merging(encryptionHeaders) { $1 }
+        try requireSuccess(await send("PUT", name, headers: headers, body: bytes), to: "write \(path(name))")
     }
 
     func delete(_ name: String) async throws(OperatorFailure) {
         let response = try await send("DELETE", name)
-        if !Self.isAbsent(response) { try require(response, to: "delete \(path(name))") }
+        if !Self.isAbsent(response) { try requireSuccess(response, to: "delete \(path(name))") }
     }
 
     func list(_ directory: String) async throws(OperatorFailure) -> [String: StoredFile] {
@@ -64,12 +64,12 @@ struct S3Store: BackupStore {
         var files: [String: StoredFile] = [:]
         while true {
             let response = try await send("GET", nil, query: query)
-            try require(response, to: "list \(location)")
+            try requireSuccess(response, to: "list \(location)")
             guard let page = S3Listing(response.body),
-                page.next == nil || page.next != query["continuation-token"]
+                page.continuationToken == nil || page.continuationToken != query["continuation-token"]
             else { throw .ended("cannot list \(location): \(signer.endpoint) did not return an S3 listing") }
             files.merge(page.files) { $1 }
-            guard let next = page.next else { return files }
+            guard let next = page.continuationToken else { return files }
             query["continuation-token"] = next
         }
     }
@@ -96,7 +96,7 @@ struct S3Store: BackupStore {
                 }
                 pause = max(pause, min(response.retryAfter ?? .zero, Self.retryPeriod - waited))
             } catch {
-                guard let cause = error as? HTTPCallError, waited < Self.period(after: cause) else {
+                guard let cause = error as? HTTPCallError, waited < Self.retryBudget(after: cause) else {
                     throw .ended("the request to \(signer.endpoint) for \(location) failed: \(error)")
                 }
             }
@@ -105,7 +105,7 @@ struct S3Store: BackupStore {
         }
     }
 
-    private static func period(after error: HTTPCallError) -> Duration {
+    private static func retryBudget(after error: HTTPCallError) -> Duration {
         if case .brokenOff = error { retryPeriod } else { connectPeriod }
     }
 
@@ -121,7 +121,7 @@ struct S3Store: BackupStore {
         response.status == 404 && response.awsCode != "NoSuchBucket"
     }
 
-    private func require(_ response: HTTPAnswer, to action: String) throws(OperatorFailure) {
+    private func requireSuccess(_ response: HTTPAnswer, to action: String) throws(OperatorFailure) {
         guard !(200..<300 ~= response.status) else { return }
         let region =
             response.header("x-amz-bucket-region") ?? S3Listing.text(of: "Region", in: response.body[...])

@@ -21,9 +21,9 @@ package struct AlarmModel: Sendable {
     }
 
     private var records: [Record] = []
-    package private(set) var fired = 0
-    package private(set) var missing = 0
-    package private(set) var doubled = 0
+    package private(set) var firedCount = 0
+    package private(set) var missingCount = 0
+    package private(set) var duplicateCount = 0
     /// How late each timer fired, in microseconds and in no particular order.
     package private(set) var lateness: [UInt32] = []
 
@@ -32,7 +32,7 @@ package struct AlarmModel: Sendable {
     package var count: Int { records.count }
     package func count(_ outcome: Outcome) -> Int { records.count { $0.outcome == outcome } }
 
-    package mutating func note(_ number: Int, delayMillis: Int, _ outcome: Outcome) {
+    package mutating func recordOutcome(_ number: Int, delayMillis: Int, _ outcome: Outcome) {
         while records.count <= number { records.append(Record()) }
         records[number] = Record(delayMillis: UInt32(clamping: delayMillis), outcome: outcome)
     }
@@ -46,7 +46,7 @@ package struct AlarmModel: Sendable {
     ) {
         guard let end else {
             guard isSet(number) else { return }
-            missing += 1
+            missingCount += 1
             return verdict.recordLost("\(actor): expected a timer, found nothing")
         }
         if records[number].outcome == .refused {
@@ -57,12 +57,12 @@ package struct AlarmModel: Sendable {
             verdict.recordLost("\(actor): expected to be due at \(due), found \(end.dueAt)")
         }
         guard let first = end.firedAt.first else {
-            missing += 1
+            missingCount += 1
             return verdict.recordLost("\(actor): expected one firing, found none")
         }
-        fired += 1
+        firedCount += 1
         if end.firedAt.count > 1 {
-            doubled += 1
+            duplicateCount += 1
             verdict.recordDuplicate("\(actor): expected one firing, found \(end.firedAt.count)")
         }
         if first < due {

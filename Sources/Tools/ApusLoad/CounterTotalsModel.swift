@@ -8,14 +8,14 @@ package struct CounterTotalsModel: Sendable {
         /// The ranges of acknowledged increments, sorted and merged.
         var ranges: [Range<Int>] = []
         /// The amounts of the increments with an unknown outcome.
-        var unknown: [Int] = []
+        var indeterminateAmounts: [Int] = []
     }
 
     private var counters: [Counter] = []
     /// The sum of all amounts that were acknowledged.
     package private(set) var acknowledgedTotal = 0
     /// The sum of the final values of all checked counters.
-    package private(set) var foundTotal = 0
+    package private(set) var actualTotal = 0
     package private(set) var countersVerified = 0
 
     package init() {}
@@ -47,9 +47,9 @@ package struct CounterTotalsModel: Sendable {
     }
 
     /// Records an increment with an unknown outcome, which may have been applied at most once.
-    package mutating func noteUnknown(_ counter: Int, by amount: Int) {
+    package mutating func recordUnknown(_ counter: Int, by amount: Int) {
         grow(to: counter)
-        counters[counter].unknown.append(amount)
+        counters[counter].indeterminateAmounts.append(amount)
     }
 
     private mutating func grow(to counter: Int) {
@@ -62,7 +62,7 @@ package struct CounterTotalsModel: Sendable {
     ) {
         let model = counter < counters.count ? counters[counter] : Counter()
         let end = final ?? 0
-        foundTotal += end
+        actualTotal += end
         countersVerified += 1
         let top = model.ranges.last?.upperBound ?? 0
         guard end >= top else {
@@ -71,15 +71,15 @@ package struct CounterTotalsModel: Sendable {
         }
         // Any excess over the acknowledged total must be the sum of a subset of the unknown increments.
         let certain = model.ranges.reduce(0) { $0 + $1.count }
-        guard !Self.sums(of: model.unknown).contains(end - certain) else { return }
+        guard !Self.subsetSums(of: model.indeterminateAmounts).contains(end - certain) else { return }
         let expected =
-            model.unknown.isEmpty
-            ? "\(certain)" : "\(certain) and some of \(model.unknown.count) unknown changes"
+            model.indeterminateAmounts.isEmpty
+            ? "\(certain)" : "\(certain) and some of \(model.indeterminateAmounts.count) unknown changes"
         verdict.recordDuplicate("\(actor): expected \(expected), found \(end)")
     }
 
     /// Returns all subset sums. The amounts are small, so there are few distinct sums.
-    private static func sums(of amounts: [Int]) -> Set<Int> {
+    private static func subsetSums(of amounts: [Int]) -> Set<Int> {
         amounts.reduce(into: [0]) { sums, amount in sums.formUnion(sums.map { $0 + amount }) }
     }
 }

@@ -7,7 +7,7 @@ package struct Latencies: Sendable {
 
     private var samples: [UInt32] = []
     private var count = 0
-    private var largest: UInt32 = 0
+    private var maximum: UInt32 = 0
     private var random = SplitMix64(seed: 0)
 
     package init() {}
@@ -19,19 +19,19 @@ package struct Latencies: Sendable {
 
     package mutating func add(micros: UInt32) {
         count += 1
-        largest = max(largest, micros)
+        maximum = max(maximum, micros)
         if samples.count < Self.samplesMax { return samples.append(micros) }
         let place = Int.random(in: 0..<count, using: &random)
         if place < samples.count { samples[place] = micros }
     }
 
     /// Returns the given percentiles. The maximum (100) is exact.
-    package func ranks(_ percents: [Int]) -> [Int] {
+    package func percentiles(_ percents: [Int]) -> [Int] {
         guard !samples.isEmpty else { return percents.map { _ in 0 } }
         let sorted = samples.sorted()
         return percents.map { percent in
             let rank = (sorted.count * percent + 99) / 100
-            return Int(percent >= 100 ? largest : sorted[max(1, rank) - 1])
+            return Int(percent >= 100 ? maximum : sorted[max(1, rank) - 1])
         }
     }
 }

@@ -44,7 +44,7 @@ package struct LoadCommand: AsyncParsableCommand {
         help: ArgumentHelp(
             "A node's URL. Repeat for several nodes of a cluster. Environment: APUS_NODE (comma-separated).",
             valueName: "url"))
-    var nodes: [NodeLocation] = Self.environment.flatMap(Self.locations) ?? [.standard]
+    var nodes: [NodeLocation] = Self.nodeFromEnvironment.flatMap(Self.parseLocations) ?? [.localDefault]
 
     @Option(help: "The random seed. The same seed generates the same operations.")
     var seed: UInt64 = 1
@@ -113,7 +113,7 @@ package struct LoadCommand: AsyncParsableCommand {
         func check(_ isRight: Bool, _ sentence: String) throws {
             if !isRight { throw ValidationError(sentence) }
         }
-        if let text = Self.environment, Self.locations(text) == nil {
+        if let text = Self.nodeFromEnvironment, Self.parseLocations(text) == nil {
             throw ValidationError("APUS_NODE is \"\(text)\"; expected http://HOST:PORT")
         }
         try check(1...1_000_000 ~= actors, "--actors must be between 1 and 1000000")
@@ -132,25 +132,25 @@ package struct LoadCommand: AsyncParsableCommand {
         try check(0...100_000 ~= timers, "--timers must be between 0 and 100000")
         try check(0...86_400 ~= timersFrom, "--timers-from must be between 0 and 86400 seconds")
         try check(
-            timersFrom...max(timersFrom, 86_400) ~= lastTimer,
+            timersFrom...max(timersFrom, 86_400) ~= lastTimerSeconds,
             "--timers-until must be between --timers-from and 86400 seconds")
         try check(1...3_600 ~= patience, "--patience must be between 1 and 3600 seconds")
     }
 
-    private var lastTimer: Double { timersUntil ?? max(timersFrom, seconds ?? 10) }
+    private var lastTimerSeconds: Double { timersUntil ?? max(timersFrom, seconds ?? 10) }
 
     package var settings: LoadSettings {
         var settings = LoadSettings()
         settings.seed = seed
-        settings.actors = actors
-        settings.inFlight = inFlight
+        settings.counterCount = actors
+        settings.concurrency = inFlight
         settings.requestsPercent = requests
         settings.keyedPercent = keyed
         settings.transfersPercent = transfers
-        settings.accounts = accounts
+        settings.accountsPerBank = accounts
         settings.ordersPercent = orders
-        settings.timers = timers
-        settings.timersDue = .seconds(timersFrom) ... .seconds(lastTimer)
+        settings.timerCount = timers
+        settings.timersDue = .seconds(timersFrom) ... .seconds(lastTimerSeconds)
         settings.operationsMax = operations
         settings.duration = (seconds ?? (operations == nil ? 10 : nil)).map { .seconds($0) }
         settings.timeout = .seconds(patience)
@@ -208,13 +208,13 @@ package struct LoadCommand: AsyncParsableCommand {
     }
 
     /// Parses comma-separated addresses. Returns `nil` if any is invalid.
-    private static func locations(_ text: String) -> [NodeLocation]? {
+    private static func parseLocations(_ text: String) -> [NodeLocation]? {
         let parts = text.split(separator: ",")
         let all = parts.compactMap { NodeLocation(argument: String($0)) }
         return all.isEmpty || all.count < parts.count ? nil : all
     }
 
-    private static var environment: String? {
+    private static var nodeFromEnvironment: String? {
         getenv("APUS_NODE").map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 
@@ -228,7 +228,7 @@ package struct LoadCommand: AsyncParsableCommand {
         if let operations { words += ["--operations", "\(operations)"] }
         if timers > 0 {
             words += ["--timers", "\(timers)", "--timers-from", "\(timersFrom)"]
-            words += ["--timers-until", "\(lastTimer)"]
+            words += ["--timers-until", "\(lastTimerSeconds)"]
         }
         if let outside { words += ["--outside", "\(outside)"] }
         return words.joined(separator: " ")
@@ -241,8 +241,8 @@ package struct LoadCommand: AsyncParsableCommand {
         }
         printError(
             """
-            \r\u{1B}[K\(progress.elapsed.components.seconds) s: \(progress.calls) calls, \
-            \(progress.acknowledged) acknowledged, \(progress.unanswered) in flight
+            \r\u{1B}[K\(progress.elapsed.components.seconds) s: \(progress.callCount) calls, \
+            \(progress.acknowledgedCount) acknowledged, \(progress.pendingCount) in flight
             """)
     }
 

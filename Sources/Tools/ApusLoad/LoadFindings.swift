@@ -4,45 +4,45 @@ package struct LoadFindings: Hashable, Sendable {
     package static let findingsMax = 10
 
     /// The number of acknowledged operations whose effect is missing.
-    package private(set) var lost = 0
+    package private(set) var lostCount = 0
     /// The number of operations that took effect more often than requested.
-    package private(set) var doubled = 0
+    package private(set) var duplicateCount = 0
     /// The number of timers that fired before they were due.
-    package private(set) var early = 0
+    package private(set) var earlyCount = 0
     /// The number of linearizability violations: responses that did not reflect a change that was
     /// acknowledged before their request.
-    package private(set) var contradictions = 0
+    package private(set) var nonlinearizableCount = 0
     /// The number of operations that could not be verified because their run did not complete.
-    package private(set) var undecided = 0
+    package private(set) var undecidedCount = 0
     package private(set) var findings: [String] = []
 
     package init() {}
 
-    package var isLinearizable: Bool { contradictions == 0 }
-    package var isClean: Bool { lost == 0 && doubled == 0 && early == 0 && contradictions == 0 }
+    package var isLinearizable: Bool { nonlinearizableCount == 0 }
+    package var isClean: Bool { lostCount == 0 && duplicateCount == 0 && earlyCount == 0 && nonlinearizableCount == 0 }
 
     mutating func recordLost(_ finding: String) {
-        lost += 1
+        lostCount += 1
         storeMessage("lost: " + finding)
     }
 
     mutating func recordDuplicate(_ finding: String) {
-        doubled += 1
+        duplicateCount += 1
         storeMessage("doubled: " + finding)
     }
 
     mutating func recordEarly(_ finding: String) {
-        early += 1
+        earlyCount += 1
         storeMessage("early: " + finding)
     }
 
     mutating func recordNonlinearizable(_ finding: String) {
-        contradictions += 1
+        nonlinearizableCount += 1
         storeMessage("not linearizable: " + finding)
     }
 
     mutating func recordUndecided(_ finding: String) {
-        undecided += 1
+        undecidedCount += 1
         storeMessage("undecided: " + finding)
     }
 

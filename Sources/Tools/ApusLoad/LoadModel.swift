@@ -16,7 +16,7 @@ package struct LoadModel: Sendable {
     }
 
     /// The final state of an order.
-    package struct OrderEnd: Hashable, Sendable {
+    package struct FinalOrderState: Hashable, Sendable {
         package var runStatus: String
         package var status: String
         package var messagesLeft: Int
@@ -28,11 +28,11 @@ package struct LoadModel: Sendable {
     }
 
     /// The first part of every actor's key.
-    package let name: String
-    package private(set) var acknowledged = 0
-    package private(set) var refused = 0
-    package private(set) var unknown = 0
-    package private(set) var halted = 0
+    package let keyPrefix: String
+    package private(set) var acknowledgedCount = 0
+    package private(set) var rejectedCount = 0
+    package private(set) var unknownCount = 0
+    package private(set) var haltedCount = 0
     /// The latencies of acknowledged calls.
     package private(set) var latencies = Latencies()
     /// The latencies of the acknowledged calls that do not wait for a run.
@@ -42,22 +42,22 @@ package struct LoadModel: Sendable {
     package var transfers: TransferModel
     package var alarms = AlarmModel()
     /// The violations found during the load and during the final read.
-    package var verdict = LoadFindings()
+    package var violations = LoadFindings()
     /// Whether each acknowledged order was approved, by order number.
-    private var orders: [Int: Bool] = [:]
+    private var approvalByOrder: [Int: Bool] = [:]
 
     package init(name: String = "load", settings: LoadSettings = LoadSettings()) {
-        self.name = name
+        self.keyPrefix = name
         transfers = TransferModel(
-            accountsPerBank: settings.accounts, transfersPerBank: settings.transfersPerBank)
+            accountsPerBank: settings.accountsPerBank, transfersPerBank: settings.transfersPerBank)
     }
 
-    package var calls: Int { acknowledged + refused + unknown + halted }
-    package var orderNumbers: [Int] { orders.keys.sorted() }
+    package var callCount: Int { acknowledgedCount + rejectedCount + unknownCount + haltedCount }
+    package var orderNumbers: [Int] { approvalByOrder.keys.sorted() }
 
-    package func address(_ kind: String, _ number: Int) -> String { "\(kind)/\(name)/\(number)" }
+    package func address(_ kind: String, _ number: Int) -> String { "\(kind)/\(keyPrefix)/\(number)" }
 
-    /// Records the start of an operation, and returns the lower bound to pass to `note`.
+    /// Records the start of an operation, and returns the lower bound to pass to `record`.
     package mutating func begin(_ operation: LoadOperation) -> Int {
         switch operation {
         case .increment(let counter, _), .request(let counter, _), .keyed(let counter, _, _):
@@ -69,44 +69,44 @@ package struct LoadModel: Sendable {
         }
     }
 
-    package mutating func note(
-        _ operation: LoadOperation, _ outcome: Outcome, took: Duration, lowerBound: Int = 0
+    package mutating func record(
+        _ operation: LoadOperation, _ outcome: Outcome, latency took: Duration, lowerBound: Int = 0
     ) {
         switch outcome {
         case .acknowledged, .overdrawn:
-            acknowledged += 1
+            acknowledgedCount += 1
             latencies.add(took)
-            if operation.isAnsweredByTurn { turnLatencies.add(took) }
+            if operation.completesInOneTurn { turnLatencies.add(took) }
         case .refused(let reason):
-            refused += 1
+            rejectedCount += 1
             firstRejection = firstRejection ?? reason
-        case .halted: halted += 1
+        case .halted: haltedCount += 1
         case .unknown(let reason):
-            unknown += 1
+            unknownCount += 1
             firstRejection = firstRejection ?? reason
         }
         switch operation {
         case .request(let counter, let amount) where outcome == .halted:
-            counters.noteUnknown(counter, by: amount)
+            counters.recordUnknown(counter, by: amount)
         case .increment(let counter, let amount), .request(let counter, let amount),
             .keyed(let counter, let amount, _):
-            noteChange(counter, by: amount, outcome, lowerBound: lowerBound)
+            recordChange(counter, by: amount, outcome, lowerBound: lowerBound)
         case .decide(let order, let isApproved):
-            if case .acknowledged = outcome { orders[order] = isApproved }
+            if case .acknowledged = outcome { approvalByOrder[order] = isApproved }
         case .transfer(let transfer):
-            let isQueued = transfer.way != .byMessage && outcome == .halted
+            let isQueued = transfer.mechanism != .byMessage && outcome == .halted
             transfers.end(transfer.number, isQueued ? .unknown : .init(outcome))
-        case .alarm(let number, let delay): alarms.note(number, delayMillis: delay, .init(outcome))
+        case .alarm(let number, let delay): alarms.recordOutcome(number, delayMillis: delay, .init(outcome))
         }
     }
 
-    private mutating func noteChange(_ counter: Int, by amount: Int, _ outcome: Outcome, lowerBound: Int) {
+    private mutating func recordChange(_ counter: Int, by amount: Int, _ outcome: Outcome, lowerBound: Int) {
         switch outcome {
         case .acknowledged(let total):
             counters.acknowledge(
                 counter, address("counter", counter), by: amount, total: total, lowerBound: lowerBound,
-                &verdict)
-        case .unknown: counters.noteUnknown(counter, by: amount)
+                &violations)
+        case .unknown: counters.recordUnknown(counter, by: amount)
         // A rejected change must have no effect.
         case .refused, .overdrawn, .halted: break
         }
@@ -117,34 +117,34 @@ package struct LoadModel: Sendable {
     /// Checks the final values of counters. A counter without an entry in `totals` does not exist.
     package mutating func judge(counters numbers: Range<Int>, _ totals: [Int: Int]) {
         for number in numbers {
-            counters.judge(number, address("counter", number), final: totals[number], &verdict)
+            counters.judge(number, address("counter", number), final: totals[number], &violations)
         }
     }
 
     /// Checks the final states of orders. `effects` is `nil` if the mock services were not queried.
-    package mutating func judge(orders ends: [Int: OrderEnd], _ effects: inout EffectModel?) {
+    package mutating func judge(orders ends: [Int: FinalOrderState], _ effects: inout EffectModel?) {
         for number in orderNumbers {
-            guard let isApproved = orders[number] else { continue }
+            guard let isApproved = approvalByOrder[number] else { continue }
             let name = address("order", number)
             let expected = isApproved ? "fulfilled" : "cancelled"
             guard let end = ends[number] else {
-                verdict.recordLost("\(name): expected \(expected), found nothing")
+                violations.recordLost("\(name): expected \(expected), found nothing")
                 continue
             }
             guard end.runStatus == "completed" else {
-                verdict.recordUndecided("\(name): expected a completed run, found \(end.runStatus)")
+                violations.recordUndecided("\(name): expected a completed run, found \(end.runStatus)")
                 continue
             }
             if end.status != expected {
-                verdict.recordLost("\(name): expected \(expected), found \(end.status)")
+                violations.recordLost("\(name): expected \(expected), found \(end.status)")
             }
             if end.messagesLeft > 0 {
-                verdict.recordDuplicate("\(name): expected no decision left, found \(end.messagesLeft)")
+                violations.recordDuplicate("\(name): expected no decision left, found \(end.messagesLeft)")
             }
-            let path = "/orders/\(self.name)/\(number)"
-            effects?.judge("\(path)/validate", happens: true, &verdict)
-            effects?.judge("\(path)/fulfill", happens: isApproved, &verdict)
-            effects?.judge("\(path)/cancel", happens: !isApproved, &verdict)
+            let path = "/orders/\(self.keyPrefix)/\(number)"
+            effects?.judge("\(path)/validate", happens: true, &violations)
+            effects?.judge("\(path)/fulfill", happens: isApproved, &violations)
+            effects?.judge("\(path)/cancel", happens: !isApproved, &violations)
         }
     }
 }

@@ -16,14 +16,14 @@ package struct LoadTransfer: Hashable, Sendable {
     package var from: Int
     package var to: Int
     package var amount: Int
-    package var way: Mechanism
+    package var mechanism: Mechanism
 
     package init(number: Int, from: Int, to: Int, amount: Int, way: Mechanism) {
         self.number = number
         self.from = from
         self.to = to
         self.amount = amount
-        self.way = way
+        self.mechanism = way
     }
 }
 
@@ -42,7 +42,7 @@ package enum LoadOperation: Hashable, Sendable {
     case alarm(number: Int, delayMillis: Int)
 
     /// Whether one turn produces the response, without waiting for the steps of a run.
-    var isAnsweredByTurn: Bool {
+    var completesInOneTurn: Bool {
         switch self {
         case .increment, .keyed, .decide, .alarm: true
         case .request, .transfer: false
@@ -54,10 +54,10 @@ package enum LoadOperation: Hashable, Sendable {
 package struct LoadSettings: Sendable {
     package var seed: UInt64 = 1
     /// The number of counters.
-    package var actors = 100
+    package var counterCount = 100
     /// The number of accounts per bank. A new bank opens after 50 transfers per account, which bounds the
     /// size of each ledger.
-    package var accounts = 50
+    package var accountsPerBank = 50
     /// The percentage of operations that increment a counter through a completable message. Operations that
     /// no percentage covers increment a counter through an action.
     package var requestsPercent = 20
@@ -65,10 +65,10 @@ package struct LoadSettings: Sendable {
     package var ordersPercent = 0
     package var transfersPercent = 0
     /// The number of timers, which are all set at the start.
-    package var timers = 0
+    package var timerCount = 0
     /// The range of the timers' due times, relative to the start.
     package var timersDue: ClosedRange<Duration> = .zero ... .seconds(10)
-    package var inFlight = 64
+    package var concurrency = 64
     /// The maximum number of operations, or `nil` for no limit. The test ends at this limit or after
     /// `duration`, whichever comes first.
     package var operationsMax: Int?
@@ -79,7 +79,7 @@ package struct LoadSettings: Sendable {
 
     package init() {}
 
-    package var transfersPerBank: Int { accounts * 50 }
+    package var transfersPerBank: Int { accountsPerBank * 50 }
 }
 
 /// Generates the operations of a load test deterministically from its settings.
@@ -98,19 +98,19 @@ package struct LoadProgram: Sendable {
     /// The number of operations generated for each counter.
     private var operationCounts: [UInt32]
     private var count = 0
-    private var changes = 0
-    private var orders = 0
-    private var transfers = 0
-    private var alarms = 0
+    private var changeCount = 0
+    private var orderCount = 0
+    private var transferCount = 0
+    private var alarmCount = 0
 
     /// The number of operations generated so far, including timers.
-    package var generatedCount: Int { count + alarms }
+    package var generatedCount: Int { count + alarmCount }
 
     package init(_ settings: LoadSettings) {
         self.settings = settings
         random = SplitMix64(seed: settings.seed)
         alarmsRandom = SplitMix64(seed: settings.seed ^ 0x616c_6172_6d73)
-        operationCounts = Array(repeating: 0, count: settings.actors)
+        operationCounts = Array(repeating: 0, count: settings.counterCount)
     }
 
     /// Returns the next operation, or `nil` after the last one.
@@ -118,21 +118,21 @@ package struct LoadProgram: Sendable {
         if let limit = settings.operationsMax, count >= limit { return nil }
         count += 1
         let roll = Int.random(in: 0..<100, using: &random)
-        if roll < settings.ordersPercent, orders < Self.ordersMax {
-            orders += 1
-            return .decide(order: orders - 1, isApproved: Int.random(in: 1...9, using: &random) > 3)
+        if roll < settings.ordersPercent, orderCount < Self.ordersMax {
+            orderCount += 1
+            return .decide(order: orderCount - 1, isApproved: Int.random(in: 1...9, using: &random) > 3)
         }
         let other = settings.ordersPercent + settings.transfersPercent
-        if roll >= settings.ordersPercent, roll < other, transfers < Self.transfersMax {
+        if roll >= settings.ordersPercent, roll < other, transferCount < Self.transfersMax {
             return nextTransfer()
         }
         return nextChange(among: max(1, 100 - other))
     }
 
     private mutating func nextChange(among share: Int) -> LoadOperation {
-        let isFirst = changes < settings.actors
-        let counter = isFirst ? changes : Int.random(in: 0..<settings.actors, using: &random)
-        changes += 1
+        let isFirst = changeCount < settings.counterCount
+        let counter = isFirst ? changeCount : Int.random(in: 0..<settings.counterCount, using: &random)
+        changeCount += 1
         let index = operationCounts[counter]
         operationCounts[counter] += 1
         let place = UInt64(counter) << 32 | UInt64(index)
@@ -141,32 +141,32 @@ package struct LoadProgram: Sendable {
         let way = Int.random(in: 0..<share, using: &own)
         if way < settings.requestsPercent { return .request(counter: counter, by: amount) }
         return way < settings.requestsPercent + settings.keyedPercent
-            ? .keyed(counter: counter, by: amount, number: changes - 1)
+            ? .keyed(counter: counter, by: amount, number: changeCount - 1)
             : .increment(counter: counter, by: amount)
     }
 
     private mutating func nextTransfer() -> LoadOperation {
-        let first = transfers / settings.transfersPerBank * settings.accounts
-        let from = Int.random(in: 0..<settings.accounts, using: &random)
-        let further = Int.random(in: 1..<settings.accounts, using: &random)
-        let amount = Int.random(in: 1...VerifiedAccount.opening, using: &random)
+        let first = transferCount / settings.transfersPerBank * settings.accountsPerBank
+        let from = Int.random(in: 0..<settings.accountsPerBank, using: &random)
+        let further = Int.random(in: 1..<settings.accountsPerBank, using: &random)
+        let amount = Int.random(in: 1...VerifiedAccount.openingBalance, using: &random)
         let ways = LoadTransfer.Mechanism.allCases
         let way = ways[Int.random(in: 0..<ways.count, using: &random)]
-        transfers += 1
+        transferCount += 1
         return .transfer(
             LoadTransfer(
-                number: transfers - 1, from: first + from, to: first + (from + further) % settings.accounts,
+                number: transferCount - 1, from: first + from, to: first + (from + further) % settings.accountsPerBank,
                 amount: amount, way: way))
     }
 
     /// Returns the next timer, or `nil` after the last one. `elapsed` is the time since the test started.
     package mutating func nextAlarm(after elapsed: Duration) -> LoadOperation? {
-        guard alarms < settings.timers else { return nil }
-        alarms += 1
+        guard alarmCount < settings.timerCount else { return nil }
+        alarmCount += 1
         let first = settings.timersDue.lowerBound.wholeMillis
         let last = settings.timersDue.upperBound.wholeMillis
         let due = Int.random(in: first...last, using: &alarmsRandom)
-        return .alarm(number: alarms - 1, delayMillis: max(0, due - elapsed.wholeMillis))
+        return .alarm(number: alarmCount - 1, delayMillis: max(0, due - elapsed.wholeMillis))
     }
 }
 

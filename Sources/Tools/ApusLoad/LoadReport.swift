@@ -5,7 +5,7 @@ import ApusProtocol
 /// The results of a load test, as text or JSON.
 package struct LoadReport: Sendable {
     package let settings: LoadSettings
-    package let took: Duration
+    package let duration: Duration
     package let model: LoadModel
     /// The command line that repeats the test, if known.
     package var command: String?
@@ -13,60 +13,60 @@ package struct LoadReport: Sendable {
     private let turnLatencies: [Int]
     private let lateness: [Int]
 
-    static let percents = [50, 99, 100]
+    static let reportedPercentiles = [50, 99, 100]
 
     package init(settings: LoadSettings, took: Duration, model: LoadModel) {
         self.settings = settings
-        self.took = took
+        self.duration = took
         self.model = model
-        latencies = model.latencies.ranks(Self.percents)
-        turnLatencies = model.turnLatencies.ranks(Self.percents)
+        latencies = model.latencies.percentiles(Self.reportedPercentiles)
+        turnLatencies = model.turnLatencies.percentiles(Self.reportedPercentiles)
         var late = Latencies()
         for micros in model.alarms.lateness { late.add(micros: micros) }
-        lateness = late.ranks(Self.percents)
+        lateness = late.percentiles(Self.reportedPercentiles)
     }
 
-    package var verdict: LoadFindings { model.verdict }
+    package var violations: LoadFindings { model.violations }
 
     private var seconds: Double {
-        Double(took.components.seconds) + Double(took.components.attoseconds) / 1e18
+        Double(duration.components.seconds) + Double(duration.components.attoseconds) / 1e18
     }
 
     /// Acknowledged calls per second.
-    package var throughput: Int { seconds > 0 ? Int(Double(model.acknowledged) / seconds) : 0 }
+    package var throughput: Int { seconds > 0 ? Int(Double(model.acknowledgedCount) / seconds) : 0 }
 
     package var conclusion: String {
-        if !verdict.isClean { return "FAILED: not every acknowledged operation took effect exactly once" }
-        if verdict.undecided > 0 { return "inconclusive: some runs did not finish" }
-        if model.acknowledged == 0 { return "inconclusive: nothing was acknowledged" }
+        if !violations.isClean { return "FAILED: not every acknowledged operation took effect exactly once" }
+        if violations.undecidedCount > 0 { return "inconclusive: some runs did not finish" }
+        if model.acknowledgedCount == 0 { return "inconclusive: nothing was acknowledged" }
         return "every acknowledged operation took effect exactly once"
     }
 
     /// The process exit code: 0 if the test passed, 1 if it found a violation, and 75 if it was inconclusive.
     package var exitCode: Int32 {
-        if !verdict.isClean { return 1 }
-        return verdict.undecided > 0 || model.acknowledged == 0 ? 75 : 0
+        if !violations.isClean { return 1 }
+        return violations.undecidedCount > 0 || model.acknowledgedCount == 0 ? 75 : 0
     }
 
     // MARK: Text
 
     package func lines(_ style: Style) -> [String] {
-        var table = TextTable([("", .left), (model.name, .right)])
-        func addProblemRow(_ title: String, _ count: Int, _ colour: Style.Colour) {
+        var table = TextTable([("", .left), (model.keyPrefix, .right)])
+        func addProblemRow(_ title: String, _ count: Int, _ colour: Style.Color) {
             table.add([TextTable.Cell(title), TextTable.Cell(String(count), count > 0 ? colour : nil)])
         }
-        table.add(["calls", String(model.calls)])
-        table.add(["acknowledged", String(model.acknowledged)])
-        addProblemRow("errors", model.refused, .yellow)
-        addProblemRow("outcome unknown", model.unknown, .yellow)
-        if model.halted > 0 { table.add(["rejected by parked actors", String(model.halted)]) }
-        addProblemRow("lost", verdict.lost, .red)
-        addProblemRow("doubled", verdict.doubled, .red)
-        addProblemRow("undecided", verdict.undecided, .yellow)
-        table.add([TextTable.Cell("linearizable"), yesNoCell(verdict.isLinearizable)])
+        table.add(["calls", String(model.callCount)])
+        table.add(["acknowledged", String(model.acknowledgedCount)])
+        addProblemRow("errors", model.rejectedCount, .yellow)
+        addProblemRow("outcome unknown", model.unknownCount, .yellow)
+        if model.haltedCount > 0 { table.add(["rejected by parked actors", String(model.haltedCount)]) }
+        addProblemRow("lost", violations.lostCount, .red)
+        addProblemRow("doubled", violations.duplicateCount, .red)
+        addProblemRow("undecided", violations.undecidedCount, .yellow)
+        table.add([TextTable.Cell("linearizable"), yesNoCell(violations.isLinearizable)])
         table.add(["counters read back", String(model.counters.countersVerified)])
         table.add(["acknowledged total", String(model.counters.acknowledgedTotal)])
-        table.add(["stored total", String(model.counters.foundTotal)])
+        table.add(["stored total", String(model.counters.actualTotal)])
         if model.transfers.count > 0 {
             table.add(["transfers paid", String(model.transfers.count(.paid))])
             table.add(["overdrafts rejected", String(model.transfers.count(.overdrawn))])
@@ -75,24 +75,24 @@ package struct LoadReport: Sendable {
         }
         if model.alarms.count > 0 {
             table.add(["timers set", String(model.alarms.count(.set))])
-            table.add(["timers fired", String(model.alarms.fired)])
-            addProblemRow("timers missing", model.alarms.missing, .red)
-            addProblemRow("timers fired twice", model.alarms.doubled, .red)
-            addProblemRow("timers fired early", verdict.early, .red)
+            table.add(["timers fired", String(model.alarms.firedCount)])
+            addProblemRow("timers missing", model.alarms.missingCount, .red)
+            addProblemRow("timers fired twice", model.alarms.duplicateCount, .red)
+            addProblemRow("timers fired early", violations.earlyCount, .red)
         }
-        for (percent, micros) in zip(Self.percents, latencies) {
+        for (percent, micros) in zip(Self.reportedPercentiles, latencies) {
             table.add(["latency \(Self.percentileLabel(percent))", Self.millis(micros)])
         }
         if model.alarms.count > 0 {
-            for (percent, micros) in zip(Self.percents, lateness) {
+            for (percent, micros) in zip(Self.reportedPercentiles, lateness) {
                 table.add(["timers late \(Self.percentileLabel(percent))", Self.millis(micros)])
             }
         }
         table.add(["throughput", "\(throughput)/s"])
         var lines = table.lines(style)
         if let refusal = model.firstRejection { lines.append("first error: \(refusal)") }
-        lines += verdict.findings
-        if !verdict.isClean, let command { lines.append("to repeat this test: \(command)") }
+        lines += violations.findings
+        if !violations.isClean, let command { lines.append("to repeat this test: \(command)") }
         lines.append(style(exitCode == 0 ? .green : .red, conclusion))
         return lines
     }
@@ -116,30 +116,30 @@ package struct LoadReport: Sendable {
             "moneyFound": transfers.moneyFound,
         ]
         let timerMembers: JSONMembers = [
-            "set": alarms.count(.set), "fired": alarms.fired, "missing": alarms.missing,
-            "doubled": alarms.doubled, "early": verdict.early,
+            "set": alarms.count(.set), "fired": alarms.firedCount, "missing": alarms.missingCount,
+            "doubled": alarms.duplicateCount, "early": violations.earlyCount,
             "latenessMicrosP50": lateness[0], "latenessMicrosP99": lateness[1],
             "latenessMicrosMax": lateness[2],
         ]
         let result = exitCode == 0 ? "ok" : exitCode == 1 ? "failed" : "undecided"
         return Payload.object([
-            "name": model.name, "seed": String(settings.seed),
-            "actors": settings.actors, "inFlight": settings.inFlight, "calls": model.calls,
-            "acknowledged": model.acknowledged, "errors": model.refused, "unknown": model.unknown,
-            "halted": model.halted,
-            "lost": verdict.lost, "doubled": verdict.doubled, "early": verdict.early,
-            "contradictions": verdict.contradictions, "undecided": verdict.undecided,
+            "name": model.keyPrefix, "seed": String(settings.seed),
+            "actors": settings.counterCount, "inFlight": settings.concurrency, "calls": model.callCount,
+            "acknowledged": model.acknowledgedCount, "errors": model.rejectedCount, "unknown": model.unknownCount,
+            "halted": model.haltedCount,
+            "lost": violations.lostCount, "doubled": violations.duplicateCount, "early": violations.earlyCount,
+            "contradictions": violations.nonlinearizableCount, "undecided": violations.undecidedCount,
             "countersRead": model.counters.countersVerified,
             "totalAcknowledged": model.counters.acknowledgedTotal,
-            "totalFound": model.counters.foundTotal,
+            "totalFound": model.counters.actualTotal,
             "latencyMicrosP50": latencies[0], "latencyMicrosP99": latencies[1],
             "latencyMicrosMax": latencies[2], "turnMicrosP50": turnLatencies[0],
             "turnMicrosP99": turnLatencies[1], "turnMicrosMax": turnLatencies[2],
             "callsPerSecond": throughput,
             "tookMillis": Int(seconds * 1_000),
-            "linearizable": verdict.isLinearizable, "transfers": transfers.count > 0 ? transferMembers : nil,
+            "linearizable": violations.isLinearizable, "transfers": transfers.count > 0 ? transferMembers : nil,
             "timers": alarms.count > 0 ? timerMembers : nil, "firstError": model.firstRejection,
-            "command": command, "findings": verdict.findings, "verdict": result,
+            "command": command, "findings": violations.findings, "verdict": result,
         ]).bytes
     }
 }

@@ -6,12 +6,12 @@ import NIOHTTP1
 
 extension LoadRun {
     func address(_ kind: String, _ number: Int) throws(AddressError) -> ActorAddress {
-        ActorAddress(kind: try ActorKind(kind), key: try ActorKey([name, String(number)]))
+        ActorAddress(kind: try ActorKind(kind), key: try ActorKey([keyPrefix, String(number)]))
     }
 
     /// Performs an operation, and retries until the outcome is known or the timeout expires. Retries are
     /// deduplicated by sequence number (A13), or by idempotency key over HTTP.
-    func outcome(of operation: LoadOperation) async -> LoadModel.Outcome {
+    func performWithRetries(of operation: LoadOperation) async -> LoadModel.Outcome {
         do {
             switch operation {
             case .increment(let counter, let amount):
@@ -25,14 +25,14 @@ extension LoadRun {
                 guard let response else { return .unknown("no response within \(settings.timeout)") }
                 return .acknowledged(total: try response.integerValue("count"))
             case .keyed(let counter, let amount, let number):
-                return try await addKeyed(counter, amount, key: "\(name)-\(number)")
+                return try await addKeyed(counter, amount, key: "\(keyPrefix)-\(number)")
             case .decide(let order, let isApproved):
                 let body = Payload("{\"approved\":\(isApproved)}")
                 try await connection.send(try address("order", order), "approval", body)
                 return .acknowledged(total: 0)
             case .transfer(let transfer): return try await pay(transfer)
             case .alarm(let number, let delay):
-                let input = Payload("{\"delayMillis\":\(delay),\"rings\":\(outside != nil)}")
+                let input = Payload("{\"delayMillis\":\(delay),\"rings\":\(mockServices != nil)}")
                 try await connection.create(
                     try address("verifyAlarm", number), input: input, ifAbsent: true)
                 return .acknowledged(total: 0)
@@ -49,14 +49,14 @@ extension LoadRun {
     private func pay(_ transfer: LoadTransfer) async throws -> LoadModel.Outcome {
         let members = "\"transfer\":\(transfer.number),\"to\":\(transfer.to),\"amount\":\(transfer.amount)"
         let isPaid: Payload?
-        switch transfer.way {
+        switch transfer.mechanism {
         case .byMessage:
             isPaid = try await connection.call(
                 try address("verifyAccount", transfer.from), "transfer", Payload("{\(members)}"))
         case .byCalls, .byCallAndMessage:
-            let isSent = transfer.way == .byCallAndMessage
+            let isSent = transfer.mechanism == .byCallAndMessage
             let response = try await connection.request(
-                try address("verifyTeller", transfer.number % Self.tellers), "orders",
+                try address("verifyTeller", transfer.number % Self.tellerCount), "orders",
                 Payload("{\(members),\"from\":\(transfer.from),\"isSent\":\(isSent)}"),
                 within: settings.timeout)
             guard let response else { return .unknown("no response within \(settings.timeout)") }
@@ -80,7 +80,7 @@ extension LoadRun {
         var last = "no response within \(settings.timeout)"
         while ContinuousClock.now < deadline {
             do throws(HTTPFailure) {
-                let reply = try await callers[place % callers.count].send(
+                let reply = try await httpClients[place % httpClients.count].send(
                     .POST, path, headers: [("Idempotency-Key", key)], body: Array("\(amount)".utf8),
                     timeout: min(.seconds(10), deadline - ContinuousClock.now))
                 if reply.isSuccess {
@@ -93,7 +93,7 @@ extension LoadRun {
                 {
                     return .halted
                 }
-                if Self.isFinal(status: reply.status) { return .refused(last) }
+                if Self.isPermanentFailure(status: reply.status) { return .refused(last) }
                 // The node no longer stores the result, so retrying cannot reveal it.
                 if reply.status == 410 { return .unknown(last) }
             } catch { last = error.description }
@@ -109,7 +109,7 @@ extension LoadRun {
     }
 
     /// Whether the status is a permanent rejection. Overload, shutdown and failover are retried.
-    private static func isFinal(status: Int) -> Bool { [400, 404, 405, 413, 422].contains(status) }
+    private static func isPermanentFailure(status: Int) -> Bool { [400, 404, 405, 413, 422].contains(status) }
 }
 
 extension ActorError {

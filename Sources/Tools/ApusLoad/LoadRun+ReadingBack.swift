@@ -17,26 +17,26 @@ extension LoadRun {
         try await readBanks()
         try await readAlarms(since: start)
         let orders = model.withLock { $0.orderNumbers }
-        let ends = try await readActors(at: orders, "orders") { try await self.end(of: $0) }
-        var effects = try await effects("/orders/\(name)/", isWanted: !orders.isEmpty)
+        let ends = try await readActors(at: orders, "orders") { try await self.finalState(of: $0) }
+        var effects = try await fetchEffects("/orders/\(keyPrefix)/", isWanted: !orders.isEmpty)
         model.withLock { [effects] model in
             var effects = effects
             model.judge(orders: ends, &effects)
         }
-        effects = try await self.effects("/verify/alarms/\(name)/", isWanted: settings.timers > 0)
+        effects = try await self.fetchEffects("/verify/alarms/\(keyPrefix)/", isWanted: settings.timerCount > 0)
         guard var rings = effects else { return }
         model.withLock { model in
             for number in 0..<model.alarms.count where model.alarms.isSet(number) {
-                rings.judge("/verify/alarms/\(name)/\(number)", happens: true, &model.verdict)
+                rings.judge("/verify/alarms/\(keyPrefix)/\(number)", happens: true, &model.violations)
             }
         }
     }
 
     /// Checks all counters, including those without acknowledged changes, to detect spurious writes.
     private func readCounters() async throws {
-        for first in stride(from: 0, to: settings.actors, by: Self.pageSize) {
-            let page = first..<min(settings.actors, first + Self.pageSize)
-            let totals = try await readActors(at: Array(page), "counters", of: settings.actors) { number in
+        for first in stride(from: 0, to: settings.counterCount, by: Self.pageSize) {
+            let page = first..<min(settings.counterCount, first + Self.pageSize)
+            let totals = try await readActors(at: Array(page), "counters", of: settings.counterCount) { number in
                 try await self.members("counter", number)?["state"]?.integerValue("count")
             }
             model.withLock { $0.judge(counters: page, totals) }
@@ -46,30 +46,30 @@ extension LoadRun {
     // MARK: Banks
 
     private func readBanks() async throws {
-        let banks = model.withLock { $0.transfers.banks }
+        let banks = model.withLock { $0.transfers.bankCount }
         let deadline = ContinuousClock.now + settings.timeout
         for bank in 0..<banks {
             let numbers = Array(model.withLock { $0.transfers.accounts(ofBank: bank) })
             while true {
-                let accounts = try await readActors(at: numbers, "accounts", of: banks * settings.accounts) {
+                let accounts = try await readActors(at: numbers, "accounts", of: banks * settings.accountsPerBank) {
                     number in
                     try await self.state("verifyAccount", number, as: VerifiedAccount.self)
                 }
                 let isOver = ContinuousClock.now >= deadline
                 let isJudged = model.withLock { model in
                     guard isOver || model.transfers.isSettled(bank, accounts) else { return false }
-                    model.transfers.judge(bank, accounts, bankName: name, &model.verdict)
+                    model.transfers.judge(bank, accounts, bankName: keyPrefix, &model.violations)
                     return true
                 }
                 if isJudged {
                     let there = accounts.keys.sorted()
-                    let ledgers = try await readActors(at: there, "ledgers", of: banks * settings.accounts) {
+                    let ledgers = try await readActors(at: there, "ledgers", of: banks * settings.accountsPerBank) {
                         try await self.ledger($0)
                     }
                     model.withLock { model in
                         for (number, ledger) in ledgers.sorted(by: { $0.key < $1.key }) {
                             guard let account = accounts[number] else { continue }
-                            ledger.judge(account, "verifyAccount/\(name)/\(number)", &model.verdict)
+                            ledger.judge(account, "verifyAccount/\(keyPrefix)/\(number)", &model.violations)
                         }
                     }
                     break
@@ -95,7 +95,7 @@ extension LoadRun {
     // MARK: Timers
 
     private func readAlarms(since start: ContinuousClock.Instant) async throws {
-        guard settings.timers > 0 else { return }
+        guard settings.timerCount > 0 else { return }
         let due = start + settings.timersDue.upperBound
         while ContinuousClock.now < due {
             let rest = (due - ContinuousClock.now).components.seconds + 1
@@ -103,17 +103,17 @@ extension LoadRun {
             try await Task.sleep(for: min(.seconds(1), due - ContinuousClock.now))
         }
         let deadline = due + settings.timeout
-        for first in stride(from: 0, to: settings.timers, by: Self.pageSize) {
-            let page = first..<min(settings.timers, first + Self.pageSize)
-            let ends = try await readActors(at: Array(page), "timers", of: settings.timers) { number in
+        for first in stride(from: 0, to: settings.timerCount, by: Self.pageSize) {
+            let page = first..<min(settings.timerCount, first + Self.pageSize)
+            let ends = try await readActors(at: Array(page), "timers", of: settings.timerCount) { number in
                 try await self.alarm(number, deadline: deadline)
             }
             model.withLock { model in
                 for number in page {
                     let actor = model.address("verifyAlarm", number)
-                    model.alarms.judge(number, actor, ends[number]?.alarm, &model.verdict)
+                    model.alarms.judge(number, actor, ends[number]?.alarm, &model.violations)
                     if let status = ends[number]?.runStatus, status != "completed" {
-                        model.verdict.recordUndecided("\(actor): expected a completed run, found \(status)")
+                        model.violations.recordUndecided("\(actor): expected a completed run, found \(status)")
                     }
                 }
             }
@@ -137,14 +137,14 @@ extension LoadRun {
     // MARK: Orders
 
     /// Waits for the end of an order's run.
-    private func end(of order: Int) async throws -> LoadModel.OrderEnd? {
+    private func finalState(of order: Int) async throws -> LoadModel.FinalOrderState? {
         let deadline = ContinuousClock.now + settings.timeout
         while true {
             guard let order = try await members("order", order) else { return nil }
             let run = try (order["run"] ?? Payload("{}")).members()["status"]?.string ?? "absent"
             if Self.hasEnded(run) || ContinuousClock.now >= deadline {
                 let queues = try (order["queues"] ?? Payload("{}")).members()
-                return LoadModel.OrderEnd(
+                return LoadModel.FinalOrderState(
                     runStatus: run,
                     status: try (order["state"] ?? Payload("{}")).members()["status"]?.string ?? "absent",
                     messagesLeft: try queues.values.reduce(0) { $0 + (try $1.integerValue()) })
@@ -161,10 +161,10 @@ extension LoadRun {
 
     /// Fetches the calls that the mock services recorded under a path. Returns `nil` if no mock services are
     /// configured or no effects are expected.
-    private func effects(_ prefix: String, isWanted: Bool) async throws -> EffectModel? {
-        guard isWanted, let outside else { return nil }
+    private func fetchEffects(_ prefix: String, isWanted: Bool) async throws -> EffectModel? {
+        guard isWanted, let mockServices else { return nil }
         stage.withLock { $0 = "reading the effects recorded by the mock services" }
-        let caller = HTTPCaller(host: outside.host, port: outside.port)
+        let caller = HTTPCaller(host: mockServices.host, port: mockServices.port)
         do throws(HTTPFailure) {
             let reply = try await caller.send(.GET, "/_calls?prefix=\(prefix)", timeout: .seconds(60))
             guard reply.isSuccess else { throw .brokenOff("it returned status \(reply.status)") }
@@ -173,7 +173,7 @@ extension LoadRun {
                     try JSONDecoder().decode([EffectModel.Call].self, from: Data(reply.body)))
             } catch { throw .brokenOff("\(error)") }
         } catch {
-            throw LoadFailure(description: "cannot query the mock services at \(outside): \(error)")
+            throw LoadFailure(description: "cannot query the mock services at \(mockServices): \(error)")
         }
     }
 
@@ -184,7 +184,7 @@ extension LoadRun {
         at numbers: [Int], _ what: String, of total: Int? = nil,
         _ readActors: @escaping @Sendable (Int) async throws -> Value?
     ) async throws -> [Int: Value] {
-        let width = max(32, settings.inFlight)
+        let width = max(32, settings.concurrency)
         return try await withThrowingTaskGroup(of: [(Int, Value)].self) { group in
             for first in 0..<min(width, numbers.count) {
                 group.addTask {

@@ -15,29 +15,29 @@ package final class LoadRun: Sendable {
     /// The progress of a running test.
     package struct Progress: Sendable {
         package var elapsed: Duration
-        package var calls: Int
-        package var acknowledged: Int
-        package var unanswered: Int
+        package var callCount: Int
+        package var acknowledgedCount: Int
+        package var pendingCount: Int
         /// The current verification phase, or `nil` while load is being generated.
         package var stage: String?
     }
 
     /// The number of teller workflows, each of which performs one transfer at a time.
-    static let tellers = 16
-    /// The number of concurrent requests that set timers, in addition to `inFlight`.
+    static let tellerCount = 16
+    /// The number of concurrent requests that set timers, in addition to `concurrency`.
     private static let alarmConcurrency = 256
 
     let settings: LoadSettings
     let connection: ApusConnection
     /// An HTTP client for each node, for operations with an idempotency key.
-    let callers: [HTTPCaller]
+    let httpClients: [HTTPCaller]
     /// The address of the mock services, or `nil` if effects are not verified.
-    let outside: NodeLocation?
+    let mockServices: NodeLocation?
     let program: Mutex<LoadProgram>
     let model: Mutex<LoadModel>
     let stage = Mutex<String?>(nil)
     /// The first part of every actor's key, which is unique to this test.
-    package let name: String
+    package let keyPrefix: String
 
     package convenience init(
         _ settings: LoadSettings, host: String, port: Int, outside: NodeLocation? = nil
@@ -70,11 +70,11 @@ package final class LoadRun: Sendable {
     ) {
         self.settings = settings
         self.connection = connection
-        self.callers = callers
-        self.outside = outside
+        self.httpClients = callers
+        self.mockServices = outside
         program = Mutex(LoadProgram(settings))
-        name = "load-\(settings.seed)-\(connection.session.description.prefix(8))"
-        model = Mutex(LoadModel(name: name, settings: settings))
+        keyPrefix = "load-\(settings.seed)-\(connection.session.description.prefix(8))"
+        model = Mutex(LoadModel(name: keyPrefix, settings: settings))
     }
 
     private static func configuration(_ settings: LoadSettings) -> ClientConfiguration {
@@ -98,8 +98,8 @@ package final class LoadRun: Sendable {
         }
         defer { watcher.cancel() }
         await withDiscardingTaskGroup { group in
-            for _ in 0..<settings.inFlight { group.addTask { await self.generateLoad(since: start) } }
-            for _ in 0..<min(settings.timers, Self.alarmConcurrency) {
+            for _ in 0..<settings.concurrency { group.addTask { await self.generateLoad(since: start) } }
+            for _ in 0..<min(settings.timerCount, Self.alarmConcurrency) {
                 group.addTask { await self.setAlarms(since: start) }
             }
         }
@@ -113,8 +113,8 @@ package final class LoadRun: Sendable {
         let generatedCount = program.withLock { $0.generatedCount }
         return model.withLock { model in
             Progress(
-                elapsed: ContinuousClock.now - start, calls: model.calls, acknowledged: model.acknowledged,
-                unanswered: max(0, generatedCount - model.calls), stage: stage.withLock { $0 })
+                elapsed: ContinuousClock.now - start, callCount: model.callCount, acknowledgedCount: model.acknowledgedCount,
+                pendingCount: max(0, generatedCount - model.callCount), stage: stage.withLock { $0 })
         }
     }
 
@@ -134,9 +134,9 @@ package final class LoadRun: Sendable {
     private func perform(_ operation: LoadOperation) async {
         let lowerBound = model.withLock { $0.begin(operation) }
         let begin = ContinuousClock.now
-        let outcome = await outcome(of: operation)
+        let outcome = await performWithRetries(of: operation)
         model.withLock {
-            $0.note(operation, outcome, took: ContinuousClock.now - begin, lowerBound: lowerBound)
+            $0.record(operation, outcome, latency: ContinuousClock.now - begin, lowerBound: lowerBound)
         }
     }
 }

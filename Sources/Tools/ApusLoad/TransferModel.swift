@@ -1,7 +1,7 @@
 /// The final state of an account.
 package struct VerifiedAccount: Hashable, Sendable, Decodable {
     /// The opening balance.
-    package static let opening = 100
+    package static let openingBalance = 100
 
     package struct Entry: Hashable, Sendable, Decodable {
         package var transfer: Int
@@ -29,7 +29,7 @@ package struct VerifiedLedger: Hashable, Sendable, Decodable {
 
     func judge(_ account: VerifiedAccount, _ name: String, _ verdict: inout LoadFindings) {
         let expected = VerifiedLedger(
-            entries: account.entries.count, sum: account.balance - VerifiedAccount.opening)
+            entries: account.entries.count, sum: account.balance - VerifiedAccount.openingBalance)
         guard self != expected else { return }
         let sentence =
             "\(name): expected \(expected.entries) database rows that sum to \(expected.sum), found "
@@ -83,7 +83,7 @@ package struct TransferModel: Sendable {
 
     package var count: Int { records.count }
     package func count(_ outcome: Outcome) -> Int { records.count { $0.outcome == outcome } }
-    package var banks: Int { (records.count + transfersPerBank - 1) / max(1, transfersPerBank) }
+    package var bankCount: Int { (records.count + transfersPerBank - 1) / max(1, transfersPerBank) }
     package func accounts(ofBank bank: Int) -> Range<Int> {
         bank * accountsPerBank..<(bank + 1) * accountsPerBank
     }
@@ -118,20 +118,20 @@ package struct TransferModel: Sendable {
     package mutating func judge(
         _ bank: Int, _ accounts: [Int: VerifiedAccount], bankName: String, _ verdict: inout LoadFindings
     ) {
-        let findings = (verdict.lost, verdict.doubled)
+        let findings = (verdict.lostCount, verdict.duplicateCount)
         let entryCounts = entryCounts(bank, accounts, bankName, &verdict)
         for (index, number) in transfers(ofBank: bank).enumerated() {
             judge(
                 number, debits: entryCounts.debits[index], credits: entryCounts.credits[index], bankName,
                 &verdict)
         }
-        let expected = accounts.count * VerifiedAccount.opening
+        let expected = accounts.count * VerifiedAccount.openingBalance
         let found = accounts.values.reduce(0) { $0 + $1.balance }
         moneyExpected += expected
         moneyFound += found
         accountsVerified += accounts.count
         // Report a wrong total only if no other finding explains it.
-        guard found != expected, findings == (verdict.lost, verdict.doubled) else { return }
+        guard found != expected, findings == (verdict.lostCount, verdict.duplicateCount) else { return }
         let sentence = "money of bank \(bank) of \(bankName): expected \(expected), found \(found)"
         if found < expected { verdict.recordLost(sentence) } else { verdict.recordDuplicate(sentence) }
     }
@@ -167,7 +167,7 @@ package struct TransferModel: Sendable {
         var entryCounts = EntryCounts(debits: none, credits: none)
         for (number, account) in accounts.sorted(by: { $0.key < $1.key }) {
             let name = "verifyAccount/\(bankName)/\(number)"
-            var balance = VerifiedAccount.opening
+            var balance = VerifiedAccount.openingBalance
             for entry in account.entries {
                 balance += entry.amount
                 let record = transfers.contains(entry.transfer) ? records[entry.transfer] : nil

@@ -17,13 +17,13 @@ struct UIReader {
     private(set) var types: [String] = []
     /// The longest text that was on display at any time.
     private(set) var longestText = ""
-    private var open: [String: Int] = [:]
+    private var openPartIndices: [String: Int] = [:]
 
     var text: String { parts.filter { $0.type == "text" }.map(\.text).joined() }
     var content: [Part] { parts.filter { $0.type != "step-start" } }
     var awaitedApproval: String? { parts.first { $0.state == "approval-requested" }?.callID }
 
-    mutating func restart() { (parts, open, types) = ([], [:], []) }
+    mutating func restart() { (parts, openPartIndices, types) = ([], [:], []) }
 
     mutating func apply(_ chunk: RawJSON) throws {
         let (type, id) = (chunk["type"]?.string ?? "", chunk["id"]?.string ?? "")
@@ -32,18 +32,18 @@ struct UIReader {
         case "start", "finish-step", "finish", "abort", "error", "message-metadata": break
         case "start-step": parts.append(Part(type: "step-start"))
         case "reset-step":
-            guard let start = parts.lastIndex(where: { $0.type == "step-start" }) else { throw fault(chunk) }
+            guard let start = parts.lastIndex(where: { $0.type == "step-start" }) else { throw invalidChunkError(chunk) }
             parts.removeSubrange((start + 1)...)
-            open = [:]
+            openPartIndices = [:]
         case "text-start", "reasoning-start":
-            open[id] = parts.count
+            openPartIndices[id] = parts.count
             parts.append(Part(type: String(type.dropLast("-start".count)), state: "streaming"))
         case "text-delta", "reasoning-delta":
-            guard let index = open[id], let delta = chunk["delta"]?.string else { throw fault(chunk) }
+            guard let index = openPartIndices[id], let delta = chunk["delta"]?.string else { throw invalidChunkError(chunk) }
             parts[index].text += delta
             if text.count > longestText.count { longestText = text }
         case "text-end", "reasoning-end":
-            guard let index = open.removeValue(forKey: id) else { throw fault(chunk) }
+            guard let index = openPartIndices.removeValue(forKey: id) else { throw invalidChunkError(chunk) }
             parts[index].state = "done"
         case "tool-input-start":
             let name = chunk["toolName"]?.string ?? ""
@@ -55,7 +55,7 @@ struct UIReader {
 
     private mutating func applyToTool(_ type: String, _ chunk: RawJSON) throws {
         guard let id = chunk["toolCallId"]?.string, let index = parts.firstIndex(where: { $0.callID == id })
-        else { throw fault(chunk) }
+        else { throw invalidChunkError(chunk) }
         switch type {
         case "tool-input-delta": return
         case "tool-input-available": parts[index].input = chunk["input"]
@@ -65,12 +65,12 @@ struct UIReader {
         case "tool-output-available": parts[index].output = chunk["output"]
         case "tool-output-error": parts[index].output = chunk["errorText"]
         case "tool-output-denied": break
-        default: throw fault(chunk)
+        default: throw invalidChunkError(chunk)
         }
         parts[index].state = String(type.dropFirst("tool-".count))
     }
 
-    private func fault(_ chunk: RawJSON) -> ToolError { ToolError("invalid chunk \(chunk) after \(types)") }
+    private func invalidChunkError(_ chunk: RawJSON) -> ToolError { ToolError("invalid chunk \(chunk) after \(types)") }
 
     /// The content of a stored UI message.
     static func content(of message: RawJSON) -> [Part] {

@@ -4,7 +4,7 @@ import ApusTesting
 import Testing
 
 /// Wraps a scripted model, and applies `change` to each response before returning it.
-private struct Altered: ChatModel {
+private struct AlteringModel: ChatModel {
     let model: ScriptedModel
     let change: @Sendable (inout ModelResponse, ModelRequest) -> Void
 
@@ -22,8 +22,8 @@ struct ChatRecoveryTests {
     @Test(
         "Only a response that ended normally runs tools or completes",
         arguments: [ModelResponse.FinishReason.length, .contentFilter, .other])
-    func abnormalEnd(reason: ModelResponse.FinishReason) async throws {
-        let model = Altered(model: ScriptedModel(.call("note", ["value": "x"]), .text("Cu"))) { response, _ in
+    func abnormalEndRunsNoTools(reason: ModelResponse.FinishReason) async throws {
+        let model = AlteringModel(model: ScriptedModel(.call("note", ["value": "x"]), .text("Cu"))) { response, _ in
             (response.finishReason, response.usage.reasoningTokens) = (reason, 1)
         }
         let exchange = try await TestNode(model: model).ask("Go")
@@ -33,8 +33,8 @@ struct ChatRecoveryTests {
     }
 
     @Test("A summary that was cut short is not used")
-    func cutSummary() async throws {
-        let model = Altered(model: ScriptedModel { _ in .text("Fine.") }) {
+    func truncatedSummaryIsIgnored() async throws {
+        let model = AlteringModel(model: ScriptedModel { _ in .text("Fine.") }) {
             if $1.tools.isEmpty { $0.finishReason = .length }
         }
         let node = try await TestNode(model: model) {
@@ -67,14 +67,14 @@ struct ChatRecoveryTests {
     }
 
     @Test("A note keeps signed reasoning valid, and reasoning that the provider rejects is omitted")
-    func signedReasoning() async throws {
+    func signedReasoningStaysValid() async throws {
         let thought = MessagePart.reasoning(
             Reasoning(text: "", providerFields: ProviderFields(provider: "anthropic", json: [:])))
         let script = ScriptedModel {
             $0.messages.count == 1 ? .call("note", ["value": "tea"]) : .text("Fine.")
         }
         let node = try await TestNode(
-            model: Altered(model: script) { response, _ in response.message.parts.insert(thought, at: 0) })
+            model: AlteringModel(model: script) { response, _ in response.message.parts.insert(thought, at: 0) })
         try await node.ask("Go")
         script.fail(with: ModelError(.invalidRequest, "invalid signature", status: 400))
         for _ in 0..<2 { #expect(try await node.ask("Hello").answer.status == .completed) }
@@ -85,7 +85,7 @@ struct ChatRecoveryTests {
     }
 
     @Test("A deploy can add, remove and change tools while an answer waits", arguments: 0..<6)
-    func deploy(change: Int) async throws {
+    func deployCanChangeTools(change: Int) async throws {
         func set(_ name: String) -> Tool<Support> {
             .set(name) {
                 1
@@ -131,7 +131,7 @@ struct ChatRecoveryTests {
     }
 
     @Test("An oversized turn and ambiguous arguments give error results, and an optional set may fail")
-    func toolFailures() async throws {
+    func toolFailuresGiveErrorResults() async throws {
         let model = ScriptedModel(
             .call("fill") + .call("refund", ["value": 1, "value": 900]), .text("Sorry."))
         let fill = Tool<Support>.turn("fill", "") { (turn, _: NoInput) in
@@ -226,7 +226,7 @@ struct ChatRecoveryTests {
     }
 
     @Test("Results that exceed the context window are shortened")
-    func longResults() async throws {
+    func longResultsAreShortened() async throws {
         let model = ScriptedModel { request in
             guard let result = request.messages.last?.toolResults.first else { return .call("dump") }
             if result.content.utf8.count > 9_000 { throw ModelError(.contextTooLong, "long", status: 400) }
@@ -239,7 +239,7 @@ struct ChatRecoveryTests {
     }
 
     @Test("A fallback model answers, and a retry of a failed answer does not repeat its tools")
-    func fallbackAndRetry() async throws {
+    func fallsBackAndRetriesWithoutRepeatingTools() async throws {
         let (first, second) = (
             ScriptedModel { _ in .text("Done.") }, ScriptedModel(.call("note", ["value": "x"]))
         )
@@ -253,7 +253,7 @@ struct ChatRecoveryTests {
     }
 
     @Test("The default retries outlast a rate limit of one minute")
-    func rateLimit() async throws {
+    func retriesOutlastRateLimit() async throws {
         let model = ScriptedModel(.text("Fine."))
         model.fail(with: ModelError(.rateLimited, "slow down", status: 429), times: 5)
         let node = try await TestNode(model: model) { $0.chatOptions = ChatOptions() }

@@ -7,7 +7,7 @@ import Testing
 
 @testable import ApusTesting
 
-private func echo() -> ScriptedModel {
+private func echoModel() -> ScriptedModel {
     ScriptedModel { request in .text("Re: \(request.messages.last?.text ?? "") end") }
 }
 
@@ -24,7 +24,7 @@ struct ChatTests {
 
     @Test("A prompt while busy is queued, and the model does not see it early")
     func promptIsQueuedWhileBusy() async throws {
-        let model = echo()
+        let model = echoModel()
         let node = try await busyNode(model)
         for id in ["2", "3", "4"] { _ = try await node.chat.prompt(Prompt("p\(id)", id: id)) }
         #expect(try await node.chat.stop(.init(id: "3")) == ["3"])
@@ -40,15 +40,15 @@ struct ChatTests {
     }
 
     @Test("Clients and MCP are offered the prompts of a chat, but not its internal signals")
-    func declaredQueues() async throws {
+    func internalSignalsAreHidden() async throws {
         let queues = await KindReader.read(try RegistryReader.kinds(of: Shop())).flatMap(\.queues).map(\.name)
         #expect(queues.contains("prompts"))
         #expect(!queues.contains("chat-signals"))
     }
 
     @Test("A prompt can be rejected while busy, or interrupt the answer")
-    func rejectAndInterrupt() async throws {
-        let node = try await busyNode(echo())
+    func busyPromptIsRejectedOrInterrupts() async throws {
+        let node = try await busyNode(echoModel())
         let error = await #expect(throws: ActorError.self) {
             try await node.chat.prompt(Prompt("two", whenBusy: .reject))
         }
@@ -60,8 +60,8 @@ struct ChatTests {
     }
 
     @Test("A stop while idle does not affect the next answer, and a repeated prompt is answered once")
-    func staleStop() async throws {
-        let model = echo()
+    func idleStopIsIgnored() async throws {
+        let model = echoModel()
         let node = try await TestNode(model: model)
         #expect(try await node.chat.stop(nil).isEmpty)
         for _ in 0..<2 { #expect(try await node.ask(Prompt("hi", id: "1")).answer.status == .completed) }
@@ -69,8 +69,8 @@ struct ChatTests {
     }
 
     @Test("Invalid prompts are rejected")
-    func invalidPrompts() async throws {
-        let node = try await TestNode(model: echo())
+    func rejectsInvalidPrompts() async throws {
+        let node = try await TestNode(model: echoModel())
         try await node.ask(Prompt("hi", id: "1"))
         let cases: [(Prompt, String)] = [
             (" \n", "invalid_prompt"), (Prompt(String(repeating: "x", count: 300_000)), "invalid_prompt"),
@@ -84,15 +84,15 @@ struct ChatTests {
     }
 
     @Test("The prompts queue replies with the answer, and text keeps every character")
-    func promptsQueue() async throws {
-        let node = try await TestNode(model: echo())
+    func promptsQueueRepliesWithAnswer() async throws {
+        let node = try await TestNode(model: echoModel())
         let text = "a\u{0}'); DROP TABLE notes; -- \"\u{2028}👩‍👩‍👧\r\n"
         #expect(try await node.chat.request(Prompt(text), to: \.prompts).text == "Re: \(text) end")
     }
 
     @Test("Retries are finite, each attempt is counted, and the chat stays usable")
     func retriesAreFiniteAndCounted() async throws {
-        let model = echo()
+        let model = echoModel()
         model.fail(with: ModelError(.interrupted, "cut"), afterWords: 1, times: 4)
         let node = try await TestNode(model: model)
         let failed = try await node.ask("one").answer
@@ -105,8 +105,8 @@ struct ChatTests {
     }
 
     @Test("A retry waits as long as the provider asks, and an unsent request is not counted")
-    func retryAfter() async throws {
-        let model = echo()
+    func honorsRetryAfter() async throws {
+        let model = echoModel()
         model.fail(
             with: ModelError(.rateLimited, "slow down", status: 429, retryAdvice: .after(.seconds(30))))
         model.fail(with: ModelError(.unreachable, "refused"))
@@ -123,7 +123,7 @@ struct ChatTests {
 
     @Test("A silent attempt is abandoned and retried")
     func retriesSilentAttempt() async throws {
-        let node = try await busyNode(echo())
+        let node = try await busyNode(echoModel())
         node.restartableHost.clock.advance(by: .minutes(3))
         let answer = try await node.exchange("1").answer
         #expect(answer.text == "Re: one end")
@@ -131,7 +131,7 @@ struct ChatTests {
     }
 
     @Test("A budget includes sub-agents, and keeps a step for the answer", .crashingAfterEachRecord)
-    func budget() async throws {
+    func budgetIncludesSubAgents() async throws {
         let helper = ScriptedModel { _ in .call("ping") }
         let ping = Tool<Support>.turn("ping", "") { (_, _: NoInput) in "pong" }
         let node = try await TestNode(
@@ -150,8 +150,8 @@ struct ChatTests {
     }
 
     @Test("The total budget counts the tokens of failed attempts")
-    func totalBudget() async throws {
-        let model = echo()
+    func budgetCountsFailedAttempts() async throws {
+        let model = echoModel()
         model.fail(with: ModelError(.interrupted, "cut"), afterWords: 1)
         let node = try await TestNode(model: model) { $0.chatOptions.totalBudget = Budget(tokens: 20) }
         for prompt: Prompt in ["one", "two"] {
@@ -161,7 +161,7 @@ struct ChatTests {
     }
 
     @Test("A summary replaces old messages in requests, but not in the transcript", arguments: [false, true])
-    func compaction(afterRejection: Bool) async throws {
+    func summaryReplacesOldMessages(afterRejection: Bool) async throws {
         let model = ScriptedModel { request in
             if request.tools.isEmpty { return .text("SUMMARY") }
             if afterRejection, request.messages.count > 9 {
@@ -184,7 +184,7 @@ struct ChatTests {
     }
 
     @Test("A restarted run continues an answer from the transcript")
-    func restart() async throws {
+    func restartContinuesAnswer() async throws {
         let node = try await TestNode(model: ScriptedModel(.call("refund", ["value": 100]), .text("Paid.")))
         let id = try #require(try await node.ask(Prompt("Go", id: "m")).toolUses.first?.id)
         try await node.chat.steer(.restart(input: nil))
@@ -194,7 +194,7 @@ struct ChatTests {
     }
 
     @Test("A restart does not repeat a tool that was running")
-    func restartDuringTool() async throws {
+    func restartDoesNotRepeatTool() async throws {
         let effects = Effects()
         let model = ScriptedModel(.call("refund", ["value": 7]), .text("Unsure."))
         let node = try await TestNode(model: model) { $0.effects = effects }
@@ -207,7 +207,7 @@ struct ChatTests {
     }
 
     @Test("A restart does not duplicate a queued prompt")
-    func restartDuringQueuedPrompt() async throws {
+    func restartDoesNotDuplicatePrompt() async throws {
         let node = try await TestNode(model: ScriptedModel { _ in .call("refund", ["value": 100]) })
         try await node.chat.send(Prompt("Go"), to: \.prompts)
         try await node.settle()
@@ -217,7 +217,7 @@ struct ChatTests {
     }
 
     @Test("A step that exceeds the context window is summarized for the next prompt")
-    func hugeStep() async throws {
+    func oversizedStepIsSummarized() async throws {
         let argument = String(repeating: "x", count: 4_000)
         let model = ScriptedModel { request in
             let parts = request.messages.flatMap { [$0.text] + $0.toolCalls.map(\.arguments) }
@@ -232,7 +232,7 @@ struct ChatTests {
     }
 
     @Test("A client can stream the answer to a queued prompt after a restart")
-    func followAfterRestart() async throws {
+    func streamsAnswerAfterRestart() async throws {
         let model = ScriptedModel(.call("refund", ["value": 100]), .text("Paid."), .text("Second."))
         let node = try await TestNode(model: model)
         let id = try #require(try await node.ask(Prompt("Go", id: "1")).toolUses.first?.id)
@@ -252,8 +252,8 @@ struct ChatTests {
     }
 
     @Test("A chat whose run has ended rejects prompts")
-    func endedRun() async throws {
-        let node = try await TestNode(model: echo())
+    func endedRunRejectsPrompts() async throws {
+        let node = try await TestNode(model: echoModel())
         try await node.ask(Prompt("one"))
         try await node.chat.steer(.cancel(rollback: false))
         let error = await #expect(throws: ActorError.self) { try await node.chat.prompt(Prompt("two")) }

@@ -44,7 +44,7 @@ private struct Team: Registry {
 
 @Suite("Budgets across actors", .timeLimit(.minutes(3)))
 struct DelegationTests {
-    private static let ask = ScriptedModel.Reply.call("ask", ["task": "Why?"])
+    private static let askToolCall = ScriptedModel.Reply.call("ask", ["task": "Why?"])
 
     private func node(
         lead: ScriptedModel, expert: ScriptedModel, _ options: ChatOptions = ChatOptions()
@@ -71,7 +71,7 @@ struct DelegationTests {
 
     @Test("Parallel sub-agents share the steps that remain")
     func parallelSubAgentsShareTheStepsThatRemain() async throws {
-        let lead = ScriptedModel(Self.ask + Self.ask, .text("Done."))
+        let lead = ScriptedModel(Self.askToolCall + Self.askToolCall, .text("Done."))
         let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
         let node = try await node(lead: lead, expert: expert, ChatOptions(budget: Budget(steps: 8)))
         let answer = try await node.client.lead("m").request("Go", to: \.prompts)
@@ -85,7 +85,7 @@ struct DelegationTests {
     func aSubAgentCannotExceedTheCallersTokens() async throws {
         let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
         let options = ChatOptions(totalBudget: Budget(tokens: 100))
-        let node = try await node(lead: ScriptedModel(Self.ask, .text("Done.")), expert: expert, options)
+        let node = try await node(lead: ScriptedModel(Self.askToolCall, .text("Done.")), expert: expert, options)
         let answer = try await node.client.lead("m").request("Go", to: \.prompts)
         #expect(answer.status == .failed && answer.error?.contains("100 tokens") == true)
         // The expert's own budget would allow 20 calls.
@@ -111,7 +111,7 @@ struct DelegationTests {
         #expect(try await chat.request("Hi", to: \.prompts).text == "Hello.")
     }
 
-    private func awaitingApproval(of amount: Int) async throws -> (TestNode<Team>, Approval) {
+    private func runUntilApproval(of amount: Int) async throws -> (TestNode<Team>, Approval) {
         let lead = ScriptedModel {
             $0.messages.last == .user("Go") ? .call("askAnn", ["task": "Pay"]) : .text("Hello.")
         }
@@ -128,8 +128,8 @@ struct DelegationTests {
 
     @Test(
         "A sub-agent's call is approved in its caller's chat, if the sub-agent allows it", arguments: [1, 13])
-    func relayedApproval(amount: Int) async throws {
-        let (node, approval) = try await awaitingApproval(of: amount)
+    func approvalIsRelayed(amount: Int) async throws {
+        let (node, approval) = try await runUntilApproval(of: amount)
         node.crash()
         let isAccepted = (try? await node.client.lead("m").approve(approval)) != nil
         try await node.settle()
@@ -143,8 +143,8 @@ struct DelegationTests {
 
     @Test(
         "A grant is settled when the caller restarts or the sub-agent is cancelled", arguments: [true, false])
-    func lostSubAgent(restarts: Bool) async throws {
-        let (node, _) = try await awaitingApproval(of: 1)
+    func lostSubAgentsGrantIsSettled(restarts: Bool) async throws {
+        let (node, _) = try await runUntilApproval(of: 1)
         let (lead, expert) = (node.client.lead("m"), node.client.expert("ann"))
         if restarts {
             try await lead.steer(.restart(input: nil))

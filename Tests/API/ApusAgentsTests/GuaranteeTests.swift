@@ -35,7 +35,7 @@ private struct Scenario {
     }
 
     /// Sends the prompt with tools, and approves its refund as soon as the page shows the request.
-    func work() async throws -> UIReader {
+    func promptAndApprove() async throws -> UIReader {
         _ = try await node.chat.prompt(Prompt("work", id: "m"))
         return try await ChatPage(node).follow("m") { reader in
             guard reader.types.last == "tool-approval-request", let id = reader.awaitedApproval else {
@@ -97,9 +97,9 @@ struct GuaranteeTests {
     }
 
     @Test("The chat guarantees hold with a crash after each record")
-    func crash() async throws {
+    func guaranteesHoldAfterCrash() async throws {
         try await crashingAfterEachRecord {
-            try await $0.work()
+            try await $0.promptAndApprove()
         } check: { reader, exchange, when in
             #expect(reader.text == "One moment.All done.", when)
             #expect(exchange.toolUses.map(\.state) == [.succeeded, .succeeded, .succeeded], when)
@@ -108,7 +108,7 @@ struct GuaranteeTests {
     }
 
     @Test("The chat guarantees hold with a stop after each record")
-    func stop() async throws {
+    func guaranteesHoldAfterStop() async throws {
         var statuses: [AnswerStatus] = []
         // The first record creates the actor and the second stores the prompt.
         for records in 2..<200 where statuses.last != .completed {
@@ -121,7 +121,7 @@ struct GuaranteeTests {
                 if count >= records, isArmed.withLock({ $0 }) { instance.host.submit(stop) { _ in } }
                 if count >= records { isArmed.withLock { $0 = false } }
             }
-            let reader = try await scenario.work()
+            let reader = try await scenario.promptAndApprove()
             isArmed.withLock { $0 = false }
             let when: Comment = "with a stop after record \(records)"
             let exchange = try await scenario.verify(reader, when)
@@ -134,7 +134,7 @@ struct GuaranteeTests {
     }
 
     @Test("The chat guarantees hold for an answer stopped mid-text, with a crash after each record")
-    func stopAndCrash() async throws {
+    func guaranteesHoldAfterStopAndCrash() async throws {
         try await crashingAfterEachRecord { scenario in
             _ = try await scenario.node.chat.prompt(Prompt("stall", id: "m"))
             return try await ChatPage(scenario.node).follow("m") { reader in

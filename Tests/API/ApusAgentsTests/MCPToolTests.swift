@@ -6,7 +6,7 @@ import Testing
 @Suite("MCP tools", .timeLimit(.minutes(10)))
 struct MCPToolTests {
     @Test("An agent calls the tools of the official MCP server, subject to its filter and approval rule")
-    func officialServer() async throws {
+    func callsToolsOfOfficialServer() async throws {
         let server = try PythonProgram("mcp_tool_server.py")
         let client = MCPClient("http://127.0.0.1:\(try await server.readLine())/mcp")
         let weather = ScriptedModel.Reply.call("a_weather_get", ["city": "Rome"])

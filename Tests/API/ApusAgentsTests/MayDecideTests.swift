@@ -16,12 +16,12 @@ extension Clerk {
 private protocol StrictClerk: Clerk {}
 extension StrictClerk { func mayDecide(on: ToolUse, caller: RequestContext?) async -> Bool { false } }
 
-private struct Open: Clerk {}
-private struct Inherited: StrictClerk {}
-private struct Mutating: Clerk {
+private struct PermissiveClerk: Clerk {}
+private struct InheritingClerk: StrictClerk {}
+private struct MutatingClerk: Clerk {
     mutating func mayDecide(on: ToolUse, caller: RequestContext?) -> Bool { false }
 }
-private struct Throwing: Clerk {
+private struct ThrowingClerk: Clerk {
     func mayDecide(on: ToolUse, caller: RequestContext?) throws -> Bool {
         throw ActorError("closed", "closed")
     }
@@ -30,17 +30,17 @@ private struct WrongTypes: Clerk { func mayDecide(on: ToolCall, caller: Caller?)
 private struct NoResult: Clerk {
     func mayDecide(on: ToolUse, caller: RequestContext?) throws { throw ActorError("closed", "closed") }
 }
-private struct Delegating: Clerk {
+private struct DelegatingClerk: Clerk {
     func mayDecide(on use: ToolUse, caller: RequestContext?) async throws -> Bool { mayDecide(on: use) }
     func mayDecide(on: ToolUse) -> Bool { true }
 }
-private struct Expiring: Clerk { let retention: RetentionPolicy = RetentionPolicy(idle: .days(1)) }
-private struct Impatient: Clerk {
+private struct ExpiringClerk: Clerk { let retention: RetentionPolicy = RetentionPolicy(idle: .days(1)) }
+private struct AlwaysExpiringClerk: Clerk {
     let retention: RetentionPolicy = RetentionPolicy(idle: .days(1), deletesAwaitingApproval: true)
 }
 private struct ExpiringDesk: Registry {
-    let expiring: Expiring = Expiring()
-    let impatient: Impatient = Impatient()
+    let expiring: ExpiringClerk = ExpiringClerk()
+    let impatient: AlwaysExpiringClerk = AlwaysExpiringClerk()
 }
 private struct Desk<Kind: Clerk>: Registry { let clerk: Kind = Kind() }
 
@@ -63,11 +63,11 @@ struct MayDecideTests {
 
     @Test("Throwing and asynchronous forms are called, and a wrong signature denies every caller")
     func allMayDecideFormsApply() async throws {
-        #expect(try await outcome(Open.self) == "approved")
-        #expect(try await outcome(Delegating.self) == "approved")
-        #expect(try await outcome(Inherited.self) == "forbidden")
-        #expect(try await outcome(Mutating.self) == "forbidden")
-        #expect(try await outcome(Throwing.self) == "closed")
+        #expect(try await outcome(PermissiveClerk.self) == "approved")
+        #expect(try await outcome(DelegatingClerk.self) == "approved")
+        #expect(try await outcome(InheritingClerk.self) == "forbidden")
+        #expect(try await outcome(MutatingClerk.self) == "forbidden")
+        #expect(try await outcome(ThrowingClerk.self) == "closed")
         #expect(try await outcome(NoResult.self) == "closed")
         #expect(try await outcome(WrongTypes.self) == "near miss")
     }

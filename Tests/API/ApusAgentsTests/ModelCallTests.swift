@@ -51,7 +51,7 @@ struct ModelCallTests {
     }
 
     @Test("A tool loop returns typed output, and counts each request", .crashingAfterEachRecord)
-    func generate() async throws {
+    func generateReturnsTypedOutput() async throws {
         let model = ScriptedModel(.call("lookup", ["city": "Rome"]), .text(#"{"degrees": 21}"#))
         let (output, usage, lookups) = try await run("generate", model)
         #expect(output == #"21 ["assistant", "tool", "assistant"] 2"#)
@@ -61,7 +61,7 @@ struct ModelCallTests {
     }
 
     @Test("Output that does not match its type is retried, and its tokens are counted")
-    func invalidOutput() async throws {
+    func invalidOutputIsRetried() async throws {
         let model = ScriptedModel(.text("about twenty"))
         let (output, usage, _) = try await run("call", model)
         #expect(output == "invalidResponse 2")

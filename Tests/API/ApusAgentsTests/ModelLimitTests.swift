@@ -21,7 +21,7 @@ private struct Askers: Registry { var asker = Asker() }
 @Suite("Model calls with a limit", .timeLimit(.minutes(2)))
 struct ModelLimitTests {
     @Test("A call that hibernates while it waits is counted and sent once")
-    func rate() async throws {
+    func waitingCallIsSentOnce() async throws {
         let asker = Asker()
         let node = try await TestNode(Askers(asker: asker))
         for key in ["a", "b"] {
@@ -36,7 +36,7 @@ struct ModelLimitTests {
     }
 
     @Test("A provider's Retry-After holds back other runs")
-    func retryAfter() async throws {
+    func retryAfterDelaysOtherRuns() async throws {
         let asker = Asker(limit: .concurrency("model", 10))
         asker.model.fail(
             with: ModelError(.rateLimited, "slow down", status: 429, retryAdvice: .after(.seconds(30))))
@@ -52,7 +52,7 @@ struct ModelLimitTests {
     }
 
     @Test("A chat waits for its limit without an interrupted attempt")
-    func chat() async throws {
+    func chatWaitsForLimit() async throws {
         let model = ScriptedModel(.text("hello"))
         let options = ChatOptions(model: ModelOptions(limit: .rate("model", 1, per: .minutes(1))))
         let node = try await TestNode(Shop(support: Support(model: model, chatOptions: options)))

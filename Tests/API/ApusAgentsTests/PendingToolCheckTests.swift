@@ -22,7 +22,7 @@ private struct Bank: Registry { var cashier: Cashier = Cashier() }
 @Suite("Pending tool calls in the deploy check")
 struct PendingToolCheckTests {
     @Test("The check reports a renamed tool whose call awaits approval")
-    func renamedTool() async throws {
+    func reportsRenamedTool() async throws {
         let node = try await TestNode(Bank(), timeout: .seconds(60))
         try await node.client.cashier("a").prompt(Prompt("Pay"))
         try await node.settle()

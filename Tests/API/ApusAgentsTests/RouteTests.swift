@@ -7,7 +7,7 @@ import Testing
 @Suite("The routes of useChat", .timeLimit(.minutes(2)))
 struct RouteTests {
     @Test("An approval ends the stream, and the response to the approval continues the message")
-    func approvalFlow() async throws {
+    func approvalContinuesMessage() async throws {
         let model = ScriptedModel(.text("Wait.") + .call("refund", ["value": 100]), .text("Paid."))
         let node = try await TestNode(model: model)
         let page = ChatPage(node)
@@ -34,7 +34,7 @@ struct RouteTests {
         let (page, edit) = (ChatPage(node), ChatPage.submission("b", "Edited"))
         for body in [
             ChatPage.submission("a", "Go"), ChatPage.submission("b", "Hi"), ChatPage.submission("c", "Bye"),
-            edit.setting(["messageId": "b"]), edit.setting(["trigger": "regenerate-message"]),
+            edit.merging(["messageId": "b"]), edit.merging(["trigger": "regenerate-message"]),
         ] {
             #expect(try await HTTP.send(page.call("POST", "", body)).text.contains(#""finish""#))
         }
@@ -87,7 +87,7 @@ struct RouteTests {
     }
 
     @Test("A reader ends when an operator cancels the run")
-    func cancelledRun() async throws {
+    func cancelledRunEndsReader() async throws {
         let model = ScriptedModel(.text("one two"))
         model.stall(afterWords: 1)
         let node = try await TestNode(model: model)
@@ -118,7 +118,7 @@ struct RouteTests {
     }
 
     @Test("The stored message replaces streamed output that differs from it")
-    func differingOutput() async throws {
+    func storedMessageReplacesStreamedOutput() async throws {
         struct Inconsistent: ChatModel {
             func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
                 try await onDelta(.text("draft"))

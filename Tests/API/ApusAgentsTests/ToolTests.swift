@@ -49,7 +49,7 @@ struct ToolTests {
     }
 
     @Test("A workflow tool sleeps for days, and a stop compensates it", arguments: [false, true])
-    func longTool(stops: Bool) async throws {
+    func sleepingToolIsCompensatedOnStop(stops: Bool) async throws {
         let (model, effects) = (ScriptedModel(.call("refund", ["value": 7]), .text("Paid.")), Effects())
         let node = try await TestNode(model: model) { $0.effects = effects }
         try await node.ask(Prompt("Go", id: "m"))
@@ -91,7 +91,7 @@ struct ToolTests {
     }
 
     @Test("A rollback of the run does not compensate a call whose result is stored")
-    func rollbackBesideFinishedCall() async throws {
+    func rollbackSkipsFinishedCall() async throws {
         let calls = ScriptedModel.Reply.call("refund", ["value": 1]) + .call("refund", ["value": 200])
         let effects = Effects()
         let node = try await TestNode(model: ScriptedModel(calls)) { $0.effects = effects }
@@ -113,7 +113,7 @@ struct ToolTests {
     }
 
     @Test("mayDecide rejects a caller's approval")
-    func forbiddenApproval() async throws {
+    func mayDecideRejectsApproval() async throws {
         let node = try await TestNode(model: ScriptedModel(.call("forbidden"))) {
             $0.extraTools = [.turn("forbidden", "", needsApproval: true) { (_, _: NoInput) in "ran" }]
         }
@@ -126,7 +126,7 @@ struct ToolTests {
     }
 
     @Test("A tool set is listed once for each answer, and a duplicate name fails the answer")
-    func toolSets() async throws {
+    func toolSetIsListedOncePerAnswer() async throws {
         let names = Mutex(["extra", "weather"])
         let model = ScriptedModel(.call("extra", ["a": 1]), .text("Done."))
         let set = Tool<Support>.set("remote") {
@@ -144,7 +144,7 @@ struct ToolTests {
     }
 
     @Test("A huge result is truncated between characters")
-    func hugeResult() async throws {
+    func hugeResultIsTruncated() async throws {
         let node = try await TestNode(model: ScriptedModel(.call("dump"), .text("Read."))) {
             $0.extraTools = [.step("dump", "") { (_: NoInput) in String(repeating: "€", count: 100_000) }]
         }

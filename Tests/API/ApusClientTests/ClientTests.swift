@@ -53,7 +53,7 @@ func withClient(
 
 @Suite("Client") struct ClientTests {
     @Test("A2, A10, A31: each request type returns its response")
-    func requests() async throws {
+    func eachRequestReturnsItsResponse() async throws {
         try await withClient { (_, client) async throws in
             let made = try await client.create(counter("a"))
             #expect(made.isNew && made.description.text == #"{"state":{"count":0}}"#)
@@ -94,7 +94,7 @@ func withClient(
     }
 
     @Test("A63: the status changes from idle to connected to closed")
-    func statuses() async throws {
+    func statusFollowsConnection() async throws {
         try await withClient { (_, client) async throws in
             var statuses = client.statuses.makeAsyncIterator()
             #expect(await statuses.next() == .idle)
@@ -162,7 +162,7 @@ func withClient(
     }
 
     @Test("A15: a payload that is nested too deeply is rejected before it is sent")
-    func tooDeep() async throws {
+    func rejectsDeeplyNestedPayload() async throws {
         try await withClient { (service, client) async throws in
             func nest(_ levels: Int) -> Payload {
                 Payload(String(repeating: "[", count: levels) + String(repeating: "]", count: levels))
@@ -174,7 +174,7 @@ func withClient(
     }
 
     @Test("A40: events arrive in order, and an unknown event fails its stream")
-    func events() async throws {
+    func eventsArriveInOrder() async throws {
         try await withClient { (service, client) async throws in
             var events = client.events(counter("a"), "changed").makeAsyncIterator()
             await service.waitUntil { $0.contains { if case .subscribed = $0 { true } else { false } } }
@@ -188,7 +188,7 @@ func withClient(
 
 @Suite("Reconnection") struct ReconnectionTests {
     @Test("A13, A63: a call whose reply was lost is resent with the same sequence and executes once")
-    func lostReply() async throws {
+    func resendsCallAfterLostReply() async throws {
         let service = FakeActorService()
         let gateway = try await startGateway(service)
         let proxy = try await CuttingProxy.start(to: gateway.port)
@@ -214,7 +214,7 @@ func withClient(
     }
 
     @Test("A14: an unreadable response fails only its own call")
-    func unreadableReply() async throws {
+    func unreadableReplyFailsOneCall() async throws {
         let service = FakeActorService()
         let gateway = try await startGateway(service)
         let proxy = try await CuttingProxy.start(to: gateway.port)
@@ -261,7 +261,7 @@ func withClient(
     }
 
     @Test("A63: the client retries after a host name fails to resolve", .timeLimit(.minutes(1)))
-    func unknownName() async throws {
+    func retriesAfterDNSFailure() async throws {
         var configuration = ClientConfiguration()
         configuration.backoffMin = .milliseconds(1)
         configuration.backoffMax = .milliseconds(1)
@@ -279,7 +279,7 @@ func withClient(
     }
 
     @Test("A63: calls made while the node is down complete after it starts")
-    func unreachableNode() async throws {
+    func callsWaitForNodeToStart() async throws {
         let service = FakeActorService()
         let first = try await startGateway(service)
         await first.stop(within: .zero)

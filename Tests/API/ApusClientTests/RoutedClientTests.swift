@@ -67,7 +67,7 @@ private struct TestMember: ClusterAdministration {
 }
 
 @Suite("Cluster routing", .timeLimit(.minutes(1))) struct RoutedClientTests {
-    private static func gateway(
+    private static func startMemberGateway(
         _ service: FakeActorService, _ map: TestMap, node: UInt64
     ) async throws -> ClientGateway {
         try await ClientGateway.start(
@@ -75,11 +75,11 @@ private struct TestMember: ClusterAdministration {
             logger: quietLogger())
     }
 
-    private static func subscriptions(_ happenings: [FakeActorService.Happening]) -> Int {
+    private static func subscriptionCount(_ happenings: [FakeActorService.Happening]) -> Int {
         happenings.count { if case .subscribed = $0 { true } else { false } }
     }
 
-    private static func waitingRequests(_ happenings: [FakeActorService.Happening]) -> Int {
+    private static func waitingRequestCount(_ happenings: [FakeActorService.Happening]) -> Int {
         happenings.count { happening in
             guard case .submitted(let request, _) = happening, case .request = request.operation else {
                 return false
@@ -89,11 +89,11 @@ private struct TestMember: ClusterAdministration {
     }
 
     @Test("A13 A40 A60 A63: calls go to the owner, and requests and subscriptions survive its failure")
-    func ownerDies() async throws {
+    func requestsSurviveOwnerFailure() async throws {
         let (first, second) = (FakeActorService(), FakeActorService())
         let map = TestMap()
-        let one = try await Self.gateway(first, map, node: 1)
-        let two = try await Self.gateway(second, map, node: 2)
+        let one = try await Self.startMemberGateway(first, map, node: 1)
+        let two = try await Self.startMemberGateway(second, map, node: 2)
         map.publish(owner: 2, epoch: 1, ports: [one.port, two.port])
         var configuration = ClientConfiguration()
         // With this backoff, the test times out unless the client fails over immediately.
@@ -106,12 +106,12 @@ private struct TestMember: ClusterAdministration {
         #expect(second.requests[0].assumedEpoch == Epoch(rawValue: 1))
         var events = client.events(counter("a"), "changed").makeAsyncIterator()
         async let response = client.request(counter("a"), "requests", Payload("1"))
-        await second.waitUntil { Self.subscriptions($0) == 1 }
-        await second.waitUntil { Self.waitingRequests($0) == 1 }
+        await second.waitUntil { Self.subscriptionCount($0) == 1 }
+        await second.waitUntil { Self.waitingRequestCount($0) == 1 }
         let passedOn = first.requests.count
         await two.stop(within: .zero)
         await first.waitForRequests(passedOn + 1)
-        await first.waitUntil { Self.subscriptions($0) == 1 }
+        await first.waitUntil { Self.subscriptionCount($0) == 1 }
         map.publish(owner: 1, epoch: 2, ports: [one.port])
         first.broadcast("changed", of: counter("a"), Payload("7"))
         #expect(try await events.next()?.payload.text == "7")

@@ -9,10 +9,10 @@ import Testing
 
 /// A verifier that accepts tokens of the form `a.b.NUMBER`. Token 2 expires after a second.
 private final class NumberedTokens: JWTVerifier {
-    let seen = AsyncStream<String>.makeStream()
+    let receivedTokens = AsyncStream<String>.makeStream()
 
     func verify(_ token: String, now: Timestamp) throws(ActorError) -> VerifiedJWT {
-        seen.continuation.yield(token)
+        receivedTokens.continuation.yield(token)
         let grant = AccessGrant(
             digest: [], name: "jwt:ann", scopes: .call, createdAt: now,
             expiresAt: now + .seconds(token == "a.b.2" ? 1 : 3_600))
@@ -46,7 +46,7 @@ private final class NumberedTokens: JWTVerifier {
             host: "127.0.0.1", port: gateway.port, configuration: configuration, logger: logger)
         let counter = try #require(ActorAddress(path: "counter/a"))
         #expect(try await connection.call(counter, "increment", Payload("1")).text == "1")
-        #expect(await verifier.seen.stream.contains { $0 != "a.b.2" })
+        #expect(await verifier.receivedTokens.stream.contains { $0 != "a.b.2" })
         #expect(try await connection.call(counter, "increment", Payload("1")).text == "2")
         await connection.close()
         await gateway.stop(within: .zero)

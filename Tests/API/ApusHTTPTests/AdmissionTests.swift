@@ -6,9 +6,9 @@ import Testing
 struct AdmissionTests {
     private struct Outcome {
         /// The queueing delay of each sent request, in ticks.
-        var waits: [Int] = []
-        var rejected = 0
-        var fullestPool = 0
+        var queueingDelays: [Int] = []
+        var rejectedCount = 0
+        var peakPoolSize = 0
     }
 
     /// Simulates 60 seconds of requests with a timeout of 30 seconds.
@@ -22,42 +22,42 @@ struct AdmissionTests {
                 decisions += admission.finish(pool: pool, after: Admission.tickInterval * serviceTicks)
             }
             for number in 0..<arrivalsPerTick {
-                decisions += admission.arrive(now * arrivalsPerTick + number, timeout: .seconds(30))
+                decisions += admission.enqueue(now * arrivalsPerTick + number, timeout: .seconds(30))
             }
             for decision in decisions {
                 guard case .send(let request, let pool) = decision else {
-                    outcome.rejected += 1
+                    outcome.rejectedCount += 1
                     continue
                 }
-                outcome.waits.append(now - request / arrivalsPerTick)
+                outcome.queueingDelays.append(now - request / arrivalsPerTick)
                 endings[now + serviceTicks, default: []].append(pool)
                 pools[pool, default: 0] += 1
-                outcome.fullestPool = max(outcome.fullestPool, pools[pool, default: 0])
+                outcome.peakPoolSize = max(outcome.peakPoolSize, pools[pool, default: 0])
             }
         }
         return outcome
     }
 
     @Test("A slow but healthy service receives every request almost at once")
-    func slowService() {
+    func slowServiceIsNotThrottled() {
         let outcome = simulate(arrivalsPerTick: 27, serviceTicks: 50, limitMax: 4_096)
-        #expect(outcome.rejected == 0)
-        #expect(outcome.waits.max() == 1)
-        #expect(outcome.fullestPool == Admission.poolSize)
+        #expect(outcome.rejectedCount == 0)
+        #expect(outcome.queueingDelays.max() == 1)
+        #expect(outcome.peakPoolSize == Admission.poolSize)
     }
 
     @Test("Past the limit, requests fail unsent instead of being sent too late")
     func excessRequestsFailUnsent() {
         let outcome = simulate(arrivalsPerTick: 10, serviceTicks: 50, limitMax: 256)
-        #expect(outcome.rejected > 2_000)
-        #expect(outcome.waits.count == 12 * 256)
-        #expect(outcome.waits.max() == 30)
+        #expect(outcome.rejectedCount > 2_000)
+        #expect(outcome.queueingDelays.count == 12 * 256)
+        #expect(outcome.queueingDelays.max() == 30)
     }
 
     @Test("A cancelled request gives up its place")
     func cancelledRequestFreesItsPlace() {
         var admission = Admission(limitMax: 1)
-        let first = (1...3).flatMap { admission.arrive($0, timeout: .seconds(30)) }
+        let first = (1...3).flatMap { admission.enqueue($0, timeout: .seconds(30)) }
         admission.cancel(2)
         let second = admission.finish(pool: 0, after: nil)
         #expect(first + second == [.send(request: 1, pool: 0), .send(request: 3, pool: 0)])

@@ -9,7 +9,7 @@ struct CallTests {
     private struct Answer: Decodable { var id: String }
     private struct Order: Codable { var item = "chair", count = 2 }
 
-    private func withWorld(_ body: (OutsideWorldServer, String) async throws -> Void) async throws {
+    private func withMockServices(_ body: (OutsideWorldServer, String) async throws -> Void) async throws {
         let world = try await OutsideWorldServer.start(port: 0)
         try await body(world, "http://127.0.0.1:\(world.port)")
         try await world.stop()
@@ -17,7 +17,7 @@ struct CallTests {
 
     @Test("W11: a step's POST and PATCH carry its idempotency key, which a header replaces")
     func writesCarryIdempotencyKey() async throws {
-        try await withWorld { world, url in
+        try await withMockServices { world, url in
             let attempt = StepAttempt(run: [1], path: HistoryPath([.name("charge")]), number: 1)
             let task = StepAttempt.run(attempt) {
                 Task {
@@ -39,8 +39,8 @@ struct CallTests {
     }
 
     @Test("W17: a client error fails a step immediately, but overload and server errors are retried")
-    func advice() async throws {
-        try await withWorld { world, url in
+    func onlyTransientErrorsAreRetried() async throws {
+        try await withMockServices { world, url in
             let cases: [(Int, Int, RetryAdvice)] = [
                 (402, 1, .never), (404, 7, .never), (301, 1, .never), (500, 1, .byPolicy),
                 (503, 9, .byPolicy),
@@ -83,7 +83,7 @@ struct CallTests {
         ] {
             await #expect(throws: Unretryable.self, "\(url)") { try await HTTP.get(url) }
         }
-        try await withWorld { world, url in
+        try await withMockServices { world, url in
             await #expect(throws: Unretryable.self) { try await HTTP.post(url, json: Double.nan) }
             await #expect(throws: Unretryable.self) { try await HTTP.get(url, headers: ["a": "b\r\nc: d"]) }
             #expect(world.calls.isEmpty)

@@ -11,19 +11,19 @@ import WorkflowTrials
 
 /// Calls a service repeatedly and ignores failures.
 private struct Caller: DurableActor {
-    static let callsOfEach = 4
+    static let callsPerActor = 4
     let url: String
     let isGroup: Bool
     /// Counts the calls that ended with and without a response.
-    let ends: Ends
+    let ends: OutcomeCounts
 
-    final class Ends: Sendable {
-        let answered = Atomic<Int>(0)
+    final class OutcomeCounts: Sendable {
+        let successCount = Atomic<Int>(0)
         let others = Atomic<Int>(0)
     }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
-        for number in 0..<Self.callsOfEach {
+        for number in 0..<Self.callsPerActor {
             do {
                 try await workflow.step("call \(number)", retry: .never, timeout: .milliseconds(60)) {
                     [url, isGroup] in
@@ -37,7 +37,7 @@ private struct Caller: DurableActor {
                         try await group.waitForAll()
                     }
                 }
-                ends.answered.add(1, ordering: .relaxed)
+                ends.successCount.add(1, ordering: .relaxed)
             } catch is StepFailure { ends.others.add(1, ordering: .relaxed) }
         }
     }
@@ -45,7 +45,7 @@ private struct Caller: DurableActor {
 
 private struct Callers: Registry {
     let caller: Caller
-    init() { self.init(Caller(url: "", isGroup: false, ends: Caller.Ends())) }
+    init() { self.init(Caller(url: "", isGroup: false, ends: Caller.OutcomeCounts())) }
     init(_ caller: Caller) { self.caller = caller }
 }
 
@@ -58,7 +58,7 @@ struct CancellationTests {
         let delay: Int64 = isGroup ? 3 : 59
         world.fail(Fault(path: "/slow/broken", times: -1, status: 500, delayMs: delay))
         world.fail(Fault(path: "/slow", times: -1, status: 200, delayMs: delay))
-        let ends = Caller.Ends()
+        let ends = Caller.OutcomeCounts()
         let registry = Callers(
             Caller(url: "http://127.0.0.1:\(world.port)/slow", isGroup: isGroup, ends: ends))
         var logger = Logger(label: "calls")
@@ -66,14 +66,14 @@ struct CancellationTests {
         let host = ActorHost(
             kinds: try RegistryReader.kinds(of: registry), store: MemoryStore(), logger: logger
         ) { _ in }
-        let callers = 1_000 / Caller.callsOfEach
+        let callers = 1_000 / Caller.callsPerActor
         for number in 0..<callers {
             let address = ActorAddress(kind: try ActorKind("caller"), key: try ActorKey(["\(number)"]))
             _ = try await host.perform(ActorRequest(target: address, operation: .getOrCreate(input: nil)))
         }
         while true {
             let (answered, others) = (
-                ends.answered.load(ordering: .relaxed), ends.others.load(ordering: .relaxed)
+                ends.successCount.load(ordering: .relaxed), ends.others.load(ordering: .relaxed)
             )
             if answered + others == 1_000 { break }
             try await Task.sleep(for: .milliseconds(20))

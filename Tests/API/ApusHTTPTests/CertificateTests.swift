@@ -10,7 +10,7 @@ import Testing
 
 @testable import ApusHTTP
 
-private final class NoContent: ChannelInboundHandler {
+private final class NoContentHandler: ChannelInboundHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
 
@@ -22,7 +22,7 @@ private final class NoContent: ChannelInboundHandler {
 }
 
 /// Confirms a `CONNECT` request, so that the server behind this handler is also the proxy.
-private final class TunnelEntrance: ChannelInboundHandler {
+private final class ProxyConnectHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     private var request: String = ""
 
@@ -49,12 +49,12 @@ struct CertificateTests {
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelInitializer { channel in
                 channel.pipeline.eventLoop.makeCompletedFuture {
-                    if proxiedHost != nil { try channel.pipeline.syncOperations.addHandler(TunnelEntrance()) }
+                    if proxiedHost != nil { try channel.pipeline.syncOperations.addHandler(ProxyConnectHandler()) }
                     try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: context))
                 }.flatMap {
                     channel.configureCommonHTTPServerPipeline { stream in
                         stream.eventLoop.makeCompletedFuture {
-                            try stream.pipeline.syncOperations.addHandler(NoContent())
+                            try stream.pipeline.syncOperations.addHandler(NoContentHandler())
                         }
                     }
                 }
@@ -70,7 +70,7 @@ struct CertificateTests {
             do { statuses.append(try await transport.perform(call).status) } catch HTTPCallError.unreachable(
                 let reason)
             {
-                #expect(reason == TLSProblem.wrongHost)
+                #expect(reason == TLSProblem.wrongHostMessage)
                 // A rejected connection closes a moment later, which must not disturb its pool.
                 try await Task.sleep(for: .milliseconds(20))
             }
@@ -120,7 +120,7 @@ struct CertificateTests {
     }
 
     @Test("SSL_CERT_DIR adds authorities, and its missing directories are ignored")
-    func directory() async throws {
+    func certDirectoryAddsAuthorities() async throws {
         let identity = try TestCertificate(names: "DNS:localhost")
         let directory = identity.file + ".d"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)

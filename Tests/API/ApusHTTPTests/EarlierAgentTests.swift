@@ -5,7 +5,7 @@ import Testing
 import WorkflowTrials
 
 /// The example agent as it was before actors had databases.
-private struct Earlier: Registry { let agent = EarlierAgent() }
+private struct LegacyRegistry: Registry { let agent = EarlierAgent() }
 
 private struct EarlierAgent: DurableActor {
     struct State: DurableState { var messages: [Agent.ChatMessage] = [] }
@@ -17,8 +17,8 @@ private struct EarlierAgent: DurableActor {
 @Suite("Agents of an earlier release")
 struct EarlierAgentTests {
     @Test("The history is migrated from the state to the database, complete and in order")
-    func history() async throws {
-        let (seen, _) = try await WorkflowHarness { _ in Earlier() }.run { node in
+    func historyMigratesToDatabase() async throws {
+        let (seen, _) = try await WorkflowHarness { _ in LegacyRegistry() }.run { node in
             for number in 0..<6 {
                 let text = String(repeating: "long ", count: number * 100) + "\(number)"
                 _ = try await node.call(

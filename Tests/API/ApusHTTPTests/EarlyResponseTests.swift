@@ -21,7 +21,7 @@ private final class EarlyRejection: ChannelInboundHandler {
 @Suite("Early responses", .timeLimit(.minutes(1)))
 struct EarlyResponseTests {
     @Test("A rejection that arrives before the body is sent keeps its status")
-    func earlyRejection() async throws {
+    func earlyRejectionKeepsStatus() async throws {
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {

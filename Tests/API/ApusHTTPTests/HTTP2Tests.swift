@@ -11,7 +11,7 @@ import Testing
 @Suite("HTTP/2", .timeLimit(.minutes(2)))
 struct HTTP2Tests {
     @Test("More requests than one connection allows run concurrently")
-    func manyStreams() async throws {
+    func concurrencyExceedsStreamLimit() async throws {
         let identity = try TestCertificate()
         defer { identity.end() }
         var tls = TLSConfiguration.makeServerConfiguration(

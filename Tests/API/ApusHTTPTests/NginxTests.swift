@@ -75,7 +75,7 @@ struct NginxTests {
     }
 
     @Test("Each POST is processed once although the server retires connections", arguments: ["1.1", "2.0"])
-    func retiredConnections(version: String) async throws {
+    func postSurvivesRetiredConnection(version: String) async throws {
         try await withNginx(version) { (server) async throws in
             try await withThrowingDiscardingTaskGroup { group in
                 for _ in 0..<12 {
@@ -91,7 +91,7 @@ struct NginxTests {
     }
 
     @Test("A connection is reused until a request on it times out", arguments: ["1.1", "2.0"])
-    func silentConnection(version: String) async throws {
+    func connectionIsReusedUntilTimeout(version: String) async throws {
         try await withNginx(version) { (server) async throws in
             let connection = try await server.send("GET").text
             #expect(try await server.send("GET").text == connection)

@@ -50,7 +50,7 @@ struct SecureListenerTests {
         try put(first)
         let certificate = try ServerCertificate(chain: chain, key: key)
         var configuration = GatewayConfiguration()
-        configuration.secure = .init(host: "127.0.0.1", port: 0, certificate: certificate)
+        configuration.tlsListener = .init(host: "127.0.0.1", port: 0, certificate: certificate)
         let gateway = try await ClientGateway.start(
             service: FakeActorService(), host: "127.0.0.1", port: 0, configuration: configuration,
             logger: logger())
@@ -79,7 +79,7 @@ struct SecureListenerTests {
         // The first renewal finds the certificate expired, and the second finds it not valid yet.
         for days in [31.0, -1] {
             try put(second)
-            certificate.renew(logger(), now: Date().timeIntervalSince1970 + days * 86_400)
+            certificate.reloadIfChanged(logger(), now: Date().timeIntervalSince1970 + days * 86_400)
             #expect(try await isServed(port, trusting: first))
         }
         certificate.renew(logger())
@@ -93,12 +93,12 @@ struct SecureListenerTests {
     }
 
     @Test("A connection is closed at the handshake deadline even if it keeps sending")
-    func slowHandshake() async throws {
+    func slowHandshakeTimesOut() async throws {
         let identity = try TestCertificate()
         defer { identity.end() }
         var configuration = GatewayConfiguration()
         configuration.deadlines.handshake = .milliseconds(300)
-        configuration.secure = .init(
+        configuration.tlsListener = .init(
             host: "127.0.0.1", port: 0,
             certificate: try ServerCertificate(chain: identity.file, key: identity.keyFile))
         let gateway = try await ClientGateway.start(
@@ -117,7 +117,7 @@ struct SecureListenerTests {
     }
 
     /// Writes a private key whose algorithm matches none of the test certificates.
-    private func otherKey(in file: String) throws {
+    private func writeMismatchedKey(to file: String) throws {
         var key: OpaquePointer?
         let maker = try #require(EVP_PKEY_CTX_new_id(NID_ED448, nil))
         defer { EVP_PKEY_CTX_free(maker) }
@@ -132,7 +132,7 @@ struct SecureListenerTests {
     func reportsUnusableFiles() throws {
         let (one, other) = (try TestCertificate(), try TestCertificate())
         let foreign = one.keyFile + ".ed448"
-        try otherKey(in: foreign)
+        try writeMismatchedKey(to: foreign)
         defer {
             for identity in [one, other] { identity.end() }
             try? FileManager.default.removeItem(atPath: foreign)

@@ -9,7 +9,7 @@ struct StreamTests {
     private let firstEvent = Array("data: one\n\n".utf8)
 
     @Test("An event is delivered before the response ends, and releasing the response disconnects")
-    func earlyDelivery() async throws {
+    func eventArrivesBeforeResponseEnds() async throws {
         let (disconnects, disconnected) = AsyncStream.makeStream(of: Void.self)
         try await withServer { _, response in
             try await response.start()
@@ -57,7 +57,7 @@ struct StreamTests {
     }
 
     @Test("An error status throws with the response's body")
-    func errorStatus() async throws {
+    func errorStatusThrowsWithBody() async throws {
         try await withServer {
             try await $1.send(503, body: Array("busy".utf8))
         } _: { server in

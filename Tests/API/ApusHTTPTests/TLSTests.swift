@@ -72,7 +72,7 @@ struct TLSTests {
     }
 
     @Test("A call to a plain-text server fails, and a call can be cancelled during its handshake")
-    func withoutTLS() async throws {
+    func plainTextServerFailsCall() async throws {
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {

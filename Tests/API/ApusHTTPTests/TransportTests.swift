@@ -24,15 +24,15 @@ func withServer(
 @Suite("HTTP transport", .timeLimit(.minutes(2)))
 struct TransportTests {
     /// Responds to `/302?URL` with that redirect, and to any other path with 200.
-    private let redirecting: StubHTTPServer.Handler = { request, response in
+    private let redirectHandler: StubHTTPServer.Handler = { request, response in
         let parts = request.target.dropFirst().split(separator: "?", maxSplits: 1)
         guard parts.count == 2, let status = Int(parts[0]) else { return try await response.send() }
         try await response.send(status, headers: ["Location": String(parts[1])], body: Array("moved".utf8))
     }
 
     @Test("A redirect never turns a POST into a GET unless it is a 303")
-    func redirectedMethods() async throws {
-        let seen = try await withServer(redirecting) { server in
+    func only303ChangesPostToGet() async throws {
+        let seen = try await withServer(redirectHandler) { server in
             _ = try await HTTP.get(server.url + "/302?/a")
             try await HTTP.post(server.url + "/307?b", json: 1)
             try await HTTP.post(server.url + "/303?/c", json: 2)
@@ -49,10 +49,10 @@ struct TransportTests {
     }
 
     @Test("Credentials follow a redirect only to the same server, and a cycle fails")
-    func redirectedHeaders() async throws {
+    func credentialsStayOnSameServer() async throws {
         let headers = ["X-API-Key": "secret", "Accept": "text/plain"]
-        let elsewhere = try await withServer(redirecting) { other in
-            let here = try await withServer(redirecting) { server in
+        let elsewhere = try await withServer(redirectHandler) { other in
+            let here = try await withServer(redirectHandler) { server in
                 _ = try await HTTP.get(server.url + "/302?/308?\(other.url)/end", headers: headers)
             }
             #expect(here.map { $0.headers["x-api-key"] } == ["secret", "secret"])
@@ -115,7 +115,7 @@ struct TransportTests {
     }
 
     @Test("Only a repeatable request is resent when a reused connection ends", arguments: [false, true])
-    func staleConnections(isReset: Bool) async throws {
+    func resendsOnlyRepeatableRequests(isReset: Bool) async throws {
         let used = Mutex<Set<Int>>([])
         let seen = try await withServer { request, response in
             let isFirst = used.withLock { $0.insert(request.connection).inserted }
@@ -133,7 +133,7 @@ struct TransportTests {
     }
 
     @Test("Characters that a URL cannot contain are escaped, and existing escapes are kept")
-    func urlCharacters() async throws {
+    func escapesInvalidURLCharacters() async throws {
         let seen = try await withServer {
             try await $1.send()
         } _: { server in
@@ -144,7 +144,7 @@ struct TransportTests {
     }
 
     @Test("Requests to a slow server run concurrently beyond the initial limit")
-    func slowServer() async throws {
+    func limitGrowsForSlowServer() async throws {
         let count = Admission.initialLimit + 40
         let (arrivals, arrived) = AsyncStream.makeStream(of: StubResponse.self)
         try await withServer {
@@ -162,7 +162,7 @@ struct TransportTests {
     }
 
     @Test("A request goes through the proxy that the environment names")
-    func proxyConnection() async throws {
+    func usesProxyFromEnvironment() async throws {
         let seen = try await withServer {
             try await $1.send(407)
         } _: { proxy in
@@ -178,7 +178,7 @@ struct TransportTests {
     }
 
     @Test("NO_PROXY and loopback addresses bypass the proxy")
-    func proxySelection() throws {
+    func exemptHostsBypassProxy() throws {
         let settings = ConnectionSettings(environment: [
             "HTTP_PROXY": "proxy:3128", "NO_PROXY": " .Corp.test, exact.test:81,10.0.0.0/8",
         ])

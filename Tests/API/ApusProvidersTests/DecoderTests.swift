@@ -22,18 +22,18 @@ struct OpenAIDecoderTests {
             + [#"{"choices":[{"finish_reason":"\#(finish)"}]}"#]
     }
 
-    private func calls(_ pieces: String..., finish: String = "stop") throws -> ModelResponse {
+    private func decodeCalls(_ pieces: String..., finish: String = "stop") throws -> ModelResponse {
         try decode(chunks(pieces.map { #"{"tool_calls":[\#($0)]}"# }, finish: finish), with: OpenAIDecoder())
             .response
     }
 
-    private func echoed(_ response: ModelResponse) -> String {
+    private func reencodedMessage(_ response: ModelResponse) -> String {
         let writer = OpenAIRequest(model: "m", outputLimitName: "max_tokens")
         return writer.body(of: ModelRequest(messages: [response.message]))["messages"]?.description ?? ""
     }
 
     @Test("Text, reasoning under either name, split surrogate pairs and trailing usage are decoded")
-    func text() throws {
+    func decodesTextAndReasoning() throws {
         let deltas = [
             #"{"role":"assistant","content":null}"#, #"{"reasoning":"a","reasoning_content":"a"}"#,
             #"{"reasoning":"b"}"#, #"{"content":"x\n\ud83d"}"#, #"{"content":"\ude00\\u"}"#,
@@ -61,14 +61,14 @@ struct OpenAIDecoderTests {
         let response = try decode(chunks(deltas) + [usage], with: OpenAIDecoder()).response
         #expect(response.message.parts.prefix(2) == [.reasoning(Reasoning(text: "t")), .text("144")])
         #expect("\(response.message)".contains("future"))
-        #expect(echoed(response).contains(#"[{"type":"reasoning.text","signature":"s","text":"ab"}]"#))
-        #expect(response.usage == TokenUsage(inputTokens: 9, outputTokens: 104).reasoning(100))
-        #expect(try calls(#"{"function":{"name":"f"}}"#, finish: "future").finishReason == .other)
+        #expect(reencodedMessage(response).contains(#"[{"type":"reasoning.text","signature":"s","text":"ab"}]"#))
+        #expect(response.usage == TokenUsage(inputTokens: 9, outputTokens: 104).withReasoningTokens(100))
+        #expect(try decodeCalls(#"{"function":{"name":"f"}}"#, finish: "future").finishReason == .other)
     }
 
     @Test("Interleaved calls are assembled by index")
     func interleavedCallsAreAssembled() throws {
-        let response = try calls(
+        let response = try decodeCalls(
             #"{"index":0,"id":"a","function":{"name":"f","arguments":"{"}}"#,
             #"{"index":1,"id":"b","function":{"name":"g"}}"#,
             #"{"index":0,"id":"","function":{"name":"f","arguments":"\"x\":1}"}}"#, finish: "tool_calls")
@@ -76,19 +76,19 @@ struct OpenAIDecoderTests {
     }
 
     @Test("Calls that share an index or an ID, or have neither, stay separate")
-    func ambiguousCalls() throws {
+    func ambiguousCallsStaySeparate() throws {
         let function = #""function":{"name":"f","arguments":"{}"}"#
-        let ollama = try calls(#"{"index":0,"id":"a",\#(function)}"#, #"{"index":0,"id":"b",\#(function)}"#)
+        let ollama = try decodeCalls(#"{"index":0,"id":"a",\#(function)}"#, #"{"index":0,"id":"b",\#(function)}"#)
         #expect(summary(ollama) == ["a f {}", "b f {}"])
-        let gemini = try calls(#"{"id":"",\#(function)}"#, #"{"function":{"name":"f","arguments":{"x":1}}}"#)
+        let gemini = try decodeCalls(#"{"id":"",\#(function)}"#, #"{"function":{"name":"f","arguments":{"x":1}}}"#)
         #expect(summary(gemini) == ["call_0 f {}", #"call_1 f {"x":1}"#])
         #expect(gemini.finishReason == .toolCalls)
-        let repeated = try calls(#"{"index":0,"id":"a",\#(function)}"#, #"{"index":1,"id":"a",\#(function)}"#)
+        let repeated = try decodeCalls(#"{"index":0,"id":"a",\#(function)}"#, #"{"index":1,"id":"a",\#(function)}"#)
         #expect(summary(repeated) == ["a f {}", "a_1 f {}"])
     }
 
     @Test("Unknown fields of calls and messages are sent back byte for byte")
-    func unknownFields() throws {
+    func unknownFieldsRoundTrip() throws {
         let signature = #""extra_content":{"google": {"thought_signature":"a\/\u003d"},"n":1.50}"#
         let deltas = [
             #"{"reasoning_content":"why","reasoning_details":[{"z":1e0}]}"#, #"{"reasoning_details":[2]}"#,
@@ -100,16 +100,16 @@ struct OpenAIDecoderTests {
             "function":{"name":"f","arguments":"{ }"},\(signature)}],"reasoning_content":"why",\
             "reasoning_details":[{"z":1e0},2]}]
             """
-        #expect(echoed(try decode(chunks(deltas), with: OpenAIDecoder()).response) == expected)
+        #expect(reencodedMessage(try decode(chunks(deltas), with: OpenAIDecoder()).response) == expected)
     }
 
     @Test("A call that the output limit cut is marked, and is sent back with valid arguments")
-    func truncated() throws {
-        let response = try calls(
+    func truncatedCallIsMarked() throws {
+        let response = try decodeCalls(
             #"{"index":0,"id":"a","function":{"name":"f","arguments":"{}"}}"#,
             #"{"index":1,"id":"b","function":{"name":"f","arguments":"{\"cit"}}"#, finish: "length")
         #expect(summary(response) == ["a f {}", #"b f {"cit cut"#])
-        #expect(!echoed(response).contains("cit"))
+        #expect(!reencodedMessage(response).contains("cit"))
     }
 
     @Test("Errors under status 200 and incomplete streams fail the attempt")
@@ -143,7 +143,7 @@ struct AnthropicDecoderTests {
     }
 
     @Test("All blocks are sent back unchanged and in order, and cached tokens count as input")
-    func roundTrip() throws {
+    func blocksRoundTrip() throws {
         let redacted = #"{"data": "x\u002b","type":"redacted_thinking"}"#
         let blocks = [
             block(0, #"{"type":"thinking","thinking":""}"#, #"{"signature":"a\/"}"#, #"{"signature":"b"}"#),
@@ -166,7 +166,7 @@ struct AnthropicDecoderTests {
     }
 
     @Test("A call that max_tokens cut before its first piece is marked")
-    func truncated() throws {
+    func truncatedCallIsMarked() throws {
         let call = block(0, #"{"type":"tool_use","id":"t","name":"f","input":{}}"#)
         #expect(summary(try message([call], stop: "max_tokens")) == ["t f {} cut"])
         #expect(summary(try message([call], stop: "tool_use")) == ["t f {}"])
@@ -191,7 +191,7 @@ struct AnthropicDecoderTests {
     }
 
     @Test("Stop reasons are mapped, including future ones")
-    func stopReasons() throws {
+    func mapsStopReasons() throws {
         let reasons = ["end_turn", "refusal", "model_context_window_exceeded", "future"]
         #expect(
             try reasons.map { try message([], stop: $0).finishReason } == [

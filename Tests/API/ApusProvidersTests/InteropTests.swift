@@ -10,7 +10,7 @@ import Testing
 @Suite("Third-party interoperability", .timeLimit(.minutes(10)))
 struct InteropTests {
     @Test("The official OpenAI and Anthropic clients accept the scripted server and the forms of files")
-    func officialClients() async throws {
+    func officialClientsAcceptServer() async throws {
         let contents: [[UInt8]] = [[0xFF, 0xD8, 0xFF], Array("%PDF-".utf8), [0xFF, 0xFE, 0xE9, 0], [0]]
         let files = (0...4).map {
             Blob(id: "\($0)", kind: "k", key: ["a"], size: 1, name: nil, contentType: "image/png")
@@ -31,7 +31,7 @@ struct InteropTests {
     }
 
     @Test("The MCP client uses the tools of the official server, over HTTP and stdio")
-    func mcpServer() async throws {
+    func usesOfficialMCPServer() async throws {
         let server = try PythonProgram("mcp_tool_server.py")
         let url = "http://127.0.0.1:\(try await server.readLine())"
         for client in [
@@ -107,7 +107,7 @@ struct MCPSessionTests {
     @Test(
         "A stdio server that is missing or exits is named in the error",
         arguments: ["no-such-server", "true"])
-    func lostProcess(program: String) async {
+    func lostProcessThrows(program: String) async {
         let error = await #expect(throws: MCPError.self) {
             try await MCPClient(command: [program]).listTools()
         }
@@ -115,7 +115,7 @@ struct MCPSessionTests {
     }
 
     @Test("The client reads all pages, and starts a new session when the server has forgotten the old one")
-    func expiredSession() async throws {
+    func expiredSessionIsRenewed() async throws {
         let methods = Mutex<[String]>([])
         let server = try await StubHTTPServer { request, response in
             let message = RawJSON(bytes: request.body) ?? .null

@@ -36,7 +36,7 @@ func withScriptedServer(
 struct ProviderTests {
     private struct City: Codable, Equatable { var city: String }
 
-    private let weather = ModelRequest(
+    private let weatherRequest = ModelRequest(
         system: "Be brief.", messages: [.user("What is the weather in Paris? Take a note.")],
         tools: [
             ToolDefinition(name: "getWeather", description: "Get the weather", input: City.self),
@@ -50,10 +50,10 @@ struct ProviderTests {
     }
 
     @Test("A loop with parallel calls streams its text and returns its signatures", arguments: API.allCases)
-    func toolLoop(api: API) async throws {
+    func toolLoopStreamsText(api: API) async throws {
         try await withScriptedServer { server in
             let model = api.model(server.url)
-            var request = weather
+            var request = weatherRequest
             let first = try await model.respond(to: request)
             let calls = first.message.toolCalls
             try #require(calls.map(\.name) == ["getWeather", "addNote"])
@@ -74,7 +74,7 @@ struct ProviderTests {
     }
 
     @Test("Typed output is requested and decoded", arguments: API.allCases)
-    func typedOutput(api: API) async throws {
+    func decodesTypedOutput(api: API) async throws {
         try await withScriptedServer { server in
             let schema = TypedSchema(City.self)
             let request = ModelRequest(messages: [.user("I like Rome")], outputSchema: schema.json)
@@ -87,7 +87,7 @@ struct ProviderTests {
     func rejectsMalformedConversation(api: API) async throws {
         try await withScriptedServer { server in
             let model = api.model(server.url)
-            let message = try await model.respond(to: weather).message
+            let message = try await model.respond(to: weatherRequest).message
             let results = message.toolCalls.map { ToolResult(callID: $0.id, content: "ok") }
             let unsigned = ChatMessage(
                 role: .assistant,
@@ -97,7 +97,7 @@ struct ProviderTests {
                 [message, .user("hello"), .tool(results)], [unsigned, .tool(results)],
             ]
             for ending in endings {
-                #expect(await failure(model, weather.messages + ending)?.code == .invalidRequest, "\(ending)")
+                #expect(await failure(model, weatherRequest.messages + ending)?.code == .invalidRequest, "\(ending)")
             }
         }
     }
@@ -150,7 +150,7 @@ struct ProviderTests {
     }
 
     @Test("A model call in a step is not resent when its reused connection ends")
-    func neverResent() async throws {
+    func modelCallIsNeverResent() async throws {
         let (requests, received) = AsyncStream.makeStream(of: StubRequest.self)
         let server = try await StubHTTPServer { request, response in
             received.yield(request)
@@ -178,14 +178,14 @@ struct ProviderTests {
                 headers: ["Content-Type": "text/event-stream"], body: Array(": working\n\n".utf8))
         }
         var deltas: [ModelDelta] = []
-        _ = try? await API.openAI.model(server.url).respond(to: weather) { deltas.append($0) }
+        _ = try? await API.openAI.model(server.url).respond(to: weatherRequest) { deltas.append($0) }
         #expect(deltas.first == .keepAlive)
         await server.stop()
     }
 
     @Test("Requests keep their own tools, ask for caching, and enforce only the schemas that allow it")
-    func requestSettings() {
-        var request = weather
+    func requestsEncodeSettings() {
+        var request = weatherRequest
         request.outputSchema = TypedSchema([String: Int].self).json
         let extra: RawJSON = ["tools": .array([["name": "search"]])]
         let claude = AnthropicRequest(
@@ -217,7 +217,7 @@ struct ProviderTests {
     }
 
     @Test("Base URLs and keys are accepted as people paste them", arguments: API.allCases)
-    func pastedSettings(api: API) async throws {
+    func acceptsPastedURLsAndKeys(api: API) async throws {
         try await withScriptedServer { server in
             let endpoint =
                 api == .openAI ? "/v1/chat/completions" : api == .responses ? "/v1/responses" : "/v1/messages"
@@ -231,7 +231,7 @@ struct ProviderTests {
     }
 
     @Test("The environment's key is not sent to a server that the caller names")
-    func environmentKey() {
+    func environmentKeyIsNotLeaked() {
         let keys = [nil, "http://other.invalid"].map { url in
             ProviderEndpoint(
                 baseURL: url, apiKey: nil, variables: "A", defaultURL: "http://a.invalid",

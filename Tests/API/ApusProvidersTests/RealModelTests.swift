@@ -15,7 +15,7 @@ struct RealModelTests {
     private struct Place: Codable { var city: City }
 
     @Test("A streamed tool loop completes", arguments: API.allCases)
-    func toolLoop(api: API) async throws {
+    func toolLoopCompletes(api: API) async throws {
         let model = api.model(try #require(llamaURL))
         var request = ModelRequest(
             messages: [.user("What is the weather in Paris?")],
@@ -41,7 +41,7 @@ struct RealModelTests {
     }
 
     @Test("A prompt that exceeds the context is recognized", arguments: API.allCases)
-    func longPrompt(api: API) async throws {
+    func detectsContextOverflow(api: API) async throws {
         let model = api.model(try #require(llamaURL))
         let request = ModelRequest(messages: [.user(String(repeating: "word ", count: 3_000))])
         let error = await #expect(throws: ModelError.self) { try await model.respond(to: request) }

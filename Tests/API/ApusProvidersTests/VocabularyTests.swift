@@ -14,7 +14,7 @@ struct VocabularyTests {
     }
 
     @Test("The stored form of a message is stable")
-    func storedForm() throws {
+    func storedFormIsStable() throws {
         let fields = ProviderFields(provider: "p", json: try #require(RawJSON(parsing: #"{"b": 1.0}"#)))
         let message = ChatMessage(
             role: .assistant,
@@ -33,7 +33,7 @@ struct VocabularyTests {
     }
 
     @Test("A schema lists the fields in order, and a mismatch names its field")
-    func schema() throws {
+    func schemaListsFieldsInOrder() throws {
         let schema = TypedSchema(Query.self)
         let expected = """
             {"type":"object","properties":{"city":{"type":"string"},"days":{"type":"integer"},\

@@ -154,7 +154,7 @@ struct AuthoringTests {
     }
 
     @Test("Ignored declarations produce startup warnings that show the fix")
-    func diagnostics() throws {
+    func ignoredDeclarationsProduceWarnings() throws {
         #expect(try RegistryReader.kinds(of: Practice()).flatMap(\.diagnostics) == [])
         let diagnostics = try RegistryReader.kinds(of: IgnoredDeclarations.Kinds()).flatMap(\.diagnostics)
         #expect(

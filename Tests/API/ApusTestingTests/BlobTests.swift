@@ -66,11 +66,11 @@ private struct Folder: DurableActor {
     }
 }
 
-private struct Closed: DurableActor {}
+private struct NoUploadActor: DurableActor {}
 
 private struct Drive: Registry {
     var folder: Folder = Folder()
-    let closed: Closed = Closed()
+    let closed: NoUploadActor = NoUploadActor()
 }
 
 @Suite("Blobs", .timeLimit(.minutes(5)))
@@ -84,12 +84,12 @@ struct BlobTests {
         }
     }
 
-    private func failure<Value>(_ body: () async throws -> Value) async -> ActorError.Code? {
+    private func thrownCode<Value>(_ body: () async throws -> Value) async -> ActorError.Code? {
         do { _ = try await body() } catch { return (error as? ActorError)?.typedCode }
         return nil
     }
 
-    private func mail(_ id: String, files: Int, to node: TestNode<Drive>) async throws {
+    private func sendMail(_ id: String, files: Int, to node: TestNode<Drive>) async throws {
         let file =
             "Content-Disposition: form-data; name=file; filename=\"a;%22ü.png\"\r\ncontent-type: image/png"
         var body = Array("--b=1\r\nContent-Disposition: form-data; name=\"id\"\r\n\r\n\(id)".utf8)
@@ -100,7 +100,7 @@ struct BlobTests {
     }
 
     @Test("A client reads whole blobs and ranges without waking the actor", arguments: [0, 524_288, 524_289])
-    func clientRoundTrip(size: Int) async throws {
+    func clientReadsWithoutWakingActor(size: Int) async throws {
         let node = try await TestNode(Drive(), timeout: .seconds(60))
         let (folder, bytes) = (node.client.folder("a"), content(size))
         let blob = try await folder.blobs.store(name: "a.bin") { writer in
@@ -113,21 +113,21 @@ struct BlobTests {
         #expect(part == Array(bytes.dropFirst(262_140).prefix(10)))
         let isEqual = try await folder.blobs.bytes(of: blob) == bytes
         #expect(isEqual)
-        #expect(await failure { try await folder.blobs.bytes(of: blob, upTo: size - 1) } == .tooLarge)
+        #expect(await thrownCode { try await folder.blobs.bytes(of: blob, upTo: size - 1) } == .tooLarge)
         #expect(try await folder.blobs.list() == [blob])
         #expect(try await !folder.snapshot().awake)
         try await folder.destroy()
-        #expect(await failure { try await folder.blobs.bytes(of: blob) } == .blobNotFound)
+        #expect(await thrownCode { try await folder.blobs.bytes(of: blob) } == .blobNotFound)
         #expect(try storedBytes(node) == 0)
     }
 
     @Test("A rejected upload does not create the actor")
-    func rejectedUploads() async throws {
+    func rejectedUploadCreatesNoActor() async throws {
         let node = try await TestNode(Drive(), timeout: .seconds(60))
-        #expect(await failure { try await node.client.closed("a").blobs.store([1]) } == .forbidden)
+        #expect(await thrownCode { try await node.client.closed("a").blobs.store([1]) } == .forbidden)
         #expect(
-            await failure { try await node.client.folder("a").blobs.store(content(600_001)) } == .tooLarge)
-        #expect(await failure { try await node.client.folder("a").snapshot() } == .actorNotFound)
+            await thrownCode { try await node.client.folder("a").blobs.store(content(600_001)) } == .tooLarge)
+        #expect(await thrownCode { try await node.client.folder("a").snapshot() } == .actorNotFound)
     }
 
     @Test("An abandoned upload stays invisible and expires, also after a crash")
@@ -141,15 +141,15 @@ struct BlobTests {
         var part = BlobWrite(id: id, name: nil, contentType: nil, from: .client)
         part.advance(to: content(262_144))
         for _ in 0..<2 { try await send(.write(part)) }
-        #expect(await failure { try await send(.get(id: id)) } == .blobNotFound)
-        #expect(await failure { try await folder.verify(id) } == .blobNotFound)
+        #expect(await thrownCode { try await send(.get(id: id)) } == .blobNotFound)
+        #expect(await thrownCode { try await folder.verify(id) } == .blobNotFound)
         node.crash()
         try await node.advance(by: .minutes(59))
         #expect(try storedBytes(node) == 262_144)
         try await node.advance(by: .minutes(2))
         #expect(try storedBytes(node) == 0)
         part.advance(to: [1], isLast: true)
-        #expect(await failure { try await send(.write(part)) } == .uploadInterrupted)
+        #expect(await thrownCode { try await send(.write(part)) } == .uploadInterrupted)
     }
 
     @Test("Only the successful attempt of a step leaves a blob", .crashingAfterEachRecord)
@@ -176,16 +176,16 @@ struct BlobTests {
     }
 
     @Test("Turns change blobs atomically, and a copy outlives its original")
-    func turnsAndCopies() async throws {
+    func turnsChangeBlobsAtomically() async throws {
         let node = try await TestNode(Drive(), timeout: .seconds(60))
         let (folder, other) = (node.client.folder("a"), node.client.folder("b"))
         let first = try await folder.replace("first")
         try await other.create(.copy(first))
         try await node.advance(by: .minutes(1))
-        #expect(await failure { try await folder.replace("") } == .init("empty"))
+        #expect(await thrownCode { try await folder.replace("") } == .init("empty"))
         #expect(try await folder.verify(first.id) == first)
         let second = try await folder.replace("2nd")
-        #expect(await failure { try await folder.verify(first.id) } == .blobNotFound)
+        #expect(await thrownCode { try await folder.verify(first.id) } == .blobNotFound)
         #expect(try await folder.blobs.list() == [second])
         #expect(try storedBytes(node) == 3)
         let copy = try #require(try await other.snapshot().state.files.first)
@@ -196,7 +196,7 @@ struct BlobTests {
     func repetitionsStoreBlobsOnce() async throws {
         let node = try await TestNode(Drive(), timeout: .seconds(60))
         let folder = node.client.folder("a")
-        for _ in 0..<2 { try await mail("1", files: 2, to: node) }
+        for _ in 0..<2 { try await sendMail("1", files: 2, to: node) }
         let pair = try await folder.storeTwice()
         try await node.advance(by: .hours(2))
         let files = try await folder.snapshot().state.files
@@ -210,7 +210,7 @@ struct BlobTests {
     }
 
     @Test("A rejected event leaves no blobs, and a repeated event does not revive its actor")
-    func rejectedAndLateEvents() async throws {
+    func rejectedEventLeavesNoBlobs() async throws {
         struct Intake: DurableActor {
             struct Queues: Declarations { let files = Queue<Blob>() }
             let options: ActorOptions = ActorOptions(creation: .explicit)
@@ -229,12 +229,12 @@ struct BlobTests {
         #expect(try await explicit.client.intake("a").blobs.list().map(\.size) == [3])
 
         let node = try await TestNode(Drive(), timeout: .seconds(60))
-        #expect(await failure { try await mail("1", files: 9, to: node) } == .tooLarge)
+        #expect(await thrownCode { try await sendMail("1", files: 9, to: node) } == .tooLarge)
         try await node.settle()
         #expect(try storedBytes(node) == 0)
-        try await mail("2", files: 1, to: node)
+        try await sendMail("2", files: 1, to: node)
         try await node.client.folder("a").destroy()
-        try await mail("2", files: 1, to: node)
-        #expect(await failure { try await node.client.folder("a").snapshot() } == .actorNotFound)
+        try await sendMail("2", files: 1, to: node)
+        #expect(await thrownCode { try await node.client.folder("a").snapshot() } == .actorNotFound)
     }
 }

@@ -25,7 +25,7 @@ private struct Recipient<Value: Codable & Sendable>: DurableActor {
     }
 }
 
-private struct Rejected: Codable {
+private struct UndecodableValue: Codable {
     init(from decoder: any Decoder) throws { throw Unretryable("invalid") }
 }
 
@@ -95,10 +95,10 @@ private struct Library<Count: Counting>: Registry { let reader = Reader<Count>()
 @Suite("Changed types", .timeLimit(.minutes(1)))
 struct ChangedTypeTests {
     @Test("Messages and calls wait for code that has their kind and decodes them", arguments: [false, true])
-    func messagesWait(lacksKind: Bool) async throws {
+    func messagesWaitForCompatibleCode(lacksKind: Bool) async throws {
         let node = try await TestNode(Post<String>())
         // The messages stay in their outboxes until the deploy.
-        _ = await node.restartableHost.instance.host.holdMessages(for: .seconds(60))
+        _ = await node.restartableHost.instance.host.pauseIncomingMessages(for: .seconds(60))
         for key in Author.keys {
             try await node.client.author(key).create()
             while try await node.client.author(key).snapshot().run?.status == "running" { await Task.yield() }
@@ -121,7 +121,7 @@ struct ChangedTypeTests {
 
     @Test("A value that a custom decoder rejects fails its call at once")
     func rejectedValuesDoNotWait() async throws {
-        let node = try await TestNode(Post<Rejected>())
+        let node = try await TestNode(Post<UndecodableValue>())
         try await node.client.author("call").create()
         try await node.settle()
         #expect(try await node.client.author("call").snapshot().run?.status == "failed")
@@ -141,7 +141,7 @@ struct ChangedTypeTests {
     }
 
     @Test("A loop state keeps unread properties, and follows declared renames")
-    func loopState() async throws {
+    func loopStateKeepsUnreadProperties() async throws {
         let node = try await TestNode(Library<Pages>())
         let reader = node.client.reader("a")
         func iterate<Count: Counting>(with _: Count.Type) async throws {
@@ -158,13 +158,13 @@ struct ChangedTypeTests {
     }
 
     @Test("A connection state keeps unread properties, and follows declared renames")
-    func connectionState() throws {
+    func connectionStateKeepsUnreadProperties() throws {
         let key = ConnectionKey(id: ConnectionID(rawValue: 1), number: 1, subject: "ada")
         var record = ConnectionRecord(key, user: "ada", since: Timestamp(rawValue: 0))
         func update<Count: Counting>(with _: Count.Type) throws {
             var connection = ActorConnection<Reader<Count>>(record)
             connection.state.advance()
-            record = try connection.record()
+            record = try connection.updatedRecord()
         }
         try update(with: Pages.self)
         try update(with: UndeclaredRename.self)

@@ -41,12 +41,12 @@ extension TestNode where R == ClosureRegistry<Int> {
         return node
     }
 
-    func settled() async throws -> ActorSnapshot<ClosureActor.State> {
+    func settledSnapshot() async throws -> ActorSnapshot<ClosureActor.State> {
         try await settle()
         return try await job.snapshot()
     }
 
-    fileprivate func change(to body: @escaping ClosureActor.Body) async throws {
+    fileprivate func changeWorkflow(to body: @escaping ClosureActor.Body) async throws {
         #expect(try await !deploy(switchingTo: ClosureRegistry<Bool>(body)).client.job("a").create())
     }
 }
@@ -68,7 +68,7 @@ struct ChangedWorkflowTests {
         return (node, await attempts.stream.first { _ in true })
     }
 
-    private let renamed: ClosureActor.Body = { workflow in
+    private let renamedWorkflow: ClosureActor.Body = { workflow in
         let key = try await workflow.step("deliver", formerly: "send") { $0.idempotencyKey }
         try await workflow.turn("note") { $0.state.notes = [key] }
     }
@@ -78,38 +78,38 @@ struct ChangedWorkflowTests {
         arguments: [true, false])
     func renamedStepKeepsItsKey(isRecorded: Bool) async throws {
         let (node, key) = try await startHanging()
-        if isRecorded { try await node.change(to: renamed) } else { try node.deploy(.init(renamed)) }
-        #expect(try await node.settled().state.notes == [key])
+        if isRecorded { try await node.changeWorkflow(to: renamedWorkflow) } else { try node.deploy(.init(renamedWorkflow)) }
+        #expect(try await node.settledSnapshot().state.notes == [key])
         try await node.client.job("b").create()
         try await node.settle()
         #expect(try await node.history(of: node.client.job("b")).hasPrefix("deliver: step completed"))
     }
 
     @Test("An undeclared rename stalls the run until it is declared", arguments: [true, false])
-    func undeclaredRename(usesRemoved: Bool) async throws {
+    func undeclaredRenameStallsRun(usesRemoved: Bool) async throws {
         let (node, key) = try await startHanging()
-        try await node.change { workflow in
+        try await node.changeWorkflow { workflow in
             if usesRemoved { try await workflow.removed("send", was: .step) }
             try await workflow.step("deliver") {}
         }
-        #expect(try await node.settled().run?.reason?.contains("`formerly:`") == true)
-        try await node.change(to: renamed)
-        #expect(try await node.settled().state.notes == [key])
+        #expect(try await node.settledSnapshot().run?.reason?.contains("`formerly:`") == true)
+        try await node.changeWorkflow(to: renamedWorkflow)
+        #expect(try await node.settledSnapshot().state.notes == [key])
     }
 
     @Test("A slow attempt is recorded before a crash, and can be abandoned explicitly")
-    func slowAttempt() async throws {
+    func slowAttemptIsRecorded() async throws {
         let node = try await Node(.init { try await $0.step("send") {} })
         node.delay(step: "send", by: .seconds(20))
         try await node.job.create()
         try await node.advance(by: .milliseconds(100))
         try node.deploy(.init { try await $0.step("deliver") {} })
-        #expect(try await node.settled().run?.status == "stalled")
-        try await node.change { workflow in
+        #expect(try await node.settledSnapshot().run?.status == "stalled")
+        try await node.changeWorkflow { workflow in
             try await workflow.removed("send", was: .step, abandoningAttempt: true)
             try await workflow.step("deliver") {}
         }
-        #expect(try await node.settled().run?.status == "completed")
+        #expect(try await node.settledSnapshot().run?.status == "completed")
     }
 
     /// Handles one of three items, deploys other items, and handles the rest.
@@ -135,15 +135,15 @@ struct ChangedWorkflowTests {
         try await node.settle()
         // The deploy is a crash, which interrupts the run unless its actor has hibernated.
         if !isInterrupted { try await node.advance(by: .minutes(1)) }
-        try await node.change(to: body(new, newName))
+        try await node.changeWorkflow(to: body(new, newName))
         for _ in 0..<2 { try await node.job.send(true, to: \.go) }
-        let end = try await node.settled()
+        let end = try await node.settledSnapshot()
         return end.state.notes.joined()
             + (end.run?.reason?.contains("the items differ") == true ? " stalled" : "")
     }
 
     @Test("A fan-out handles reordered items once each, and stalls on other items")
-    func items() async throws {
+    func fanOutHandlesReorderedItems() async throws {
         struct Row: Identifiable { var id: String, visits: Int }
         struct Old: Codable { var name: String, tags: [Int] = [1, 2] }
         struct New: Codable { var name: String, tags: [Int] = [2, 1], added: Bool = true }
@@ -163,7 +163,7 @@ struct ChangedWorkflowTests {
     }
 
     @Test("A fan-out continues with changed items unless a started branch could get another item")
-    func changedItems() async throws {
+    func fanOutContinuesWithChangedItems() async throws {
         struct Row: Identifiable { var name: String, id: UUID = UUID() }
         func change<Item: Sendable>(
             to names: String, _ make: ([String]) -> [Item], _ name: @escaping @Sendable (Item) -> String
@@ -185,7 +185,7 @@ struct ChangedWorkflowTests {
     }
 
     @Test("A fan-out over the state survives appended items, and any values after its end")
-    func itemsFromState() async throws {
+    func fanOutSurvivesAppendedItems() async throws {
         let node = try await Node.running { workflow in
             try await workflow.turn("fill") { $0.state.notes = ["a", "b"] }
             let results: [String] = try await workflow.forEach("all", over: workflow.state.notes, limit: 1) {
@@ -199,11 +199,11 @@ struct ChangedWorkflowTests {
             try await workflow.turn("end") { $0.state.notes = results }
         }
         try await node.advance(by: .hours(4))
-        #expect(try await node.settled().state.notes == ["a", "b", "c"])
+        #expect(try await node.settledSnapshot().state.notes == ["a", "b", "c"])
     }
 
     @Test("A fan-out without recorded items, as in earlier releases, replays by position")
-    func unrecordedItems() async throws {
+    func unrecordedItemsReplayByPosition() async throws {
         let body: @Sendable (inout Workflow<ClosureActor>, String) async throws -> Int = { branch, item in
             try await branch.turn("note") { $0.state.notes.append(item) }
             if item == "a" { _ = try await branch.next("wait", from: \.go) }
@@ -211,9 +211,9 @@ struct ChangedWorkflowTests {
         }
         let node = try await Node.running { try await $0.fanOut("all", over: ["a", "b"], limit: 1, body) }
         try await node.settle()
-        try await node.change { try await $0.forEach("all", over: ["a", "b"], limit: 1, body) }
+        try await node.changeWorkflow { try await $0.forEach("all", over: ["a", "b"], limit: 1, body) }
         try await node.job.send(true, to: \.go)
-        #expect(try await node.settled().state.notes == ["a", "b"])
+        #expect(try await node.settledSnapshot().state.notes == ["a", "b"])
     }
 
     @Test("Without a deploy, a divergence is blamed on nondeterminism")
@@ -223,7 +223,7 @@ struct ChangedWorkflowTests {
             try await workflow.sleep("pause", for: .days(1))
         }
         try await node.advance(by: .days(1))
-        let reason = try #require(try await node.settled().run?.reason)
+        let reason = try #require(try await node.settledSnapshot().run?.reason)
         #expect(reason.contains("not deterministic") && !reason.contains("version"))
     }
 
@@ -245,7 +245,7 @@ struct ChangedWorkflowTests {
             }
         }
         try await node.advance(by: .seconds(1))
-        let end = try await node.settled()
+        let end = try await node.settledSnapshot()
         #expect(end.run?.status == "completed" && end.state.notes.sorted() == ["a", "b", "c"])
         attempts.continuation.finish()
         #expect(await attempts.stream.reduce("", +) == "mailmail")

@@ -12,27 +12,27 @@ import Testing
         try await TestNode(Lounges(lounge: Lounge(connectionOptions: options)), timeout: .seconds(60))
     }
 
-    private func log(_ node: TestNode<Lounges>) async throws -> [String] {
+    private func hookLog(_ node: TestNode<Lounges>) async throws -> [String] {
         try await node.settle()
         return try await node.client.lounge("a").snapshot().state.log
     }
 
-    private func error(_ body: () async throws -> Void) async -> ActorError? {
+    private func thrownError(_ body: () async throws -> Void) async -> ActorError? {
         await #expect(throws: ActorError.self) { try await body() }
     }
 
     @Test("Each audience reaches exactly its connections")
     func eachAudienceReachesExactlyItsConnections() async throws {
         let node = try await makeNode()
-        let (ada, tab) = (try await Guest(node.user("ada")), try await Guest(node.user("ada"), tag: "red"))
-        let bob = try await Guest(node.user("bob"), tag: "red")
+        let (ada, tab) = (try await UserTab(node.user("ada")), try await UserTab(node.user("ada"), tag: "red"))
+        let bob = try await UserTab(node.user("bob"), tag: "red")
         for (audience, name) in [
             ("all", ""), ("others", ""), ("sender", ""), ("user", "ada"), ("tag", "red"),
             ("connection", "\(bob.connection.id)"), ("user", "nobody"),
         ] {
             try await ada.lounge.say(.init(text: audience, audience: audience, name: name))
         }
-        _ = await error { try await ada.lounge.say(.init(text: "fail")) }
+        _ = await thrownError { try await ada.lounge.say(.init(text: "fail")) }
         #expect(try await ada.lounge.say(.init(text: "end")) == 8, "the failed turn left the state unchanged")
         #expect(try await ada.events(before: "end") == ["all", "sender", "user"])
         #expect(try await tab.events(before: "end") == ["all", "others", "user", "tag"])
@@ -43,7 +43,7 @@ import Testing
     @Test("A connection survives lost sockets, hibernation, crashes and deploys")
     func aConnectionSurvivesLostSocketsHibernationCrashesAndDeploys() async throws {
         let node = try await makeNode()
-        let (ada, bob) = (try await Guest(node.user("ada")), try await Guest(node.user("bob")))
+        let (ada, bob) = (try await UserTab(node.user("ada")), try await UserTab(node.user("bob")))
         try await ada.lounge.announce("1")
         bob.user.goOffline()
         try await ada.lounge.say(.init(text: "2", audience: "user", name: "bob"))
@@ -57,13 +57,13 @@ import Testing
         #expect(try await ada.lounge.say(.init(text: "end")) == 2)
         #expect(try await bob.events(before: "end") == ["1", "2", "3"])
         #expect(try await ada.events(before: "end") == ["1", "3"])
-        #expect(try await log(node) == ["+ada", "+bob"])
+        #expect(try await hookLog(node) == ["+ada", "+bob"])
     }
 
     @Test("Resuming, signals and idle connections do not wake the actor")
     func resumingSignalsAndIdleConnectionsDoNotWakeTheActor() async throws {
         let node = try await makeNode()
-        let (ada, bob) = (try await Guest(node.user("ada")), try await Guest(node.user("bob")))
+        let (ada, bob) = (try await UserTab(node.user("ada")), try await UserTab(node.user("bob")))
         try await node.advance(by: .hours(1))
         node.crash()
         bob.user.goOffline()
@@ -86,17 +86,17 @@ import Testing
     @Test("An unreachable client times out once and rejoins", arguments: [false, true])
     func anUnreachableClientTimesOutOnceAndRejoins(crashes: Bool) async throws {
         let node = try await makeNode()
-        let (ada, bob) = (try await Guest(node.user("ada")), try await Guest(node.user("bob")))
+        let (ada, bob) = (try await UserTab(node.user("ada")), try await UserTab(node.user("bob")))
         try await node.advance(by: .hours(1))
         bob.user.goOffline()
         if crashes { node.crash() }
         try await node.advance(by: .seconds(119))
-        #expect(try await log(node) == ["+ada", "+bob"])
+        #expect(try await hookLog(node) == ["+ada", "+bob"])
         try await node.advance(by: .seconds(2))
         try await ada.waitForPresence(["ada": "new"])
         node.crash()
         try await node.advance(by: .hours(1))
-        #expect(try await log(node) == ["+ada", "+bob", "-bob timed_out 0"])
+        #expect(try await hookLog(node) == ["+ada", "+bob", "-bob timed_out 0"])
 
         bob.user.goOnline()
         var gaps = bob.connection.gaps.makeAsyncIterator()
@@ -107,8 +107,8 @@ import Testing
     @Test("Tabs count as one user and the latest presence wins")
     func tabsCountAsOneUserAndTheLatestPresenceWins() async throws {
         let node = try await makeNode()
-        let (first, second) = (try await Guest(node.user("ada")), try await Guest(node.user("ada")))
-        let bob = try await Guest(node.user("bob"))
+        let (first, second) = (try await UserTab(node.user("ada")), try await UserTab(node.user("ada")))
+        let bob = try await UserTab(node.user("bob"))
         #expect(bob.connection.presence.mapValues(\.mood) == ["ada": "new", "bob": "new"])
         try await second.lounge.feel("calm")
         try await first.lounge.feel("busy")
@@ -118,36 +118,36 @@ import Testing
         try await bob.waitForPresence(["ada": "calm", "bob": "new"])
         await second.connection.close()
         try await bob.waitForPresence(["bob": "new"])
-        #expect(try await log(node).suffix(2) == ["-ada left 0", "-ada left 0"])
+        #expect(try await hookLog(node).suffix(2) == ["-ada left 0", "-ada left 0"])
     }
 
     @Test("A closed client gets its last events and the reason even if it was offline")
     func aClosedClientGetsItsLastEventsAndTheReasonEvenIfItWasOffline() async throws {
         let node = try await makeNode()
-        let (online, offline) = (try await Guest(node.user("eve")), try await Guest(node.user("eve")))
+        let (online, offline) = (try await UserTab(node.user("eve")), try await UserTab(node.user("eve")))
         offline.user.goOffline()
         try await node.client.lounge("a").kick("eve")
         #expect(try await online.events(before: "goodbye") == [])
-        let closed = await error { _ = try await online.events(before: "after") }
+        let closed = await thrownError { _ = try await online.events(before: "after") }
         #expect(closed?.message == "banned" && closed?.metadata["reason"] == "closed_by_actor")
         try await node.advance(by: .hours(1))
         node.crash()
         offline.user.goOnline()
-        #expect(await error { _ = try await offline.events(before: "after") } == closed)
+        #expect(await thrownError { _ = try await offline.events(before: "after") } == closed)
         #expect(
-            try await log(node).suffix(3) == ["+eve", "-eve closed_by_actor 0", "-eve closed_by_actor 0"])
+            try await hookLog(node).suffix(3) == ["+eve", "-eve closed_by_actor 0", "-eve closed_by_actor 0"])
     }
 
     @Test("Replacement and destruction each run the hook once")
     func replacementAndDestructionEachRunTheHookOnce() async throws {
         let node = try await makeNode()
-        let old = try await Guest(node.user("ada"))
-        let (new, bob) = (try await Guest(old.user), try await Guest(node.user("bob")))
-        #expect(await error { _ = try await old.events(before: "") }?.metadata["reason"] == "replaced")
+        let old = try await UserTab(node.user("ada"))
+        let (new, bob) = (try await UserTab(old.user), try await UserTab(node.user("bob")))
+        #expect(await thrownError { _ = try await old.events(before: "") }?.metadata["reason"] == "replaced")
         await old.connection.close()
         #expect(try await new.lounge.users() == ["ada", "bob"])
         try await node.client.lounge("a").destroy()
-        #expect(await error { _ = try await bob.events(before: "") }?.metadata["reason"] == "actor_destroyed")
+        #expect(await thrownError { _ = try await bob.events(before: "") }?.metadata["reason"] == "actor_destroyed")
         node.crash()
         try await node.advance(by: .hours(1))
         let departures = try await node.client.porter("porter").snapshot().state.departures
@@ -157,44 +157,44 @@ import Testing
     @Test("A parked actor runs the hook after its release")
     func aParkedActorRunsTheHookAfterItsRelease() async throws {
         let node = try await makeNode()
-        let (ada, bob) = (try await Guest(node.user("ada")), try await Guest(node.user("bob")))
+        let (ada, bob) = (try await UserTab(node.user("ada")), try await UserTab(node.user("bob")))
         try await node.client.lounge("a").steer(.park(reason: "test"))
         await bob.connection.close()
         try await ada.waitForPresence(["ada": "new"])
         try await node.advance(by: .hours(1))
-        #expect(try await log(node) == ["+ada", "+bob"])
+        #expect(try await hookLog(node) == ["+ada", "+bob"])
         try await node.client.lounge("a").steer(.release)
         try await node.advance(by: .seconds(1))
-        #expect(try await log(node) == ["+ada", "+bob", "-bob left 0"])
+        #expect(try await hookLog(node) == ["+ada", "+bob", "-bob left 0"])
     }
 
     @Test("An actor expires only after its last connection")
     func anActorExpiresOnlyAfterItsLastConnection() async throws {
         let lounge = Lounge(retention: RetentionPolicy(idle: .hours(1)))
         let node = try await TestNode(Lounges(lounge: lounge), timeout: .seconds(60))
-        let ada = try await Guest(node.user("ada"))
+        let ada = try await UserTab(node.user("ada"))
         try await node.advance(by: .hours(5))
-        #expect(try await log(node) == ["+ada"])
+        #expect(try await hookLog(node) == ["+ada"])
         await ada.connection.close()
         try await node.advance(by: .hours(2))
-        #expect(await error { _ = try await log(node) }?.is(.actorNotFound) == true)
+        #expect(await thrownError { _ = try await hookLog(node) }?.is(.actorNotFound) == true)
     }
 
     @Test("Failing hooks change nothing")
     func failingHooksChangeNothing() async throws {
         let node = try await makeNode()
         let eve = try await node.user("eve")
-        #expect(await error { _ = try await Guest(eve, tag: "banned") }?.code == "banned")
-        await (try await Guest(eve, tag: "throws")).connection.close()
+        #expect(await thrownError { _ = try await UserTab(eve, tag: "banned") }?.code == "banned")
+        await (try await UserTab(eve, tag: "throws")).connection.close()
         try await node.advance(by: .hours(1))
-        #expect(try await log(node) == ["+eve"])
+        #expect(try await hookLog(node) == ["+eve"])
         #expect(try await node.client.lounge("a").users() == [])
     }
 
     @Test("Only a client that missed events sees a gap")
     func onlyAClientThatMissedEventsSeesAGap() async throws {
         let node = try await makeNode(ConnectionOptions(replayEventsMax: 8))
-        let (ada, bob) = (try await Guest(node.user("ada")), try await Guest(node.user("bob")))
+        let (ada, bob) = (try await UserTab(node.user("ada")), try await UserTab(node.user("bob")))
         bob.user.goOffline()
         try await ada.lounge.say(.init(text: "b", audience: "user", name: "bob", count: 20))
         node.crash()
@@ -215,19 +215,19 @@ import Testing
     func errorsNameExceededLimit() async throws {
         let node = try await makeNode(ConnectionOptions(connectionsMax: 1, signalsPerSecond: 2))
         let bob = try await node.user("bob")
-        let large = await error { _ = try await bob.client.lounge("a").openConnection(.init(padding: 9_000)) }
+        let large = await thrownError { _ = try await bob.client.lounge("a").openConnection(.init(padding: 9_000)) }
         #expect(large?.message == "the state of a connection exceeds the limit of 8192 bytes")
-        let ada = try await Guest(node.user("ada"))
-        #expect(await error { _ = try await Guest(bob) }?.is(.tooManyConnections) == true)
+        let ada = try await UserTab(node.user("ada"))
+        #expect(await thrownError { _ = try await UserTab(bob) }?.is(.tooManyConnections) == true)
         let long = String(repeating: "x", count: 5_000)
-        #expect(await error { try await ada.connection.signal(\.typing, long) }?.metadata["limit"] == "4096")
-        #expect(await error { try await ada.lounge.feel(long) }?.metadata["limit"] == "1024")
+        #expect(await thrownError { try await ada.connection.signal(\.typing, long) }?.metadata["limit"] == "4096")
+        #expect(await thrownError { try await ada.lounge.feel(long) }?.metadata["limit"] == "1024")
         for _ in 0..<2 { try await ada.connection.signal(\.typing, "") }
-        #expect(await error { try await ada.connection.signal(\.typing, "") }?.is(.tooManySignals) == true)
+        #expect(await thrownError { try await ada.connection.signal(\.typing, "") }?.is(.tooManySignals) == true)
         try await node.advance(by: .seconds(1))
         try await ada.connection.signal(\.typing, "")
         let porter = bob.client.porter("porter")
-        #expect(await error { _ = try await porter.openConnection() }?.is(.connectionsUnsupported) == true)
+        #expect(await thrownError { _ = try await porter.openConnection() }?.is(.connectionsUnsupported) == true)
     }
 
     @Test("Invalid parameters create no actor")
@@ -235,8 +235,8 @@ import Testing
         let node = try await makeNode()
         let (lounge, input) = (node.client.lounge("a"), Payload(#"{"number":1,"parameters":{"tag":7}}"#))
         let values = node.client.connection.stream(lounge.address, "apus:connect", input)
-        #expect(await error { for try await _ in values {} }?.metadata["field"] == "tag")
-        #expect(await error { _ = try await lounge.snapshot() }?.is(.actorNotFound) == true)
+        #expect(await thrownError { for try await _ in values {} }?.metadata["field"] == "tag")
+        #expect(await thrownError { _ = try await lounge.snapshot() }?.is(.actorNotFound) == true)
     }
 
     @Test("No event is lost or duplicated during failovers", arguments: 1...3 as ClosedRange<UInt64>)
@@ -244,7 +244,7 @@ import Testing
         seed: UInt64
     ) async throws {
         let cluster = try await TestCluster(Lounges(), seed: seed, timeout: .seconds(60))
-        let (ada, bob) = (try await Guest(cluster.user("ada")), try await Guest(cluster.user("bob")))
+        let (ada, bob) = (try await UserTab(cluster.user("ada")), try await UserTab(cluster.user("bob")))
         for round in 0..<6 {
             let lounge = ada.lounge
             async let said = lounge.say(.init(text: "\(round)", audience: "others"))
@@ -264,7 +264,7 @@ import Testing
         let node = try await TestNode(Lounges(lounge: Lounge(greeting: "hi")), timeout: .seconds(60))
         let lounge = node.client.lounge("a")
         #expect(try await lounge.hit(false) == "hi 1")
-        _ = await error { try await lounge.hit(true) }
+        _ = await thrownError { try await lounge.hit(true) }
         #expect(try await [lounge.hit(false), lounge.hits()] == ["hi 2", "hi 2"])
         try await node.advance(by: .hours(1))
         #expect(try await lounge.hits() == "hi 0")

@@ -28,7 +28,7 @@ struct LargeWorkloadTests {
     }
 
     @Test("A full history drops finished iterations, but no pending compensation", arguments: [true, false])
-    func nightlyFanOut(hasCheckpoint: Bool) async throws {
+    func fullHistoryDropsFinishedIterations(hasCheckpoint: Bool) async throws {
         let node = try await start { workflow in
             try await workflow.loop("nights") { night in
                 if hasCheckpoint { try await night.rollbackCheckpoint("final") }
@@ -47,7 +47,7 @@ struct LargeWorkloadTests {
     }
 
     @Test("A paged fan-out handles each item once every night, and leaves no page in the history")
-    func pagesAcrossCrashes() async throws {
+    func pagedFanOutHandlesEachItemOnce() async throws {
         let node = try await start { workflow in
             try await workflow.loop("nights") { night in
                 let count = try await night.forEach("all", startingAt: Int?.none, limit: 2) { _, cursor in
@@ -71,7 +71,7 @@ struct LargeWorkloadTests {
     }
 
     @Test("A large page is sliced, and a failure names its item and starts no further page")
-    func failureInLargePage() async throws {
+    func failureStartsNoFurtherPage() async throws {
         let node = try await start { workflow in
             do {
                 try await workflow.forEach("all", startingAt: 0, limit: 8) { _, start in
@@ -89,7 +89,7 @@ struct LargeWorkloadTests {
     @Test(
         "A batch ends at its size or its window, within the queue's capacity and retention",
         arguments: [false, true])
-    func batchWindow(exceedsQueue: Bool) async throws {
+    func batchEndsAtSizeOrWindow(exceedsQueue: Bool) async throws {
         let node = try await start { workflow in
             try await workflow.loop("batches") { loop in
                 let count = try await loop.batch(
@@ -124,7 +124,7 @@ struct LargeWorkloadTests {
     }
 
     @Test("Priorities go first, and fairness keys alternate across crashes")
-    func priorityAndFairness() async throws {
+    func honorsPriorityAndFairness() async throws {
         let limit = StepLimit.rate("api", 1, per: .minutes(1))
         let tenants = ["a", "a", "a", "b", "b"].map { limit.fairness(key: $0) }
         let node = try await start(limits: [limit, limit.priority(-1)] + tenants + [limit.priority(1)])
@@ -136,7 +136,7 @@ struct LargeWorkloadTests {
     }
 
     @Test("Steps that name their limits in opposite orders run one at a time without a deadlock")
-    func oppositeOrders() async throws {
+    func oppositeOrdersDoNotDeadlock() async throws {
         let (a, b, c) = (
             StepLimit.concurrency("a", 1), StepLimit.concurrency("b", 1), StepLimit.concurrency("c", 1)
         )
@@ -150,7 +150,7 @@ struct LargeWorkloadTests {
     }
 
     @Test("A tenant's rate holds while its steps wait for a shared limit, and does not block other steps")
-    func reservedRate() async throws {
+    func tenantRateHoldsWhileWaiting() async throws {
         let shared = StepLimit.rate("api", 3, per: .minutes(10))
         let both = shared.and(.rate("api/acme", 1, per: .minutes(1)))
         let node = try await start(limits: [
@@ -165,7 +165,7 @@ struct LargeWorkloadTests {
     }
 
     @Test("An invalid combination of limits fails its step and names the cause")
-    func invalidLimits() async throws {
+    func invalidLimitsFailStep() async throws {
         let limit = StepLimit.concurrency("a", 1)
         let cases: [String: StepLimit] = [
             "a key twice": limit.and(limit), #""b" is invalid"#: limit.and(.concurrency("b", 0)),

@@ -10,7 +10,7 @@ struct Lounge: DurableActor {
         var padding = 0
     }
 
-    struct Say: Codable, Sendable {
+    struct SayInput: Codable, Sendable {
         var text: String
         var audience = "all"
         var name = ""
@@ -47,7 +47,7 @@ struct Lounge: DurableActor {
     }
 
     struct Actions: Declarations {
-        let say = Action<Say, Int> { turn, say in
+        let say = Action<SayInput, Int> { turn, say in
             for index in 0..<say.count {
                 turn.broadcast(\.said, say.count == 1 ? say.text : "\(say.text)\(index)", to: say.selection)
             }
@@ -124,7 +124,7 @@ struct Lounges: Registry {
 }
 
 /// One tab of a user, connected to the lounge `a`.
-final class Guest {
+final class UserTab {
     let user: TestUser<Lounges>
     let connection: ClientConnection<Lounge>
     private var events: any AsyncIteratorProtocol<String, any Error>

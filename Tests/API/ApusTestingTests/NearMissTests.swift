@@ -65,7 +65,7 @@ struct NearMissTests {
     @Test("Each ignored declaration is reported, and no correct one")
     func ignoredDeclarationsAreReported() throws {
         let registry = NearlyRight.Kinds()
-        let found = NearMisses.all(in: registry, kinds: try RegistryReader.kinds(of: registry))
+        let found = NearMisses.warnings(in: registry, kinds: try RegistryReader.kinds(of: registry))
         #expect(
             found.map { "\($0.prefix { $0 != ":" }) \($0.split(separator: "`")[1])" } == [
                 "Kinds forgotten", "hooks onCreate", "hooks onWake", "hooks onSleep", "hooks onDestroy",
@@ -76,7 +76,7 @@ struct NearMissTests {
     #endif
 
     @Test("An action named destroy never destroys the actor by accident")
-    func nameClash() async throws {
+    func actionNamedDestroyKeepsActor() async throws {
         let node = try await TestNode(NearlyRight.Kinds())
         let draft = node.client.draft("a")
         try await draft[action: \.destroy]()

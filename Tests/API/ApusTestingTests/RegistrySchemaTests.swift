@@ -8,7 +8,7 @@ private struct Program<State: DurableState, Queues: Declarations>: Registry {
     var holder: Holder<State, Queues> = Holder()
 }
 
-private struct Original: DurableState {
+private struct OriginalState: DurableState {
     enum Plan: String, Codable { case free, pro }
     enum Level: Int, Codable { case low, high }
     enum Payment: Codable { case cash, card(number: String) }
@@ -23,7 +23,7 @@ private struct Original: DurableState {
     var lines: [Line] = []
 }
 
-private struct Careless: DurableState {
+private struct BreakingState: DurableState {
     enum Plan: String, Codable { case free, premium }
     enum Level: Int, Codable { case low, medium, high }
     enum Payment: Codable { case card(number: Int) }
@@ -38,7 +38,7 @@ private struct Careless: DurableState {
     var lines: [Line] = []
 }
 
-private struct Careful: DurableState {
+private struct CompatibleState: DurableState {
     static let propertyChanges: [PropertyChange] = [
         .renamed("subject", formerly: "title"), .removed("note"), .removed("level"),
     ]
@@ -53,8 +53,8 @@ private struct Careful: DurableState {
     var lines: [Line] = []
 }
 
-private struct Migrated: DurableState {
-    static let stateMigrations: [StateMigration] = [StateMigration(from: Careful.self) { _ in Migrated() }]
+private struct MigratedState: DurableState {
+    static let stateMigrations: [StateMigration] = [StateMigration(from: CompatibleState.self) { _ in MigratedState() }]
 }
 
 private struct Mail: Declarations { let mail = Queue<String>() }
@@ -74,10 +74,10 @@ final class RegistrySchemaTests {
     @Test("Each breaking change is explained once, and leaves the file unchanged")
     func breakingChangesAreExplained() async throws {
         struct Empty: Registry {}
-        let original = Program<Original, Mail>(holder: Holder(migrations: ["CREATE TABLE a (x)"]))
+        let original = Program<OriginalState, Mail>(holder: Holder(migrations: ["CREATE TABLE a (x)"]))
         try await expect(original)
         try await expect(
-            Program<Careless, NoDeclarations>(holder: Holder(migrations: ["CREATE TABLE a (y)"])),
+            Program<BreakingState, NoDeclarations>(holder: Holder(migrations: ["CREATE TABLE a (y)"])),
             "migration 1 was edited", #"`formerly: "mail"`"#, "state.count changed from Int to Int8",
             "case state.level.high=1", "state.lines.*.cents is new", "from String? to String",
             "state.payment.card.number changed", "case state.payment.cash", "case state.plan.pro",
@@ -88,10 +88,10 @@ final class RegistrySchemaTests {
 
     @Test("Declared and compatible changes pass, and become part of the file")
     func compatibleChangesAreRecorded() async throws {
-        try await expect(Program<Original, Mail>())
-        try await expect(Program<Careful, Inbox>())
-        try await expect(Program<Migrated, Inbox>())
-        try await expect(Program<Careful, Inbox>(), "a state migration was removed")
+        try await expect(Program<OriginalState, Mail>())
+        try await expect(Program<CompatibleState, Inbox>())
+        try await expect(Program<MigratedState, Inbox>())
+        try await expect(Program<CompatibleState, Inbox>(), "a state migration was removed")
     }
 
     @Test("An ignored declaration and a damaged file fail the check")

@@ -22,7 +22,7 @@ private struct Ticket: DurableActor {
     }
 }
 
-private struct Renamed: DurableActor {
+private struct RenamedTicket: DurableActor {
     typealias State = Notes
     struct Queues: Declarations { let inbox = Queue<String>(formerly: "mail") }
     struct Actions: Declarations {
@@ -49,7 +49,7 @@ private struct Renamed: DurableActor {
     }
 }
 
-private struct Stripped: DurableActor {
+private struct StrippedTicket: DurableActor {
     typealias State = Notes
     struct Queues: Declarations { let other = Queue<String>() }
     struct Actions: Declarations {
@@ -71,8 +71,8 @@ private struct Sender: DurableActor {
 }
 
 private struct Original: Registry { let ticket = Ticket(), sender = Sender() }
-private struct Careful: Registry { let issue = Renamed() }
-private struct Careless: Registry { let ticket = Stripped(), sender = Sender() }
+private struct CompatibleRegistry: Registry { let issue = RenamedTicket() }
+private struct BreakingRegistry: Registry { let ticket = StrippedTicket(), sender = Sender() }
 
 @Suite("Renamed and undeliverable work")
 struct RenamedWorkTests {
@@ -80,7 +80,7 @@ struct RenamedWorkTests {
     func storedWorkFollowsRenames() async throws {
         let old = try await TestNode(Original())
         try await old.client.ticket("a").arm()
-        let node = try await old.deploy(switchingTo: Careful())
+        let node = try await old.deploy(switchingTo: CompatibleRegistry())
         let issue = node.client.issue("a")
         try await old.client.ticket("a").send("mail", to: \.mail)
         try await node.advance(by: .minutes(61))
@@ -91,9 +91,9 @@ struct RenamedWorkTests {
 
     @Test("A former name cannot bypass authorize, or be used by another kind")
     func formerNamesAreUnambiguous() throws {
-        struct Both: Registry { let issue = Renamed(), ticket = Ticket() }
+        struct Both: Registry { let issue = RenamedTicket(), ticket = Ticket() }
         #expect(throws: EvolutionError.self) { try RegistryReader.kinds(of: Both()) }
-        guard case .synchronous(let allows)? = try RegistryReader.kinds(of: Careful())[0].authorize else {
+        guard case .synchronous(let allows)? = try RegistryReader.kinds(of: CompatibleRegistry())[0].authorizeRule else {
             throw Unretryable("the kind has no guard")
         }
         let decisions: [Bool] = try ["escalate", "remind", "disarm"].map {
@@ -104,11 +104,11 @@ struct RenamedWorkTests {
     }
 
     @Test("A schedule without its action stalls the actor until it is cancelled or the action returns")
-    func schedules() async throws {
+    func scheduleWithoutActionStallsActor() async throws {
         let old = try await TestNode(Original())
         let ticket = old.client.ticket("a")
         for key in ["a", "b"] { try await old.client.ticket(key).arm() }
-        let node = try await old.deploy(switchingTo: Careless())
+        let node = try await old.deploy(switchingTo: BreakingRegistry())
         try await node.advance(by: .hours(50))
         #expect(try await ticket.snapshot().run?.reason?.contains(#"no action "escalate""#) == true)
         try await node.client.ticket("b").disarm()
@@ -120,8 +120,8 @@ struct RenamedWorkTests {
     }
 
     @Test("Messages and calls from other actors wait for code that declares their queue and action")
-    func betweenActors() async throws {
-        let node = try await TestNode(Careless())
+    func messagesWaitForTheirDeclarations() async throws {
+        let node = try await TestNode(BreakingRegistry())
         try await node.client.sender("s").create()
         try await node.advance(by: .hours(1))
         #expect(try await node.client.ticket("a").snapshot().run?.status == "stalled")

@@ -96,7 +96,7 @@ extension TestNode<Office> {
     }
 
     /// Advances the clock by `time`, and returns the keys of all jobs destroyed so far.
-    fileprivate func expired(after time: Duration) async throws -> [String] {
+    fileprivate func expiredKeys(after time: Duration) async throws -> [String] {
         try await advance(by: time)
         try await settle()
         return try await client.archive("all").list()
@@ -111,11 +111,11 @@ struct RetentionTests {
         try await node.client.job("refusing").refuse(true)
         for elapsed in stride(from: secondsBetweenRequests, through: 100, by: secondsBetweenRequests) {
             for key in ["complete", "refusing"] { _ = try await node.client.job(key).read() }
-            let expired = try await node.expired(after: .seconds(secondsBetweenRequests))
+            let expired = try await node.expiredKeys(after: .seconds(secondsBetweenRequests))
             #expect(expired == (elapsed < 95 ? [] : ["complete"]))
         }
         try await node.client.job("refusing").refuse(false)
-        #expect(try await node.expired(after: .seconds(100)) == ["complete", "refusing"])
+        #expect(try await node.expiredKeys(after: .seconds(100)) == ["complete", "refusing"])
     }
 
     @Test("An unread webhook event keeps its actor until it is taken or outlives its queue's retention")
@@ -126,9 +126,9 @@ struct RetentionTests {
             try await node.settle()
             for _ in 0..<2 { try await node.sendWebhook(name, of: \.job, body: "") }
         }
-        #expect(try await node.expired(after: .days(2)) == ["event", "rerouted"])
+        #expect(try await node.expiredKeys(after: .days(2)) == ["event", "rerouted"])
         node.crash()
-        #expect(try await node.expired(after: .days(9)) == ["event", "perishable", "rerouted"])
+        #expect(try await node.expiredKeys(after: .days(9)) == ["event", "perishable", "rerouted"])
     }
 
     @Test("Each outcome is deleted after its own period")
@@ -137,12 +137,12 @@ struct RetentionTests {
         let node = try await TestNode(Office(policy))
         try await node.start(.complete, .fail, .sleep, .wait)
         _ = try await node.client.job("sleep").steer(.cancel(rollback: false))
-        #expect(try await node.expired(after: .days(1) - .seconds(1)) == [])
-        #expect(try await node.expired(after: .seconds(1)) == ["complete"])
+        #expect(try await node.expiredKeys(after: .days(1) - .seconds(1)) == [])
+        #expect(try await node.expiredKeys(after: .seconds(1)) == ["complete"])
         node.crash()
-        #expect(try await node.expired(after: .days(1) + .hours(1)) == ["complete", "sleep"])
-        #expect(try await node.expired(after: .days(1)) == ["complete", "fail", "sleep"])
-        #expect(try await node.expired(after: .days(400)) == ["complete", "fail", "sleep"])
+        #expect(try await node.expiredKeys(after: .days(1) + .hours(1)) == ["complete", "sleep"])
+        #expect(try await node.expiredKeys(after: .days(1)) == ["complete", "fail", "sleep"])
+        #expect(try await node.expiredKeys(after: .days(400)) == ["complete", "fail", "sleep"])
         let error = await #expect(throws: (any Error).self) {
             try await node.history(of: node.client.job("fail"))
         }
@@ -153,7 +153,7 @@ struct RetentionTests {
     func aPeriodShorterThanTheIdleTimeoutApplies() async throws {
         let node = try await TestNode(Office(RetentionPolicy(completed: .seconds(2))))
         try await node.start(.complete)
-        #expect(try await node.expired(after: .seconds(2)) == ["complete"])
+        #expect(try await node.expiredKeys(after: .seconds(2)) == ["complete"])
     }
 
     @Test("Idle actors expire unless they have pending work")
@@ -162,9 +162,9 @@ struct RetentionTests {
         try await node.start(.sleep, .awaitSleeper, .wait, .waitWithTimeout, .complete, .fail)
         try await node.client.job("complete").plan()
         _ = try await node.client.job("fail").steer(.park(reason: "evidence"))
-        #expect(try await node.expired(after: .days(99)) == ["wait"])
+        #expect(try await node.expiredKeys(after: .days(99)) == ["wait"])
         #expect(
-            try await node.expired(after: .days(3))
+            try await node.expiredKeys(after: .days(3))
                 == ["awaitSleeper", "complete", "sleep", "wait", "waitWithTimeout"])
     }
 
@@ -178,8 +178,8 @@ struct RetentionTests {
             _ = try await node.client.job("complete").read()
         }
         if crashes { node.crash() }
-        #expect(try await node.expired(after: .days(1) - .seconds(1)) == [])
-        #expect(try await node.expired(after: crashes ? .hours(1) : .seconds(1)) == ["complete"])
+        #expect(try await node.expiredKeys(after: .days(1) - .seconds(1)) == [])
+        #expect(try await node.expiredKeys(after: crashes ? .hours(1) : .seconds(1)) == ["complete"])
     }
 
     @Test("A kept actor stays until its exemption ends")
@@ -189,23 +189,23 @@ struct RetentionTests {
         try await node.client.job("complete").keep(true)
         #expect(try await node.client.job("fail").steer(.keep).changed)
         try node.deploy(Office(RetentionPolicy(idle: .days(1))))
-        #expect(try await node.expired(after: .days(10)) == ["wait"])
+        #expect(try await node.expiredKeys(after: .days(10)) == ["wait"])
         #expect(try await !node.client.job("complete").steer(.keep).changed)
         #expect(try await node.client.job("complete").steer(.unkeep).changed)
         try await node.client.job("fail").keep(false)
-        #expect(try await node.expired(after: .hours(23)) == ["wait"])
-        #expect(try await node.expired(after: .hours(2)) == ["complete", "fail", "wait"])
+        #expect(try await node.expiredKeys(after: .hours(23)) == ["wait"])
+        #expect(try await node.expiredKeys(after: .hours(2)) == ["complete", "fail", "wait"])
     }
 
     @Test("An open connection keeps a hibernated actor")
     func anOpenConnectionKeepsAHibernatedActor() async throws {
         let node = try await TestNode(Office())
         let connection = try await node.client.booth("a").openConnection(NoInput())
-        #expect(try await node.expired(after: .hours(1)) == [])
+        #expect(try await node.expiredKeys(after: .hours(1)) == [])
         await connection.close()
         try await node.settle()
-        #expect(try await node.expired(after: .minutes(9)) == [])
-        #expect(try await node.expired(after: .minutes(10)) == ["booth"])
+        #expect(try await node.expiredKeys(after: .minutes(9)) == [])
+        #expect(try await node.expiredKeys(after: .minutes(10)) == ["booth"])
     }
 
     @Test("Time without a policy does not count as idle")
@@ -214,11 +214,11 @@ struct RetentionTests {
         let node = try await TestNode(Office(policy))
         try await node.start(.complete)
         try node.deploy(Office())
-        #expect(try await node.expired(after: .days(30)) == [])
+        #expect(try await node.expiredKeys(after: .days(30)) == [])
         try node.deploy(Office(policy))
         try await node.settle()
-        #expect(try await node.expired(after: .days(2) - .seconds(1)) == [])
-        #expect(try await node.expired(after: .seconds(1)) == ["complete"])
+        #expect(try await node.expiredKeys(after: .days(2) - .seconds(1)) == [])
+        #expect(try await node.expiredKeys(after: .seconds(1)) == ["complete"])
     }
 
     @Test("A shortened period applies to existing actors")
@@ -226,10 +226,10 @@ struct RetentionTests {
         let node = try await TestNode(Office(RetentionPolicy(completed: .days(30))))
         let keys = (100..<250).map(String.init)
         for key in keys { _ = try await node.client.job(key).create(.complete) }
-        #expect(try await node.expired(after: .days(10)) == [])
+        #expect(try await node.expiredKeys(after: .days(10)) == [])
         try node.deploy(Office(RetentionPolicy(completed: .days(7))))
         try await node.settle()
-        #expect(try await node.expired(after: .minutes(1)) == keys)
+        #expect(try await node.expiredKeys(after: .minutes(1)) == keys)
     }
 
     @Test("A failed destroy hook is retried after another period")
@@ -237,10 +237,10 @@ struct RetentionTests {
         let node = try await TestNode(Office(RetentionPolicy(completed: .days(1))))
         try await node.start(.complete)
         try await node.client.job("complete").refuse(true)
-        #expect(try await node.expired(after: .days(5)) == [])
+        #expect(try await node.expiredKeys(after: .days(5)) == [])
         #expect(try await node.client.job("complete").read())
         try await node.client.job("complete").refuse(false)
-        #expect(try await node.expired(after: .days(1)) == ["complete"])
+        #expect(try await node.expiredKeys(after: .days(1)) == ["complete"])
     }
 
     @Test("A period below one second is rejected")

@@ -15,7 +15,7 @@ private struct Clerk: DurableActor {
 
     struct Actions: Declarations {
         let remind = Action<String, NoOutput> { turn, text in
-            turn.state.notes.append("\(text) at \(Clerk.hour(turn.scheduledAt))")
+            turn.state.notes.append("\(text) at \(Clerk.timeOfDay(turn.scheduledAt))")
         }
         let plan = Action<NoInput, [String]> { turn in
             [
@@ -27,7 +27,7 @@ private struct Clerk: DurableActor {
         }
         let cancel = Action<String, NoOutput> { turn, name in turn.cancelSchedule(name) }
         let report = Action<NoInput, NoOutput> { turn in
-            turn.state.notes.append("report of \(Clerk.hour(turn.scheduledAt))")
+            turn.state.notes.append("report of \(Clerk.timeOfDay(turn.scheduledAt))")
             // An action may cancel or replace the schedule that triggered it.
             if turn.state.notes.count == 3 { turn.cancelSchedule("report") }
         }
@@ -70,7 +70,7 @@ private struct Clerk: DurableActor {
     }
 
     /// The time of day in UTC.
-    static func hour(_ time: Timestamp?) -> String {
+    static func timeOfDay(_ time: Timestamp?) -> String {
         time.map { String(Date($0).formatted(.iso8601).dropFirst(5).prefix(11)) } ?? "no time"
     }
 }
@@ -129,7 +129,7 @@ struct ScheduleTests {
     }
 
     @Test("Firings are listed with their outcomes, and an operator can cancel a schedule")
-    func reported() async throws {
+    func firingsAreListedWithOutcomes() async throws {
         let node = try await node()
         let clerk = node.client.clerk("a")
         try await clerk.failSoon()

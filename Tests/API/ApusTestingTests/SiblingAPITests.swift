@@ -43,7 +43,7 @@ private struct Bureau: Registry { let clerk = Clerk() }
 
 @Suite(.timeLimit(.minutes(3))) struct SiblingAPITests {
     @Test("Clients and workflows describe a failed run alike")
-    func failedRun() async throws {
+    func failedRunIsDescribedAlike() async throws {
         let node = try await TestNode(Bureau())
         for key in ["broken", "parent", "desk"] { try await node.client.clerk(key).create() }
         let failure = try await #require(throws: RunFailure.self) {
@@ -63,7 +63,7 @@ private struct Bureau: Registry { let clerk = Clerk() }
     }
 
     @Test("Requests of workflows and clients take the options of send")
-    func requestOptions() async throws {
+    func requestsAcceptSendOptions() async throws {
         let node = try await TestNode(Bureau())
         try await node.client.clerk("asker").create()
         try await node.advance(by: .seconds(9))
@@ -75,7 +75,7 @@ private struct Bureau: Registry { let clerk = Clerk() }
     }
 
     @Test("An action's call returns nil after its timeout", arguments: [(0, 7), (1, -1)])
-    func callTimeout(days: Int, result: Int) async throws {
+    func timedOutCallReturnsNil(days: Int, result: Int) async throws {
         let node = try await TestNode(Bureau())
         #expect(try await node.client.clerk("a").relay(days) == result)
         node.crash()

@@ -23,19 +23,19 @@ private struct Board: DurableState {
 @Suite("Stored state and changed types")
 struct StateCodingTests {
     /// Loads a state, applies one turn, and returns the stored JSON. Both texts use single quotes.
-    private func turn<State: DurableState>(_ stored: String, _ change: (inout State) -> Void) throws -> String
+    private func jsonAfterTurn<State: DurableState>(_ stored: String, _ change: (inout State) -> Void) throws -> String
     {
         let coding = StateCoding(State.self)
         var loaded = try coding.load(State.self, from: Array(stored.replacing("'", with: "\"").utf8))
         change(&loaded.state)
         let plain = try PayloadCoding.encode(loaded.state)
-        let bytes = try coding.stored(loaded.unread?.following(plain).merged ?? plain)
+        let bytes = try coding.storedForm(loaded.unreadValues?.reattached(plain).mergedJSON ?? plain)
         return String(decoding: bytes, as: UTF8.self).replacing("\"", with: "'")
     }
 
     /// Returns each item's name, followed by its unread tag.
     private func tags(_ stored: String, _ change: (inout Board) -> Void) throws -> [String] {
-        try turn(stored, change).matches(of: #/'name':'(\w+)'(?:,'tag':(\d))?/#).map {
+        try jsonAfterTurn(stored, change).matches(of: #/'name':'(\w+)'(?:,'tag':(\d))?/#).map {
             "\($0.1)\($0.2 ?? "")"
         }
     }
@@ -71,15 +71,15 @@ struct StateCodingTests {
             """
         #expect(try tags(stored) { $0.byName["a"] = nil }.sorted() == ["b2", "c3", "d4", "e5"])
         #expect(try tags(stored) { ($0.slot, $0.unique) = (.empty, []) } == ["a1", "b2"])
-        #expect(try turn(stored) { (_: inout Board) in }.contains("'old':[1.50E+000,18446744073709551617]"))
-        #expect(try turn("{'old':1}") { (_: inout NoState) in } == "{'old':1}")
+        #expect(try jsonAfterTurn(stored) { (_: inout Board) in }.contains("'old':[1.50E+000,18446744073709551617]"))
+        #expect(try jsonAfterTurn("{'old':1}") { (_: inout NoState) in } == "{'old':1}")
         #expect(throws: EvolutionError.self) {
             try tags("{'unique':[\(item("a", 1)),\(item("a", 2))]}") { _ in }
         }
     }
 
     @Test("A property that a custom decoder has consumed is not kept, so it is not converted twice")
-    func customDecoder() throws {
+    func consumedPropertyIsNotKept() throws {
         struct Wallet: DurableState {
             enum OldKeys: CodingKey { case euros }
             var cents: Int = 0
@@ -89,11 +89,11 @@ struct StateCodingTests {
                 cents = try 100 * decoder.container(keyedBy: OldKeys.self).decode(Int.self, forKey: .euros)
             }
         }
-        #expect(try turn("{'euros':2,'x':1}") { (_: inout Wallet) in } == "{'cents':200,'x':1}")
+        #expect(try jsonAfterTurn("{'euros':2,'x':1}") { (_: inout Wallet) in } == "{'cents':200,'x':1}")
     }
 
     @Test("Renames keep the stored name, and removals erase only properties that the type lacks")
-    func declaredChanges() throws {
+    func appliesRenamesAndRemovals() throws {
         struct List: DurableState {
             static let propertyChanges: [PropertyChange] = [
                 .renamed("items.*.name", formerly: "label"), .renamed("items", formerly: "rows"),
@@ -102,12 +102,12 @@ struct StateCodingTests {
             var items: [Item] = []
             var subject: String?
         }
-        let edited = try turn("{'rows':[{'count':3,'label':'a','tag':1}]}") { (list: inout List) in
+        let edited = try jsonAfterTurn("{'rows':[{'count':3,'label':'a','tag':1}]}") { (list: inout List) in
             list.items[0].name += "b"
         }
         #expect(edited == "{'rows':[{'count':3,'label':'ab'}]}")
-        #expect(try turn("{'subject':'a'}") { (_: inout List) in } == "{'rows':[],'title':'a'}")
-        let cleared = try turn("{'subject':'b','title':'a'}") { (list: inout List) in
+        #expect(try jsonAfterTurn("{'subject':'a'}") { (_: inout List) in } == "{'rows':[],'title':'a'}")
+        let cleared = try jsonAfterTurn("{'subject':'b','title':'a'}") { (list: inout List) in
             #expect(list.subject.take() == "a")
         }
         #expect(cleared == "{'rows':[],'subject':'b','title':null}")
@@ -125,11 +125,11 @@ struct StateCodingTests {
             var text: String = ""
         }
         struct Broken: DurableState { static let stateMigrations: [StateMigration] = Third.stateMigrations }
-        let load = { (stored: String) in try turn(stored) { (_: inout Third) in } }
+        let load = { (stored: String) in try jsonAfterTurn(stored) { (_: inout Third) in } }
         #expect(try load(load("{'amount':2,'x':1}")) == "{'$apusVersion':2,'text':'200','x':1}")
         #expect(try load("{'$apusVersion':1,'amount':2}") == "{'$apusVersion':2,'text':'2'}")
         #expect(throws: EvolutionError.self) { try load("{'$apusVersion':3}") }
         #expect(throws: EvolutionError.self) { try load("{'amount':2,'text':'kept'}") }
-        #expect(throws: EvolutionError.self) { try StateCoding(Broken.self).check(kind: "k") }
+        #expect(throws: EvolutionError.self) { try StateCoding(Broken.self).validate(kind: "k") }
     }
 }

@@ -15,7 +15,7 @@ private final class Gate: Sendable {
 
     func open() { isOpen.store(true, ordering: .relaxed) }
 
-    func pass() async throws {
+    func waitUntilOpen() async throws {
         while !isOpen.load(ordering: .relaxed) { try await Task.sleep(for: .milliseconds(2)) }
     }
 }
@@ -75,7 +75,7 @@ private struct Author: DurableActor {
         try await workflow.step("write") { (attempt: StepAttempt) async throws -> Void in
             try await attempt.emit("a", to: story)
             if input == .flaky, attempt.number == 1 { throw RetryAfter(.zero) }
-            if input == .gated { try await gate.pass() }
+            if input == .gated { try await gate.waitUntilOpen() }
             for word in ["b", "c"] {
                 try await Task.sleep(for: .milliseconds(1))
                 try await attempt.emit(word, to: story)

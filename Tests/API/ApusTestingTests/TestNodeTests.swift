@@ -47,7 +47,7 @@ private struct Shop: Registry {
     init(_ mail: Mail) { drip = Drip(mail: mail) }
 }
 
-private struct NoMail: Error {}
+private struct MailUnavailable: Error {}
 
 @Suite("TestNode")
 struct TestNodeTests {
@@ -93,7 +93,7 @@ struct TestNodeTests {
     func stepFaultsCanBeInjected() async throws {
         let mail = Mail()
         let node = try await TestNode(Shop(mail))
-        node.fail(step: "send-welcome", with: NoMail(), times: 2)
+        node.fail(step: "send-welcome", with: MailUnavailable(), times: 2)
         node.delay(step: "send-tips", by: .seconds(20))
         try await node.client.drip("a").create()
         try await node.settle()
@@ -124,9 +124,9 @@ struct TestNodeTests {
 
     @Test("A node that does not become idle reports its pending work")
     func busyNodeReportsPendingWork() async throws {
-        let node = try await TestNode(Stuck(), timeout: .milliseconds(50))
+        let node = try await TestNode(StuckRegistry(), timeout: .milliseconds(50))
         try await node.client.stuck("a").create()
-        while !Stuck.hasBegun.load(ordering: .relaxed) { await Task.yield() }
+        while !StuckRegistry.hasBegun.load(ordering: .relaxed) { await Task.yield() }
         let error = await #expect(throws: NodeIsBusy.self) { try await node.settle() }
         #expect(
             error?.description == "the node is still busy after 0.05 seconds with "
@@ -135,7 +135,7 @@ struct TestNodeTests {
     }
 }
 
-private struct Stuck: Registry {
+private struct StuckRegistry: Registry {
     static let hasBegun = Atomic<Bool>(false)
     struct Worker: DurableActor {
         func run(_ workflow: inout Workflow<Self>) async throws {

@@ -19,7 +19,7 @@ struct UnreadMessageTests {
         try await node.job.send(completes, to: \.go)
         try await node.settle()
         node.crash()
-        #expect(try await node.settled().state.notes == notes)
+        #expect(try await node.settledSnapshot().state.notes == notes)
         let description = try await node.client.connection.describe(node.job.address)
         #expect(String(decoding: description.bytes, as: UTF8.self).contains(#""mail":1"#) == notes.isEmpty)
     }
@@ -36,7 +36,7 @@ struct UnreadMessageTests {
         try await node.job.send("later", to: \.mail, delay: .hours(1))
         try await node.job.send("now", to: \.mail)
         try await node.advance(by: .hours(2))
-        let end = try await node.settled()
+        let end = try await node.settledSnapshot()
         #expect(end.run?.status == "completed" && end.state.notes == ["now", "later"])
         await #expect(throws: ActorError.self) { try await node.job.send("too late", to: \.mail) }
     }

@@ -7,19 +7,19 @@ import Testing
 private struct Labelled: DurableActor {
     func authorize(caller: Caller, request: AccessRequest) -> Bool { false }
 }
-private struct Swapped: DurableActor { func authorize(_: AccessRequest, _: Caller) async throws {} }
-private struct Short: DurableActor { func authorize(_: Caller) -> Bool { false } }
-private struct Long: DurableActor {
+private struct SwappedParameters: DurableActor { func authorize(_: AccessRequest, _: Caller) async throws {} }
+private struct MissingParameter: DurableActor { func authorize(_: Caller) -> Bool { false } }
+private struct ExtraParameter: DurableActor {
     func authorize(_: inout Turn<Self>, _: Caller, _: AccessRequest) throws {}
 }
 private struct Mutating: DurableActor {
     mutating func authorize(_: Caller, _: AccessRequest) -> Bool { false }
 }
 private struct Static: DurableActor { static func authorize(_: Caller, _: AccessRequest) -> Bool { false } }
-private struct British: DurableActor { func authorise(_: Caller, _: AccessRequest) -> Bool { false } }
-private struct Wordy: DurableActor { func authorize(_: Caller, _: AccessRequest) async -> String { "no" } }
+private struct BritishSpelling: DurableActor { func authorise(_: Caller, _: AccessRequest) -> Bool { false } }
+private struct StringResult: DurableActor { func authorize(_: Caller, _: AccessRequest) async -> String { "no" } }
 
-private struct Open: DurableActor {}
+private struct NoAuthorize: DurableActor {}
 private struct Payment: DurableActor { func authorize(_ cents: Int) -> Bool { cents < 100 } }
 private struct WithPrivateMethod: DurableActor {
     func authorize(_ caller: Caller, _: AccessRequest) -> Bool { authorize(caller) }
@@ -34,26 +34,26 @@ struct UnusualAuthorize: DurableActor { func authorize(who: Caller, wants: Acces
 
 @Suite("Signatures of authorize")
 struct AuthorizeSignatureTests {
-    private struct Kinds: Registry { var kind: any DurableActor = Open() }
+    private struct Kinds: Registry { var kind: any DurableActor = NoAuthorize() }
 
-    private func read(_ kind: any DurableActor) throws -> any ActorKindDefinition {
+    private func definition(_ kind: any DurableActor) throws -> any ActorKindDefinition {
         try #require(try RegistryReader.kinds(of: Kinds(kind: kind)).first)
     }
 
     @Test("An almost correct signature prevents the node from starting")
-    func nearMisses() {
+    func nearMissPreventsStartup() {
         var kinds: [any DurableActor] = [
-            Labelled(), Swapped(), Short(), Long(), Mutating(), Static(), British(), Wordy(),
+            Labelled(), SwappedParameters(), MissingParameter(), ExtraParameter(), Mutating(), Static(), BritishSpelling(), StringResult(),
         ]
         #if DEBUG && os(Linux)
         kinds.append(UnusualAuthorize())
         #endif
-        for kind in kinds { #expect(throws: InvalidAuthorize.self, "\(type(of: kind))") { try read(kind) } }
+        for kind in kinds { #expect(throws: InvalidAuthorize.self, "\(type(of: kind))") { try definition(kind) } }
     }
 
     @Test("Correct and unrelated methods are accepted")
     func correctSignaturesAreAccepted() throws {
-        let kinds: [any DurableActor] = [Open(), Payment(), WithPrivateMethod(), Inherited()]
-        #expect(try kinds.map { try read($0).authorize != nil } == [false, false, true, true])
+        let kinds: [any DurableActor] = [NoAuthorize(), Payment(), WithPrivateMethod(), Inherited()]
+        #expect(try kinds.map { try definition($0).authorizeRule != nil } == [false, false, true, true])
     }
 }

@@ -12,7 +12,7 @@ import NIOHTTP1
 import Synchronization
 import Testing
 
-private let questions = Atomic(0)
+private let authorizeCallCount = Atomic(0)
 
 private struct Diary: DurableActor {
     struct State: DurableState { var count = 0 }
@@ -29,7 +29,7 @@ private struct Diary: DurableActor {
         switch request.key.parts[0] {
         case "trap": return request.key.parts[1].isEmpty
         case "slow": return sleep(5) == 0
-        case "counted": return questions.add(1, ordering: .relaxed).newValue > 0
+        case "counted": return authorizeCallCount.add(1, ordering: .relaxed).newValue > 0
         case "echo": throw ActorError("seen", "\(request.operation)")
         case let owner: return owner == caller.name
         }
@@ -66,7 +66,7 @@ private struct House: Registry { let diary = Diary(), vault = Vault(), porch = P
 
 @Suite("The authorize hook", .timeLimit(.minutes(2)))
 struct AuthorizeTests {
-    private struct Lab: Sendable {
+    private struct Fixture: Sendable {
         var port: Int
         var tokens = ["operator": String(repeating: "k", count: 40)]
 
@@ -85,14 +85,14 @@ struct AuthorizeTests {
         }
     }
 
-    private func withLab(
-        rate: Int? = nil, actorRate: Int? = nil, _ body: (Lab) async throws -> Void
+    private func withFixture(
+        rate: Int? = nil, actorRate: Int? = nil, _ body: (Fixture) async throws -> Void
     ) async throws {
         struct Made: Decodable { var token: String }
         var configuration = NodeConfiguration(
             dataDirectory: NSTemporaryDirectory() + "apus-\(UUID())", port: 0)
         defer { try? FileManager.default.removeItem(atPath: configuration.dataDirectory) }
-        var lab = Lab(port: 0)
+        var lab = Fixture(port: 0)
         (configuration.gateway.access.callerRate, configuration.gateway.access.actorRate) = (rate, actorRate)
         try configuration.gateway.access.require(operatorToken: #require(lab.tokens["operator"]))
         let node = try await Node.start(
@@ -121,7 +121,7 @@ struct AuthorizeTests {
             (.POST, "/database/query", #"{"sql":"SELECT 1"}"#, .read),
             (.POST, "/actions/apus:saved-run", "", .read),
         ]
-        try await withLab { (lab) async throws in
+        try await withFixture { (lab) async throws in
             for (method, path, body, operation) in routes {
                 #expect(try await lab.refusal("bob", method, "/diary/ann" + path, body)?.code == "forbidden")
                 #expect(
@@ -144,7 +144,7 @@ struct AuthorizeTests {
 
     @Test("An asynchronous check decides and fails closed")
     func anAsynchronousCheckDecidesAndFailsClosed() async throws {
-        try await withLab { (lab) async throws in
+        try await withFixture { (lab) async throws in
             let codes = [
                 "ann": nil, "bob": "forbidden", "locked": "locked", "broken": "forbidden",
                 "trap": "forbidden",
@@ -166,26 +166,26 @@ struct AuthorizeTests {
         let authorizer = try #require(Authorizer(kind, logger: logger, timeout: .milliseconds(20)))
         let request = AccessRequest(key: try ActorKey(["waits"]), operation: .create)
         let rejection = await withCheckedContinuation { continuation in
-            authorizer.ask(Caller(name: "ann"), request) { continuation.resume(returning: $0) }
+            authorizer.authorize(Caller(name: "ann"), request) { continuation.resume(returning: $0) }
         }
         #expect(rejection?.code == "forbidden")
     }
 
     @Test("A rate-limited caller does not reach authorize")
     func rateLimitedCallerDoesNotReachAuthorize() async throws {
-        try await withLab(rate: 1) { (lab) async throws in
+        try await withFixture(rate: 1) { (lab) async throws in
             var codes: [String?] = []
             while codes.count(where: { $0 != nil }) < 10 {
                 codes.append(try await lab.refusal("bob", .PUT, "/diary/counted")?.code)
             }
-            let asked = questions.load(ordering: .relaxed)
+            let asked = authorizeCallCount.load(ordering: .relaxed)
             #expect(Set(codes) == [nil, "limited"] && asked == codes.count - 10)
         }
     }
 
     @Test("An actor's limit ignores rejections and other actors")
     func actorsLimitIgnoresRejectionsAndOtherActors() async throws {
-        try await withLab(actorRate: 1) { (lab) async throws in
+        try await withFixture(actorRate: 1) { (lab) async throws in
             #expect(try await lab.refusal("bob", .PUT, "/diary/ann")?.code == "forbidden")
             var refusal = try await lab.refusal("ann", .PUT, "/diary/ann")
             #expect(refusal == nil)
@@ -199,7 +199,7 @@ struct AuthorizeTests {
 
     @Test("WebSocket requests are authorized and stay in order")
     func webSocketRequestsAreAuthorizedAndStayInOrder() async throws {
-        try await withLab { (lab) async throws in
+        try await withFixture { (lab) async throws in
             var configuration = ClientConfiguration()
             configuration.accessToken = lab.tokens["ann"]
             let connection = ApusConnection(host: "127.0.0.1", port: lab.port, configuration: configuration)
@@ -219,7 +219,7 @@ struct AuthorizeTests {
 
     @Test("A bug rejects its request, and costs a bounded number of threads")
     func bugRejectsItsRequestAndCostsBoundedNumberOfThreads() async throws {
-        try await withLab { (lab) async throws in
+        try await withFixture { (lab) async throws in
             #expect(try await lab.refusal("ann", .PUT, "/diary/slow")?.code == "forbidden")
             for _ in 0..<3 {
                 #expect(try await lab.refusal("bob", .PUT, "/diary/bob") == nil)

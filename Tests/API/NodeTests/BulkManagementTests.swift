@@ -51,7 +51,7 @@ struct BulkManagementTests {
     }
 
     @Test("The Swift client applies a command across pages and reports each actor's outcome")
-    func client() async throws {
+    func clientAppliesCommandAcrossPages() async throws {
         try await withDepot(120) { client, _ in
             let parked = client.parcel("p/7 100%")
             try await parked.steer(.park(reason: "wet"), by: "bob")
@@ -84,18 +84,18 @@ struct BulkManagementTests {
                         true, true, true,
                     ])
             }
-            let history = try JSONValue(await node.history(client.parcel("p/1 100%").address))
+            let history = try JSONValue(await node.fetchHistory(client.parcel("p/1 100%").address))
             #expect(history["steering"]?.array?.map { $0["by"]?.string } == ["ada"])
         }
     }
 
     @Test("The CLI retries a restart whose response was lost, and the run restarts once")
-    func lostCommandResponse() async throws {
+    func cliRetryRestartsRunOnce() async throws {
         try await withDepot(1) { client, node in
             let proxy = try await CuttingProxy.start(to: node.location.port)
             let parcel = client.parcel("p/0 100%")
             proxy.swallowReplies()
-            async let typed: Void = Self.apus(
+            async let typed: Void = Self.runCLI(
                 "runs", "restart", "parcel", "p/0 100%", "--node", "http://127.0.0.1:\(proxy.port)")
             #expect(try await eventually { try await parcel.snapshot().run?.steering != nil })
             proxy.cut()
@@ -125,7 +125,7 @@ struct BulkManagementTests {
     }
 
     @Test("Each run restarts once even if the Swift client loses one response")
-    func lostClientResponse() async throws {
+    func clientRetryRestartsRunOnce() async throws {
         try await withDepot(3) { direct, node in
             let report = try await restartLosingResponse(direct, node)
             #expect(report.changed == 3)
@@ -137,7 +137,7 @@ struct BulkManagementTests {
     }
 
     @Test("A run that has left the selected status since it was listed is skipped")
-    func changedSinceListed() async throws {
+    func skipsRunChangedSinceListing() async throws {
         try await withDepot(3) { direct, node in
             let last = direct.parcel("p/2 100%")
             let report = try await restartLosingResponse(direct, node) {
@@ -148,7 +148,7 @@ struct BulkManagementTests {
         }
     }
 
-    private static func apus(_ arguments: String...) async throws {
+    private static func runCLI(_ arguments: String...) async throws {
         var command = try #require(try OperatorCommand.parseAsRoot(arguments) as? any AsyncParsableCommand)
         try await command.run()
     }
@@ -171,11 +171,11 @@ struct BulkManagementTests {
     }
 
     @Test("W72: the replay check finds saved runs that are incompatible with changed code")
-    func incompatibleRuns() async throws {
+    func replayCheckFindsIncompatibleRuns() async throws {
         try await withDepot(2) { _, node in
             let file = NSTemporaryDirectory() + "apus-\(UUID()).jsonl"
             defer { try? FileManager.default.removeItem(atPath: file) }
-            try await Self.apus("runs", "save", file, "--node", "\(node.location)")
+            try await Self.runCLI("runs", "save", file, "--node", "\(node.location)")
             #expect(try await ApusNode.incompatibleRuns(of: Depot(), file: file).isEmpty)
             let other = Depot(parcel: Parcel(firstStep: "measure"))
             #expect(try await ApusNode.incompatibleRuns(of: other, file: file).count == 2)

@@ -6,7 +6,7 @@ import Testing
     private static func address(_ text: String) throws -> MeshAddress { try #require(MeshAddress(text)) }
 
     @Test("A node advertises connectable addresses")
-    func profile() throws {
+    func advertisesConnectableAddresses() throws {
         var cluster = ClusterConfiguration(mesh: try Self.address("10.0.0.1:7430"), zone: "a")
         #expect(cluster.validationError == nil)
         let clients = try Self.address("0.0.0.0:7420")
@@ -16,7 +16,7 @@ import Testing
         cluster.mesh = try Self.address("[::]:7430")
         cluster.advertisedMesh = try Self.address("n1:9430")
         #expect(cluster.profile(clients: clients).clientAddress == "n1:7420")
-        cluster.advertisedClients = try Self.address("front:80")
+        cluster.advertisedClientAddress = try Self.address("front:80")
         #expect(cluster.validationError == nil)
         #expect(cluster.profile(clients: clients).meshAddress == "n1:9430")
         #expect(cluster.profile(clients: clients).clientAddress == "front:80")

@@ -45,7 +45,7 @@ private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop
 }
 
 private struct Original: Registry { var shelf = Shelf<String, Cursor>() }
-private struct Changed: Registry { var shelf = Shelf<Int, NoState>() }
+private struct ChangedRegistry: Registry { var shelf = Shelf<Int, NoState>() }
 
 @Suite("The deploy check against stored data", .timeLimit(.minutes(2)))
 struct DeployCheckTests {
@@ -97,7 +97,7 @@ struct DeployCheckTests {
         let accepted: String = "CREATE TABLE books (title, author) \(edit.split(separator: "`")[1])"
         edited.shelf.migrations = [SQL(text: accepted, parameters: [])]
         #expect(try await check(edited).hasPassed)
-        var changed = Changed()
+        var changed = ChangedRegistry()
         changed.shelf.migrations.append("CREATE UNIQUE INDEX titles ON books (title)")
         let result = try await check(changed)
         #expect(result.actorCount == 6 && result.incompatibleCount == 5)

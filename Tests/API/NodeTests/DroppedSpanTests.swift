@@ -26,7 +26,7 @@ private struct DroppingTracer: Tracer {
 
 @Suite struct DroppedSpanTests {
     @Test("The children of a dropped span have an unsampled parent")
-    func droppedSpan() throws {
+    func droppedSpanIsUnsampledParent() throws {
         let span = TraceSpan.start("request", tracer: DroppingTracer(), parent: nil)
         let parent = try span.enclosingTurn { ServiceContext.current?[DroppingTracer.Parent.self] }
         #expect(span?.trace?.isSampled == false && parent == span?.trace?.traceparent)

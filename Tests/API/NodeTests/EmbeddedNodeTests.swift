@@ -19,13 +19,13 @@ private struct Shelf: Registry {
 
 @Suite("Embedded nodes")
 struct EmbeddedNodeTests {
-    private static func folder() -> String {
+    private static func temporaryDirectory() -> String {
         FileManager.default.temporaryDirectory.appendingPathComponent("apus-embedded-\(UUID())").path
     }
 
     @Test("Two nodes run in one process and keep their data across a restart")
-    func twoNodes() async throws {
-        let folders = [Self.folder(), Self.folder()]
+    func twoNodesRunInOneProcess() async throws {
+        let folders = [Self.temporaryDirectory(), Self.temporaryDirectory()]
         defer { for folder in folders { try? FileManager.default.removeItem(atPath: folder) } }
         for total in [1, 2] {
             var nodes: [EmbeddedNode] = []
@@ -45,7 +45,7 @@ struct EmbeddedNodeTests {
 
     @Test("A node stops gracefully when its task is cancelled")
     func cancellationStopsNodeGracefully() async throws {
-        let folder = Self.folder()
+        let folder = Self.temporaryDirectory()
         defer { try? FileManager.default.removeItem(atPath: folder) }
         let node = try await ApusNode.start(Shelf(), .init(data: folder, port: 0))
         let serving = Task { try await node.run() }
@@ -60,14 +60,14 @@ struct EmbeddedNodeTests {
 
     @Test("Starting throws if the data directory or the port is in use")
     func startFailsIfResourcesAreInUse() async throws {
-        let folder = Self.folder()
+        let folder = Self.temporaryDirectory()
         defer { try? FileManager.default.removeItem(atPath: folder) }
         let node = try await ApusNode.start(Shelf(), .init(data: folder, port: 0))
         await #expect(throws: (any Error).self) {
             try await ApusNode.start(Shelf(), .init(data: folder, port: 0))
         }
         await #expect(throws: (any Error).self) {
-            try await ApusNode.start(Shelf(), .init(data: Self.folder(), port: node.port))
+            try await ApusNode.start(Shelf(), .init(data: Self.temporaryDirectory(), port: node.port))
         }
         try await node.stop()
     }

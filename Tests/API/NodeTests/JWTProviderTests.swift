@@ -21,7 +21,7 @@ struct JWTProviderTests {
     }
 
     @Test("The manual's options accept each provider's tokens, alone and combined")
-    func providers() async throws {
+    func acceptsEachProvidersTokens() async throws {
         let output = try await PythonProgram("jwt_providers.py").finish()
         let all = try JSONDecoder().decode([Provider].self, from: Data(output.utf8))
         #expect(all.count == 9)
@@ -29,7 +29,7 @@ struct JWTProviderTests {
         for providers in all.map({ [$0] }) + [all.filter { $0.name != "Google" }] {
             let issuers = try JWTOptions.parse(providers.flatMap(\.options) + permissions).issuers
             var timing = TrustedIssuers.Timing()
-            timing.spacing = .zero
+            timing.intervalMin = .zero
             let verifier = try await TrustedIssuers(issuers, timing: timing, logger: Logger(label: "test")) {
                 url in
                 providers.compactMap { $0.documents[url] }.flatMap(\.utf8)

@@ -66,7 +66,7 @@ struct JWTTests {
         _ issuer: JWTIssuer, download: @escaping KeySetDownload = { _ in [] }
     ) async throws -> TrustedIssuers {
         var timing = TrustedIssuers.Timing()
-        (timing.spacing, timing.recheck) = (.milliseconds(1), .seconds(3_600))
+        (timing.intervalMin, timing.recheckInterval) = (.milliseconds(1), .seconds(3_600))
         return try await TrustedIssuers([issuer], timing: timing, logger: logger, download: download)
     }
 
@@ -87,7 +87,7 @@ struct JWTTests {
     }
 
     /// Repeats the request while the node cannot load the key set, which happens only on a stalled machine.
-    private func ask(
+    private func sendRequest(
         _ node: EmbeddedNode, _ token: String, _ path: String = "ann/actions/who", method: String = "POST"
     ) async throws -> HTTPAnswer {
         while true {
@@ -103,11 +103,11 @@ struct JWTTests {
         try await withNode { node, fixtures in
             #expect(fixtures.accepted.count > 5 && fixtures.rejected.count > 15)
             for (name, token) in fixtures.accepted {
-                let answer = try await ask(node, token)
+                let answer = try await sendRequest(node, token)
                 #expect(answer.text == #"{"output":["jwt:ann","ann","buyer"]}"#, "\(name)")
             }
             for (name, entry) in fixtures.rejected {
-                let answer = try await ask(node, entry[0])
+                let answer = try await sendRequest(node, entry[0])
                 #expect(answer.status == 401 && answer.text.contains(entry[1]), "\(name): \(answer.text)")
             }
         }
@@ -125,7 +125,7 @@ struct JWTTests {
         ]
         try await withNode { node, fixtures in
             for (name, path, status) in cases {
-                let answer = try await ask(node, try fixtures.token(name), path)
+                let answer = try await sendRequest(node, try fixtures.token(name), path)
                 #expect(answer.status == status, "\(name) at \(path): \(answer.text)")
             }
         }
@@ -142,14 +142,14 @@ struct JWTTests {
             #expect(try await client.cart("ann").awaitRun() == "ann")
             #expect(try await client.cart("ann").snapshot().state.senders == ["ann"])
             let address = try #require(ActorAddress(path: "cart/ann"))
-            for try await event in client.connection.events(address, ClientWire.changes) {
+            for try await event in client.connection.events(address, ClientWire.changesEvent) {
                 #expect(event.payload.text.contains(#""senders":["ann"]"#))
                 #expect(!event.payload.text.contains("secret step name"))
                 break
             }
             await client.close()
             for path in ["ann/history", "ann/database"] {
-                #expect(try await ask(node, try fixtures.token("ES256"), path, method: "GET").status == 403)
+                #expect(try await sendRequest(node, try fixtures.token("ES256"), path, method: "GET").status == 403)
             }
         }
     }
@@ -192,10 +192,10 @@ struct JWTTests {
         #expect(try await status("next key") == 401)
         published.withLock { $0 = "<html>Bad gateway</html>" }
         #expect(try await status("next key") == 503)
-        #expect(try await status("RS256") == 200 && verifier.trusts(key: old.key))
+        #expect(try await status("RS256") == 200 && verifier.trusts(key: old.keyID))
         published.withLock { $0 = fixtures.nextKeySet }
         #expect(try await status("next key") == 200)
-        #expect(try await status("RS256") == 401 && !verifier.trusts(key: old.key))
+        #expect(try await status("RS256") == 401 && !verifier.trusts(key: old.keyID))
         published.withLock { $0 = fixtures.replacedKeySet }
         #expect(try await status("replaced key") == 200)
         #expect(!verifier.lacksKey(for: try fixtures.token("next key")), "wrong signatures rarely reload")

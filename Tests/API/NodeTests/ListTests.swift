@@ -38,7 +38,7 @@ private struct Page: Decodable {
         try await node.stop()
     }
 
-    private static func ask(
+    private static func sendRequest(
         _ host: ActorHost, _ key: String, _ operation: ActorRequest.Operation
     ) async throws {
         let address = try ActorAddress(kind: ActorKind("paper"), key: ActorKey([key]))
@@ -58,13 +58,13 @@ private struct Page: Decodable {
             var keys: [String] = []
             for number in 10..<60 {
                 keys.append("\(number)")
-                try await Self.ask(host, "\(number)", .getOrCreate(input: nil))
+                try await Self.sendRequest(host, "\(number)", .getOrCreate(input: nil))
                 #expect(try await Self.page(host).keys == keys)
             }
             #expect(try await Self.page(host, after: "20", limit: 3).keys == ["21", "22", "23"])
             for number in 10..<20 {
                 keys.removeFirst()
-                try await Self.ask(host, "\(number)", .destroy)
+                try await Self.sendRequest(host, "\(number)", .destroy)
                 #expect(try await Self.page(host).keys == keys)
             }
         }
@@ -74,7 +74,7 @@ private struct Page: Decodable {
     func paginatesLargeStates() async throws {
         try await Self.withHost { host in
             for number in 10..<22 {
-                try await Self.ask(host, "\(number)", .action("fill", input: Payload("1000000")))
+                try await Self.sendRequest(host, "\(number)", .action("fill", input: Payload("1000000")))
             }
             var keys: [String] = []
             var pages = 0

@@ -85,7 +85,7 @@ struct MCPServerTests {
     }
 
     @Test("The official Python client uses the tools in both protocol revisions")
-    func officialClient() async throws {
+    func officialClientUsesTools() async throws {
         try await withNode { port in
             let token = try await token(#"{"may":"call"}"#, port)
             let output = try await PythonProgram("mcp_tool_client.py", "http://127.0.0.1:\(port)/mcp", token)
@@ -95,7 +95,7 @@ struct MCPServerTests {
     }
 
     @Test("A token limits the list and the calls")
-    func limitedToken() async throws {
+    func tokenLimitsTools() async throws {
         try await withNode { port in
             let token = try await token(#"{"may":"call","kinds":"tally","keys":"a"}"#, port)
             let list = try await post(request("tools/list"), port, token: token)
@@ -143,7 +143,7 @@ struct MCPServerTests {
     }
 
     @Test("MCP is off by default, and an unknown name stops the node")
-    func configuration() async throws {
+    func mcpIsOffByDefault() async throws {
         try await withNode(kinds: []) { port in
             let response = try await post(request("ping"), port)
             #expect(response.hasPrefix("404 ") && response.contains("--mcp"))

@@ -130,7 +130,7 @@ struct NodeTests {
     }
 
     @Test("W33 A40: the typed client receives message replies and events")
-    func messagesAndEvents() async throws {
+    func clientReceivesRepliesAndEvents() async throws {
         let node = try await TestNode()
         let client = try node.client()
         #expect(try await client.counter("a").request(5, to: \.changes) == 5)
@@ -149,7 +149,7 @@ struct NodeTests {
     }
 
     @Test("W6: a client receives a run's result after a node restart")
-    func runOutput() async throws {
+    func runOutputSurvivesRestart() async throws {
         let node = try await TestNode(idle: .zero)
         let client = try node.client()
         try await client.quote("q").create(.init(items: ["lamp", "chair"]))
@@ -193,7 +193,7 @@ struct NodeTests {
     }
 
     @Test("A13 A63: each call applies once, and a destroyed actor is recreated with new state")
-    func clientOverRestart() async throws {
+    func callsApplyOnceAcrossRestart() async throws {
         let node = try await TestNode()
         let client = try node.client()
         for _ in 0..<20 { try await client.counter("a").increment(1) }
@@ -206,7 +206,7 @@ struct NodeTests {
     }
 
     @Test("A13 A2: a retried destroy is deduplicated across restarts, even if the key is reused")
-    func destroyOverRestart() async throws {
+    func retriedDestroyIsDeduplicated() async throws {
         let node = try await TestNode()
         let increment = ActorRequest.Operation.action("increment", input: Payload("7"))
         #expect(try await node.perform(increment, as: "one") == .output(Payload("7")))

@@ -14,7 +14,7 @@ private struct EmptyRegistry: Registry {}
 @Suite("Member certificates", .timeLimit(.minutes(3)))
 struct RenewalTests {
     private let now = Timestamp(Date())
-    private let longAgo = Timestamp(Date() - 9 * 365 * 86_400)
+    private let nineYearsAgo = Timestamp(Date() - 9 * 365 * 86_400)
 
     private func start(_ directory: String) async throws -> MemberNode {
         try await MemberNode.start(
@@ -27,7 +27,7 @@ struct RenewalTests {
     }
 
     @Test("A70: running members renew their certificates, and old and new ones trust each other")
-    func renewal() async throws {
+    func membersRenewCertificates() async throws {
         struct Made: Decodable { var token: String }
         let place = NSTemporaryDirectory() + "apus-renewal-\(UUID())"
         try FileManager.default.createDirectory(atPath: place, withIntermediateDirectories: true)
@@ -41,10 +41,10 @@ struct RenewalTests {
         for (number, node) in [(1, first), (2, second)] {
             let id = NodeID(rawValue: UInt64(number))
             try node.administrator.directory.replace(
-                authority.credentials(for: id, at: longAgo, validFor: ClusterAuthority.validity))
+                authority.credentials(for: id, at: nineYearsAgo, validFor: ClusterAuthority.validity))
         }
         for number in 1...2 {
-            while try NodeCredentials(directory: "\(place)/\(number)/cluster").warning(at: now) != nil {
+            while try NodeCredentials(directory: "\(place)/\(number)/cluster").expiryWarning(at: now) != nil {
                 try await Task.sleep(for: .milliseconds(50))
             }
             #expect(
@@ -58,7 +58,7 @@ struct RenewalTests {
                 of: old.identity.node, CertificateRequest(for: key), at: later))
         let new = try old.renewed(
             key: key, certificate: issued.certificate, authority: issued.authority, at: later)
-        #expect(old.warning(at: later) != nil && new.warning(at: later + .days(6 * 365)) == nil)
+        #expect(old.expiryWarning(at: later) != nil && new.expiryWarning(at: later + .days(6 * 365)) == nil)
         try new.certificate.check(issuedBy: authority.certificate, at: now)
         try old.certificate.check(issuedBy: issued.authority, at: later)
         await second.stop()
@@ -68,8 +68,8 @@ struct RenewalTests {
     @Test("A70: a member rejects a certificate from another authority or for another node")
     func rejectsForeignCertificates() throws {
         let (cluster, me, key) = (ClusterID(high: 1, low: 2), NodeID(rawValue: 2), try PrivateKey())
-        let own = try ClusterAuthority(cluster: cluster, at: longAgo)
-        let old = try own.credentials(for: me, at: longAgo)
+        let own = try ClusterAuthority(cluster: cluster, at: nineYearsAgo)
+        let old = try own.credentials(for: me, at: nineYearsAgo)
         for (issuer, node) in [
             (try ClusterAuthority(cluster: cluster, at: now), me), (own, NodeID(rawValue: 3)),
         ] {

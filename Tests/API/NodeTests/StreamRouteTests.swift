@@ -25,7 +25,7 @@ private struct Salon: Registry { let poet = Poet() }
 
 @Suite("Durable streams as server-sent events", .timeLimit(.minutes(2)))
 struct StreamRouteTests {
-    private static let poem = "/v2/actors/poet/p/streams/poem%2F%C3%BC%201"
+    private static let poemPath = "/v2/actors/poet/p/streams/poem%2F%C3%BC%201"
 
     private func start(_ directory: String) async throws -> Node {
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
@@ -49,9 +49,9 @@ struct StreamRouteTests {
         let directory = NSTemporaryDirectory() + "apus-\(UUID())"
         defer { try? FileManager.default.removeItem(atPath: directory) }
         var node = try await start(directory)
-        #expect(try await get(Self.poem, at: node).status == 404)
+        #expect(try await get(Self.poemPath, at: node).status == 404)
         _ = try await HTTPCaller(host: "127.0.0.1", port: node.port).send(.PUT, "/v2/actors/poet/p")
-        let all = try await get(Self.poem, at: node).lines
+        let all = try await get(Self.poemPath, at: node).lines
         let offsets = all.filter { $0.hasPrefix("id: ") }.map { String($0.dropFirst(4)) }
         try #require(offsets.count == 5)
         #expect(
@@ -62,13 +62,13 @@ struct StreamRouteTests {
         try await node.stop()
 
         node = try await start(directory)
-        #expect(try await get(Self.poem, at: node, lastEventID: offsets[1]).lines == Array(all[4...]))
-        #expect(try await get(Self.poem + "?from=\(offsets[1])", at: node).lines == Array(all[4...]))
-        #expect(try await get(Self.poem + "?from=latest", at: node).lines == Array(all[8...]))
+        #expect(try await get(Self.poemPath, at: node, lastEventID: offsets[1]).lines == Array(all[4...]))
+        #expect(try await get(Self.poemPath + "?from=\(offsets[1])", at: node).lines == Array(all[4...]))
+        #expect(try await get(Self.poemPath + "?from=latest", at: node).lines == Array(all[8...]))
         // This status stops an EventSource from reconnecting.
-        #expect(try await get(Self.poem + "?from=oldest", at: node, lastEventID: offsets[4]).status == 204)
+        #expect(try await get(Self.poemPath + "?from=oldest", at: node, lastEventID: offsets[4]).status == 204)
         let statuses = [
-            Self.poem + "?from=2-00000000": 410, Self.poem + "?from=2": 400, Self.poem + "?wait=maybe": 400,
+            Self.poemPath + "?from=2-00000000": 410, Self.poemPath + "?from=2": 400, Self.poemPath + "?wait=maybe": 400,
             "/v2/actors/poet/p/streams/other?wait=false": 404, "/v2/actors/poet/p/streams/drafts": 403,
         ]
         for (path, status) in statuses { #expect(try await get(path, at: node).status == status, "\(path)") }

@@ -91,7 +91,7 @@ struct WebhookTests {
             return try await send("POST", "/webhooks/" + path, body, headers: headers)
         }
 
-        func asOperator(_ path: String, _ body: String? = nil) async throws -> HTTPAnswer {
+        func sendAsOperator(_ path: String, _ body: String? = nil) async throws -> HTTPAnswer {
             try await send(
                 body == nil ? "GET" : "POST", path, body ?? "",
                 headers: ["Authorization": "Bearer \(Self.operatorToken)"])
@@ -124,7 +124,7 @@ struct WebhookTests {
             #expect(try await provider.post(event, secret: "guess").status == 400)
             #expect(try await provider.post(#"{"id": "evt_0"}"#).text == #"{"ignored":true}"#)
             #expect(try await provider.post(#"{"id": 1}"#).status == 400)
-            #expect(try await provider.asOperator("/actors/account/a").status == 404)
+            #expect(try await provider.sendAsOperator("/actors/account/a").status == 404)
             let statuses = try await withThrowingTaskGroup { group in
                 for _ in 0..<8 { group.addTask { try await provider.post(event).status } }
                 return try await group.reduce(into: Set<Int>()) { $0.insert($1) }
@@ -132,7 +132,7 @@ struct WebhookTests {
             #expect(statuses == [200])
             let longID = String(repeating: "x", count: 1_000)
             #expect(try await provider.post(#"{"id": "\#(longID)", "account": "a"}"#).status == 200)
-            #expect(try await provider.asOperator("/actors/account/a").text.contains(#""payments":2"#))
+            #expect(try await provider.sendAsOperator("/actors/account/a").text.contains(#""payments":2"#))
         }
     }
 
@@ -140,7 +140,7 @@ struct WebhookTests {
     func aClientCannotForgeAnEventByWritingToTheQueue() async throws {
         struct Created: Decodable { var token: String }
         try await withNode { (provider) async throws in
-            let token = try await provider.asOperator("/access", #"{"may":"call"}"#).json(Created.self).token
+            let token = try await provider.sendAsOperator("/access", #"{"may":"call"}"#).json(Created.self).token
             for (queue, status) in [("payments", 403), ("notes", 200)] {
                 let answer = try await provider.send(
                     "POST", "/actors/account/a/queues/\(queue)", #"{"body":"x"}"#,
@@ -148,7 +148,7 @@ struct WebhookTests {
                 #expect(answer.status == status)
             }
             #expect(
-                try await provider.asOperator("/actors/account/a/queues/payments", #"{"body":"x"}"#).status
+                try await provider.sendAsOperator("/actors/account/a/queues/payments", #"{"body":"x"}"#).status
                     == 200)
         }
     }
@@ -206,7 +206,7 @@ struct WebhookTests {
     }
 
     @Test("Events in any form outlast a full queue and an ended run")
-    func retainedEvents() async throws {
+    func eventsOutlastFullQueue() async throws {
         let events = [
             (#"{"id":"1","at":1798357200}"#, "2026-12-27T07:40:00Z"),
             ("payload=%7B%22id%22%3A%22a+b%22%7D", #""a b""#), ("id=field&other=1", #""field""#),
@@ -216,18 +216,18 @@ struct WebhookTests {
         try await withNode { (provider) async throws in
             for (body, _) in events {
                 try #require(try await provider.post("build/github", github, body).status == 200)
-                _ = try await provider.asOperator("/actors/build/a/await", "")
+                _ = try await provider.sendAsOperator("/actors/build/a/await", "")
             }
             for (_, expected) in events {
-                let result = try await provider.asOperator("/v2/actors/build/a/await", "").text
+                let result = try await provider.sendAsOperator("/v2/actors/build/a/await", "").text
                 #expect(result.contains(expected))
-                try #require(try await provider.asOperator("/v2/actors/build/a/restart", "").status == 200)
+                try #require(try await provider.sendAsOperator("/v2/actors/build/a/restart", "").status == 200)
             }
         }
     }
 
     @Test("An event ID is remembered for 31 days, even after its actor is destroyed")
-    func eventIDs() async throws {
+    func eventIDOutlivesItsActor() async throws {
         let node = try await TestNode(Bank())
         for (days, isNew) in [(0, true), (30, false), (3, true)] {
             try await node.advance(by: .seconds(days * 86_400))

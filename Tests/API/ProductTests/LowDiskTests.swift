@@ -7,11 +7,11 @@ struct LowDiskTests {
     @Test("A replica that is low on disk makes every owner reject new data")
     func aReplicaThatIsLowOnDiskMakesEveryOwnerRejectNewData() async throws {
         let deployment = try Deployment(nodes: 3, idleTimeout: .seconds(1))
-        do { try await exercise(deployment) } catch { Issue.record(error) }
+        do { try await runScenario(deployment) } catch { Issue.record(error) }
         await deployment.remove()
     }
 
-    private func exercise(_ deployment: Deployment) async throws {
+    private func runScenario(_ deployment: Deployment) async throws {
         /// Repeats a request until it has the status, because the members exchange their status periodically.
         func expect(_ status: Int, _ method: HTTPMethod, _ path: String) async throws {
             let caller = HTTPCaller(

@@ -31,7 +31,7 @@ struct ProductTests {
     }
 
     @Test("Random combinations of features keep all invariants", arguments: [1, 3])
-    func randomScripts(nodes: Int) async throws {
+    func randomScriptsKeepInvariants(nodes: Int) async throws {
         if let only = Self.setting("NODES"), only != "\(nodes)" { return }
         let features = Self.setting("FEATURES")?.split(separator: ",").map(String.init)
         let chosenFeatures = Self.setting("FEATURES").map { " FEATURES=\($0)" } ?? ""

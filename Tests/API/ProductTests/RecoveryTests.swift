@@ -33,7 +33,7 @@ struct RecoveryTests {
         }
     }
 
-    private func count(_ file: String) -> Int {
+    private func fileCount(_ file: String) -> Int {
         deployment.directories.flatMap { FileManager.default.subpaths(atPath: $0) ?? [] }.count {
             $0.hasSuffix(file)
         }
@@ -46,7 +46,7 @@ struct RecoveryTests {
         }
         try await wait("all nodes vote and have the key") {
             try await send(.GET, "/cluster").text.contains(#""voters":[1,2,3]"#)
-                && count("authority.key") == 3
+                && fileCount("authority.key") == 3
         }
     }
 
@@ -62,13 +62,13 @@ struct RecoveryTests {
     }
 
     @Test("Surplus replicas are deleted and can be rebuilt, and the first node can be replaced")
-    func replicationFactor() async throws {
+    func surplusReplicasAreDeleted() async throws {
         do {
             try await populate()
-            try await wait("all replicas are applied") { count("state.db") == 12 }
+            try await wait("all replicas are applied") { fileCount("state.db") == 12 }
             #expect(try await send(.POST, "/cluster/settings", #"{"replicationFactor":4}"#).status == 409)
             #expect(try await send(.POST, "/cluster/settings", #"{"replicationFactor":1}"#).status == 200)
-            try await wait("surplus replicas are deleted") { count("state.db") == 4 }
+            try await wait("surplus replicas are deleted") { fileCount("state.db") == 4 }
             await deployment.crash(deployment.nodes)
             let first = deployment.directories[0]
             #expect(
@@ -91,7 +91,7 @@ struct RecoveryTests {
     }
 
     @Test("The only survivor reports an unknown state, and its directory becomes a new cluster")
-    func lostMajority() async throws {
+    func survivorBecomesNewCluster() async throws {
         do {
             try await populate()
             #expect(try await send(.GET, "/metrics").text.contains("\napus_cluster_majority_reachable 1"))

@@ -24,7 +24,7 @@ private struct Mistake {
 
 @Suite("Compiler messages for common mistakes")
 struct CompilerMessageTests {
-    private static let shared: String = """
+    private static let sharedSource: String = """
         struct Plain { var count = 0 }
         struct Good: DurableActor {
             struct Queues: Declarations { let go = Queue<Bool>() }
@@ -33,7 +33,7 @@ struct CompilerMessageTests {
         struct App: Registry { let good = Good() }
         """
 
-    private static let declarations: [Mistake] = [
+    private static let declarationMistakes: [Mistake] = [
         Mistake(
             members: "struct State: DurableState { var plain = Plain() }",
             message: "to protocol 'Decodable'"),
@@ -49,7 +49,7 @@ struct CompilerMessageTests {
         .inAction("Action<Void, Void> { _ in }", "type 'Void' does not conform"),
     ]
 
-    private static let expressions: [Mistake] = [
+    private static let expressionMistakes: [Mistake] = [
         .inRun(#"let plain = try await workflow.step("a") { Plain() }; print(plain)"#, "VoidOrNotCodable"),
         .inRun(#"print(try await workflow.step("a") { Plain() }.count)"#, "Codable", isClear: true),
         .inRun(#"let _: Plain = try await workflow.step("a") { Plain() }"#, "must be Codable", isClear: true),
@@ -89,7 +89,7 @@ struct CompilerMessageTests {
     ]
 
     /// The compiler finds these mistakes only in code without type errors.
-    private static let ownership: [Mistake] = [
+    private static let ownershipMistakes: [Mistake] = [
         .inRun(#"Task { try await workflow.step("a") {} }"#, "escaping closure captures 'inout' parameter"),
         .inRun(
             #"async let one = workflow.step("a") { 1 }; print(try await one)"#,
@@ -104,18 +104,18 @@ struct CompilerMessageTests {
 
     @Test(
         "The first message names the mistake, or the troubleshooting page lists it", arguments: [false, true])
-    func firstMessages(afterTypeChecking: Bool) throws {
-        let mistakes: [Mistake] = afterTypeChecking ? Self.ownership : Self.declarations + Self.expressions
+    func firstDiagnosticMatches(afterTypeChecking: Bool) throws {
+        let mistakes: [Mistake] = afterTypeChecking ? Self.ownershipMistakes : Self.declarationMistakes + Self.expressionMistakes
         let folder = try Folder()
         defer { folder.remove() }
         // Each mistake has one line, so the line number identifies its messages.
         let kinds: [String] = mistakes.enumerated().map {
             "struct Kind\($0): DurableActor { \($1.members.replacing("\n", with: "; ")) }\n"
         }
-        try folder.write("import Apus\n" + kinds.joined() + Self.shared, to: "Mistakes.swift")
+        try folder.write("import Apus\n" + kinds.joined() + Self.sharedSource, to: "Mistakes.swift")
         let command: String =
             "swiftc -emit-sil -o /dev/null -swift-version 6 -diagnostic-style llvm Mistakes.swift"
-        let output = try folder.run(command.components(separatedBy: " ") + Products.compilerFlags()).output
+        let output = try folder.run(command.components(separatedBy: " ") + BuildProducts.compilerFlags()).output
         let page = try String(
             contentsOf: Folder.repository.appending(path: "docs/operating/troubleshooting.md"),
             encoding: .utf8)

@@ -8,7 +8,7 @@ struct ReadmeTests {
 
     private func compilerFlags() throws -> [String] {
         ["-swift-version", "6", "-parse-as-library", "-warnings-as-errors", "-whole-module-optimization"]
-            + (try Products.compilerFlags())
+            + (try BuildProducts.compilerFlags())
     }
 
     @Test("Every example compiles")

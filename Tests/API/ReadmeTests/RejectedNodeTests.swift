@@ -7,7 +7,7 @@ import Testing
 struct RejectedNodeTests {
     @Test("A10: a query cannot change anything")
     func queryCannotMutate() throws {
-        try expectRefusals(
+        try expectCompileErrors(
             #"""
             import Apus
 
@@ -44,7 +44,7 @@ struct RejectedNodeTests {
 
     @Test("W19: a step can change the state only in its commit turn")
     func stepMutatesOnlyInCommit() throws {
-        try expectRefusals(
+        try expectCompileErrors(
             """
             import Apus
 
@@ -81,7 +81,7 @@ struct RejectedNodeTests {
     @Test("W8: a workflow or a turn cannot escape its scope")
     func workflowAndTurnCannotEscape() throws {
         // Escape and ownership errors are diagnosed only after type checking.
-        try expectRefusals(
+        try expectCompileErrors(
             """
             import Apus
 
@@ -130,7 +130,7 @@ struct RejectedNodeTests {
 
     @Test("Common beginner mistakes produce helpful compiler errors")
     func commonMistakesHaveHelpfulErrors() throws {
-        try expectRefusals(
+        try expectCompileErrors(
             #"""
             import Apus
             import ApusClient
@@ -192,13 +192,13 @@ struct RejectedNodeTests {
             """#, by: ["-typecheck"])
     }
 
-    private func expectRefusals(_ program: String, by mode: [String]) throws {
+    private func expectCompileErrors(_ program: String, by mode: [String]) throws {
         let folder = try Folder()
         defer { folder.remove() }
         try folder.write(program, to: "Program.swift")
         let (_, output) = try folder.run(
             ["swiftc"] + mode + ["-swift-version", "6", "-parse-as-library", "-no-color-diagnostics"]
-                + Products.compilerFlags() + ["Program.swift"])
+                + BuildProducts.compilerFlags() + ["Program.swift"])
         var refused: [Int: String] = [:]
         for match in output.matches(of: /Program.swift:(\d+):\d+: error: (.*)/) {
             if let line = Int(match.1) { refused[line, default: ""] += match.2 + "; " }

@@ -1,7 +1,7 @@
 import Foundation
 
 /// Locates the build products of this test run.
-enum Products {
+enum BuildProducts {
     /// The compiler flags for importing the package's modules without rebuilding them.
     static func compilerFlags() throws -> [String] {
         let products = URL(fileURLWithPath: CommandLine.arguments[0]).resolvingSymlinksInPath()

@@ -9,7 +9,7 @@ extension ActorHost {
     func settle() async {
         var rounds = 0
         await eventually {
-            await ready()
+            await waitUntilReady()
             rounds =
                 shards.allSatisfy { $0.executor.detachedThreads.withLock { $0.isEmpty } } ? rounds + 1 : 0
             return rounds == 20

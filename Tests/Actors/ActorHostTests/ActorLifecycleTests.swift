@@ -71,15 +71,15 @@ private struct Hooks: Registry {
 
 @Suite("Actor identity and lifecycle")
 struct ActorLifecycleTests {
-    static let idle: LabActor.Script = { workflow, _ in _ = try await workflow.next("wait", from: \.jobs) }
+    static let idleScript: LabActor.Script = { workflow, _ in _ = try await workflow.next("wait", from: \.jobs) }
 
     @Test("A1: keys with one to eight arbitrary parts round-trip and do not collide")
-    func keys() async throws {
+    func keysRoundTrip() async throws {
         let keys = [
             ["a"], ["a", ""], ["", "a"], ["a/b"], ["a", "b"], ["a%2Fb"], ["🛒", "ü"], [""], ["", ""],
             ["1", "2", "3", "4", "5", "6", "7", "8"], [String(repeating: "x", count: 128)],
         ]
-        try await live(Self.idle) { node in
+        try await runLive(Self.idleScript) { node in
             for (number, parts) in keys.enumerated() {
                 let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(parts))
                 _ = try await node.host.perform(
@@ -101,12 +101,12 @@ struct ActorLifecycleTests {
     }
 
     @Test("A2: a key can be created only once, and is free again after destruction")
-    func creation() async throws {
+    func keyIsCreatedOnlyOnce() async throws {
         try await inAllModes(
             expecting: [
                 "actor.not_found", "actor.not_found", nil, "actor.duplicate_key", nil, "5",
                 "actor.kind_not_found",
-            ], Self.idle
+            ], Self.idleScript
         ) { node in
             var seen: [String?] = []
             seen.append(try await node.refusal("lab", "a", .describe))
@@ -120,11 +120,11 @@ struct ActorLifecycleTests {
         }
         try await withoutCrashes(
             expecting: [nil, "actor.not_found", "actor.not_found", nil, "waiting", "0", "actor.not_found"],
-            Self.idle
+            Self.idleScript
         ) { node in
             try await node.create("lab", "a", input: #"{"start":5}"#)
             try await node.send("lab", "a", "jobs", #""x""#)
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             var seen = [try await node.refusal("lab", "a", .destroy)]
             seen.append(try await node.refusal("lab", "a", .describe))
             seen.append(try await node.refusal("lab", "a", .destroy))
@@ -139,7 +139,7 @@ struct ActorLifecycleTests {
 
     @Test("A13 A2: a creation retried after a lost reply does not fail as a duplicate")
     func retriedCreationSucceeds() async throws {
-        try await inAllModes(expecting: [nil, nil, nil, "actor.duplicate_key"], Self.idle) { node in
+        try await inAllModes(expecting: [nil, nil, nil, "actor.duplicate_key"], Self.idleScript) { node in
             let create = ActorRequest.Operation.create(input: nil)
             var seen: [String?] = []
             for _ in 0..<3 {
@@ -170,13 +170,13 @@ struct ActorLifecycleTests {
             try await node.create()
             try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
             node.effects.note("release")
-            for _ in 0..<10 { await node.host.ready() }
+            for _ in 0..<10 { await node.host.waitUntilReady() }
             return [gone ?? "found", try await node.call("lab", "a", "count")]
         }
     }
 
     @Test("A4: lifecycle hooks run in order")
-    func hooks() async throws {
+    func hooksRunInOrder() async throws {
         let seen = try await WorkflowHarness { _ in Hooks() }.run { node in
             try await node.create("hooked", "a", input: #"{"mode":"well"}"#)
             _ = try await node.settle("hooked", "a")
@@ -201,7 +201,7 @@ struct ActorLifecycleTests {
                 "user.unlucky", "actor.not_found", "internal.internal_error", "actor.not_found",
                 "actor.validation_error",
                 "0",
-            ] as [String?], Self.idle
+            ] as [String?], Self.idleScript
         ) { node in
             var seen: [String?] = []
             for start in [13, 14] {
@@ -226,7 +226,7 @@ struct ActorLifecycleTests {
     }
 
     @Test("A4 A2: an actor can destroy itself in onSleep, which frees its key")
-    func destroyedInOnSleep() async throws {
+    func onSleepCanDestroyActor() async throws {
         let (seen, _, _) = try await WorkflowHarness { _ in Hooks() }.run(.hibernatedAtEveryWait) { node in
             try await node.create("hooked", "a", input: #"{"mode":"goes"}"#)
             try await node.until("gone") {
@@ -240,7 +240,7 @@ struct ActorLifecycleTests {
     }
 
     @Test("A4 A2: onDestroy runs last in the turn, can broadcast, and can prevent destruction")
-    func onDestroy() async throws {
+    func onDestroyRunsLastInTurn() async throws {
         let (seen, _) = try await WorkflowHarness { _ in DestroyHookRegistry() }.run { node in
             var seen: [String?] = []
             try await node.create("mortal", "a")
@@ -267,7 +267,7 @@ struct ActorLifecycleTests {
                     receivedEvents.withLock { $0.append(event.payload.text) }
                 }
                 _ = try await node.perform("mortal", "a", end)
-                for _ in 0..<5 { await node.host.ready() }
+                for _ in 0..<5 { await node.host.waitUntilReady() }
                 node.host.unsubscribe(subscription)
             }
             return receivedEvents.withLock { $0 }
@@ -276,10 +276,10 @@ struct ActorLifecycleTests {
     }
 
     @Test("W80: a listing shows the run status of both awake and hibernated actors")
-    func list() async throws {
-        let (seen, _, _) = try await WorkflowHarness { Lab($0, Self.idle) }.run(.live) { node in
+    func listShowsRunStatus() async throws {
+        let (seen, _, _) = try await WorkflowHarness { Lab($0, Self.idleScript) }.run(.live) { node in
             try await node.create("a")
-            _ = try await node.end("a")
+            _ = try await node.settledStatus("a")
             var seen: [String] = []
             for _ in 0..<2 {
                 let list = try await node.host.list(kind: nil, after: nil, limit: 10).text
@@ -294,12 +294,12 @@ struct ActorLifecycleTests {
     }
 
     @Test("A5 A6: an actor hibernates only after its idle timeout, and subscriptions survive")
-    func idle() async throws {
+    func hibernatesAfterIdleTimeout() async throws {
         let store = MemoryStore()
         let clock = ManualClock()
         let host = ActorHost(
             kinds: try RegistryReader.kinds(
-                of: Lab(EffectLog(), options: ActorOptions(idle: .seconds(30)), Self.idle)),
+                of: Lab(EffectLog(), options: ActorOptions(idle: .seconds(30)), Self.idleScript)),
             store: store, clock: clock, settings: HostSettings(shards: 1), logger: quietLogger()
         ) { _ in }
         clock.onAdvance { host.clockDidAdvance() }
@@ -311,10 +311,10 @@ struct ActorLifecycleTests {
         func add() async throws {
             _ = try await host.perform(
                 ActorRequest(target: address, operation: .action("add", input: Payload("1"))))
-            for _ in 0..<5 { await host.ready() }
+            for _ in 0..<5 { await host.waitUntilReady() }
         }
         func isAwake() async -> Bool {
-            for _ in 0..<5 { await host.ready() }
+            for _ in 0..<5 { await host.waitUntilReady() }
             return await host.status().text.contains(#""actorsAwake":1"#)
         }
         try await add()

@@ -6,7 +6,7 @@ import WorkflowTrials
 @Suite("Fields added to stored types")
 struct AddedFieldTests {
     @Test("A20: missing state fields get their defaults, also when nested, but dictionary entries do not")
-    func state() async throws {
+    func missingStateFieldsGetDefaults() async throws {
         let seen = try await WorkflowHarness { _ in Earlier.Program { _ in } }.run { node in
             _ = try await node.call("order", "a", "add", "4")
             try node.deploy(Later.Program { _ in })
@@ -59,7 +59,7 @@ struct AddedFieldTests {
     }
 
     struct Inner: Codable, Equatable { var id: Int }
-    struct Everything: Defaulted, Equatable {
+    struct AllFieldTypes: Defaulted, Equatable {
         var number = 1
         var text = "a"
         var date = Date(timeIntervalSinceReferenceDate: 5)
@@ -82,7 +82,7 @@ struct AddedFieldTests {
 
     @Test("A20: stored fields of every type decode normally, and only missing fields get defaults")
     func onlyMissingFieldsGetDefaults() throws {
-        var value = Everything()
+        var value = AllFieldTypes()
         value.number = 2
         value.perhaps = 3
         value.choice = .none
@@ -95,7 +95,7 @@ struct AddedFieldTests {
             var lacking = json
             lacking[name] = nil
             let bytes = Array(try JSONSerialization.data(withJSONObject: lacking))
-            let read = try PayloadCoding.decode(Everything.self, from: bytes)
+            let read = try PayloadCoding.decode(AllFieldTypes.self, from: bytes)
             #expect(String(describing: read) != "" && read.added == "added")
             let same = Array(try JSONSerialization.data(withJSONObject: lacking))
             #expect(same.count < whole.count)
@@ -105,13 +105,13 @@ struct AddedFieldTests {
         }
         json["added"] = nil
         let bytes = Array(try JSONSerialization.data(withJSONObject: json))
-        #expect(try PayloadCoding.decode(Everything.self, from: bytes) == value)
-        #expect(try PayloadCoding.decode(Everything.self, from: Array("{}".utf8)) == expectedForEmptyObject)
+        #expect(try PayloadCoding.decode(AllFieldTypes.self, from: bytes) == value)
+        #expect(try PayloadCoding.decode(AllFieldTypes.self, from: Array("{}".utf8)) == expectedForEmptyObject)
     }
 
     /// A missing optional decodes as nil regardless of its default, because nil is stored by omission.
-    private var expectedForEmptyObject: Everything {
-        var value = Everything()
+    private var expectedForEmptyObject: AllFieldTypes {
+        var value = AllFieldTypes()
         value.link = nil
         return value
     }

@@ -8,18 +8,18 @@ import WorkflowTrials
 
 /// Gates that actions wait at until the test opens them.
 private final class Gates: Sendable {
-    private let open = Mutex<Set<String>>([])
+    private let openGates = Mutex<Set<String>>([])
     private let reachedGates = Mutex<[String]>([])
-    func allow(_ name: String) { open.withLock { _ = $0.insert(name) } }
+    func allow(_ name: String) { openGates.withLock { _ = $0.insert(name) } }
     func wait(at name: String) async throws {
         reachedGates.withLock { $0.append(name) }
-        while !open.withLock({ $0.contains(name) }) {
+        while !openGates.withLock({ $0.contains(name) }) {
             try Task.checkCancellation()
             await Task.yield()
         }
     }
     /// The gates that actions have reached, in order.
-    var seen: [String] { reachedGates.withLock { $0 } }
+    var reachedNames: [String] { reachedGates.withLock { $0 } }
 }
 
 private struct Fetcher: DurableActor {
@@ -75,7 +75,7 @@ private struct Fetchers: Registry {
 @Suite("Asynchronous actions")
 struct AsyncActionTests {
     @Test("A11 A13: an action retried after a crash keeps its idempotency key and does not repeat turns")
-    func repeatedTurns() async throws {
+    func retryDoesNotRepeatTurns() async throws {
         let (outputs, effects) = try await WorkflowHarness { Fetchers($0) }.run { node in
             var outputs: [String] = []
             for name in ["x", "y"] {
@@ -108,11 +108,11 @@ struct AsyncActionTests {
                 .action("wait", input: Payload(#""\#(name)""#))
             }
             async let one = node.perform("fetcher", "a", wait("1"), as: .key("one"))
-            try await node.until("one") { gates.seen == ["1"] }
+            try await node.until("one") { gates.reachedNames == ["1"] }
             async let two = node.perform("fetcher", "a", wait("2"))
-            try await node.until("two") { gates.seen == ["1", "2"] }
+            try await node.until("two") { gates.reachedNames == ["1", "2"] }
             async let again = node.perform("fetcher", "a", wait("1"), as: .key("one"))
-            for _ in 0..<10 { await node.host.ready() }
+            for _ in 0..<10 { await node.host.waitUntilReady() }
             let isAwake = try await node.describe("fetcher", "a").isAwake
             gates.allow("2")
             let second = try await two
@@ -120,7 +120,7 @@ struct AsyncActionTests {
             let replies = [second, try await one, try await again]
             try await node.until("asleep") { try await !node.describe("fetcher", "a").isAwake }
             let log = try await node.call("fetcher", "a", "log")
-            return replies.map { "\($0)" } + ["\(isAwake)", log, "\(gates.seen)"]
+            return replies.map { "\($0)" } + ["\(isAwake)", log, "\(gates.reachedNames)"]
         }
         let outputs = ["3", "4", "4"].map { "\(ActorReply.output(Payload($0)))" }
         #expect(seen == outputs + ["true", #"["begin 1","begin 2","end 2","end 1"]"#, #"["1", "2"]"#])
@@ -133,7 +133,7 @@ struct AsyncActionTests {
             async let refusal = node.refusal("fetcher", "a", wait, as: .key("slow"))
             try await node.until("begun") { try await node.call("fetcher", "a", "log") == #"["begin x"]"# }
             node.clock.advance(by: .seconds(89))
-            for _ in 0..<10 { await node.host.ready() }
+            for _ in 0..<10 { await node.host.waitUntilReady() }
             #expect(node.effects.names.isEmpty)
             node.clock.advance(by: .seconds(2))
             let rejectionCode = try await refusal
@@ -184,7 +184,7 @@ struct AsyncActionTests {
         let (seen, _, _) = try await WorkflowHarness { Fetchers($0, gates: gates) }.run(.live) { node in
             let wait = ActorRequest.Operation.action("wait", input: Payload(#""x""#))
             async let refusal = node.refusal("fetcher", "a", wait, as: .key("slow"))
-            try await node.until("begun") { gates.seen == ["x"] }
+            try await node.until("begun") { gates.reachedNames == ["x"] }
             try await node.restart()
             let rejectionCode = try await refusal
             gates.allow("x")

@@ -80,19 +80,19 @@ struct Teller: DurableActor {
 struct BankTests {
     static let accounts = ["a", "b", "c", "d", "e", "f"]
 
-    static func order(_ random: inout SplitMix64) -> (from: String, to: String, amount: Int) {
+    static func randomOrder(_ random: inout SplitMix64) -> (from: String, to: String, amount: Int) {
         let from = accounts[Int(random.next() % UInt64(accounts.count))]
         let to = accounts[Int(random.next() % UInt64(accounts.count))]
         return (from, to, Int(random.next() % 60))
     }
 
-    @Test("I20, W60: the total survives a crash at any record") func oneNode() async throws {
+    @Test("I20, W60: the total survives a crash at any record") func totalSurvivesCrashes() async throws {
         // Use few orders, because the scenario is repeated with a crash after each record.
         try await WorkflowHarness<Banking> { _ in Banking() }.run { node in
             for key in Self.accounts { _ = try await node.call("account", key, "open", "100") }
             var random = SplitMix64(seed: 5)
             for number in 0..<4 {
-                let order = Self.order(&random)
+                let order = Self.randomOrder(&random)
                 _ = try await node.call(
                     "account", order.from, "transfer", #"{"to":"\#(order.to)","amount":\#(order.amount)}"#)
                 try await node.send(
@@ -118,7 +118,7 @@ struct BankTests {
     @Test(
         "I20, I12, I13, W60: the total survives failovers and lost, duplicated or reordered messages",
         arguments: 0..<12 as Range<UInt64>)
-    func twoNodes(seed: UInt64) async throws {
+    func totalIsPreservedAcrossNodes(seed: UInt64) async throws {
         var random = SplitMix64(seed: seed &* 77 &+ 1)
         let idle: Duration = seed % 2 == 0 ? .zero : .seconds(1_000_000_000)
         let nodes = try TwoNodes(Banking(), idle: idle, seed: seed)
@@ -126,12 +126,12 @@ struct BankTests {
         let orders = 30
         var refused = 0
         for number in 0..<orders {
-            let order = Self.order(&random)
+            let order = Self.randomOrder(&random)
             do {
                 _ = try await nodes.call(
                     "account", order.from, "transfer", #"{"to":"\#(order.to)","amount":\#(order.amount)}"#)
             } catch let error as ActorError where error.code == "overdrawn" { refused += 1 }
-            let other = Self.order(&random)
+            let other = Self.randomOrder(&random)
             _ = try await nodes.perform(
                 "teller", "t\(number % 3)",
                 .send(
@@ -149,7 +149,7 @@ struct BankTests {
             for key in Self.accounts { sum += Int(try await nodes.call("account", key, "balance")) ?? 0 }
             return sum
         }
-        try await nodes.until("all are served") {
+        try await nodes.runUntil("all are served") {
             if random.next() % 20 == 0 { nodes.move(PartitionID(Int(random.next() % 4))) }
             var served = 0
             for teller in ["t0", "t1", "t2"] {
@@ -157,10 +157,10 @@ struct BankTests {
             }
             return served == orders
         }
-        try await nodes.until("everything has come") { try await sum() == 600 }
+        try await nodes.runUntil("everything has come") { try await sum() == 600 }
         // Late duplicates must not change the total.
         for _ in 0..<50 { await nodes.advanceSimulation() }
         #expect(try await sum() == 600)
-        #expect(nodes.carrier.carried > 0)
+        #expect(nodes.carrier.deliveredCount > 0)
     }
 }

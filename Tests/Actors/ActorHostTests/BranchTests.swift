@@ -9,7 +9,7 @@ import WorkflowTrials
 @Suite("Joins and races")
 struct BranchTests {
     @Test("W41 W2: a join runs its branches concurrently and returns their results in order")
-    func join() async throws {
+    func joinReturnsResultsInOrder() async throws {
         let effects = try await inAllModes(expecting: ["completed", #"["ab","3","1"]"#]) { workflow, log in
             let (users, name, _) = try await workflow.join(
                 "update-all",
@@ -34,9 +34,9 @@ struct BranchTests {
             }
         } _: { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             node.crash()
-            return [try await node.end(), try await node.notes()]
+            return [try await node.settledStatus(), try await node.notes()]
         }
         #expect(
             Set(effects.map(\.step)) == [
@@ -45,7 +45,7 @@ struct BranchTests {
     }
 
     @Test("W41: a join waits for all branches and names the failed ones, also on replay")
-    func joinFails() async throws {
+    func joinNamesFailedBranches() async throws {
         try await inAllModes(expecting: [
             "waiting", "waiting", #"["a StepFailure","c Oops","all"]"#, #"["b"]"#,
         ]) { workflow, log in
@@ -64,14 +64,14 @@ struct BranchTests {
             _ = try await workflow.next("wait", from: \.jobs)
         } _: { node in
             try await node.create()
-            let first = try await node.end()
+            let first = try await node.settledStatus()
             node.crash()
-            return [first, try await node.end(), try await node.notes(), "\(node.effects.distinctNames)"]
+            return [first, try await node.settledStatus(), try await node.notes(), "\(node.effects.distinctNames)"]
         }
     }
 
     @Test("W41: failFast cancels the other branches, and a limit bounds concurrency")
-    func failFastAndLimit() async throws {
+    func joinHonorsFailFastAndLimit() async throws {
         let effects = try await inAllModes(expecting: ["completed", #"["2","xx","yy"]"#]) { workflow, log in
             do {
                 try await workflow.forEach("each", over: [1, 2, 3, 4], limit: 1, failFast: true) {
@@ -91,7 +91,7 @@ struct BranchTests {
             try await workflow.turn("more") { $0.state.notes += doubled }
         } _: { node in
             try await node.create()
-            return [try await node.end(), try await node.notes()]
+            return [try await node.settledStatus(), try await node.notes()]
         }
         #expect(effects.map(\.name) == ["1", "2", "3"])
     }
@@ -113,7 +113,7 @@ struct BranchTests {
     }
 
     @Test("W42: either a message or a timeout can win a race", arguments: [true, false])
-    func race(bids: Bool) async throws {
+    func messageOrTimeoutWinsRace(bids: Bool) async throws {
         try await inAllModes(
             expecting: ["completed", bids ? "42" : "0", bids ? #"["42"]"# : #"["0"]"#],
             options: ActorOptions(), Self.auction
@@ -126,14 +126,14 @@ struct BranchTests {
             node.clock.advance(by: .hours(48))
             node.crash()
             return [
-                try await node.end(), try await node.call("lab", "a", "count"),
+                try await node.settledStatus(), try await node.call("lab", "a", "count"),
                 "\(node.effects.distinctNames)",
             ]
         }
     }
 
     @Test("W42: a losing branch returns its messages, and its step is cancelled without waiting")
-    func losers() async throws {
+    func losingBranchReturnsMessages() async throws {
         try await inAllModes(expecting: ["completed", #"["7","first","second"]"#]) { workflow, log in
             let winner = try await workflow.race(
                 "r",
@@ -158,7 +158,7 @@ struct BranchTests {
                 try await node.history("lab", "a").contains("first")
             }
             try await node.send("lab", "a", "numbers", "7")
-            return [try await node.end(), try await node.notes()]
+            return [try await node.settledStatus(), try await node.notes()]
         }
     }
 
@@ -184,12 +184,12 @@ struct BranchTests {
             try await workflow.turn("count") { $0.state.count = value }
         } _: { node in
             try await node.create()
-            return [try await node.end(), try await node.notes(), try await node.call("lab", "a", "count")]
+            return [try await node.settledStatus(), try await node.notes(), try await node.call("lab", "a", "count")]
         }
     }
 
     @Test("W43 W45: nested joins, races and loops survive hibernation and crashes")
-    func nested() async throws {
+    func nestedBranchesSurviveCrashes() async throws {
         let options = ActorOptions(retainedIterations: 1)
         let effects = try await inAllModes(expecting: ["completed", #"["8"]"#, "6"], options: options) {
             workflow, log in
@@ -225,7 +225,7 @@ struct BranchTests {
             try await workflow.turn("note") { $0.state.notes = ["\(sum)"] }
         } _: { node in
             try await node.create()
-            return [try await node.end(), try await node.notes(), try await node.call("lab", "a", "count")]
+            return [try await node.settledStatus(), try await node.notes(), try await node.call("lab", "a", "count")]
         }
         #expect(effects.map(\.name) == ["y0", "y4"])
     }
@@ -245,7 +245,7 @@ struct BranchTests {
             await #expect(throws: ActorError.self) {
                 _ = try await node.request("lab", "a", "asks", #""when?""#)
             }
-            return try await node.end()
+            return try await node.settledStatus()
         }
     }
 
@@ -264,24 +264,24 @@ struct BranchTests {
             try await workflow.turn("note") { $0.state.notes = texts.map { String($0.prefix(9)) } }
         } _: { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             let first = try await node.history("lab", "a")
             node.crash()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             #expect(try await node.history("lab", "a") == first)
             try await node.send("lab", "a", "jobs", #""go""#)
-            return [try await node.end(), try await node.notes()]
+            return [try await node.settledStatus(), try await node.notes()]
         }
     }
 
     @Test("W7: changing the branches of a completed join stalls the run with an explanation")
     func changedBranchesStallRun() async throws {
-        let seen = try await live { workflow, _ in
+        let seen = try await runLive { workflow, _ in
             try await workflow.join("j", Branch("a") { _ in 1 }, Branch("b") { _ in 2 })
             _ = try await workflow.next("wait", from: \.jobs)
         } _: { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             try node.deploy(
                 Lab(node.effects) { workflow, _ in
                     try await workflow.join("j", Branch("a") { _ in 1 }, Branch("c") { _ in 2 })
@@ -298,7 +298,7 @@ struct BranchTests {
 
     @Test("W13: a branch that crashes the process stalls the run even if another makes progress")
     func crashingBranchStallsRun() async throws {
-        let seen = try await live { workflow, log in
+        let seen = try await runLive { workflow, log in
             try await workflow.join(
                 "j", failFast: true,
                 Branch("busy") { branch in
@@ -336,7 +336,7 @@ struct BranchTests {
             try await node.send("lab", "a", "jobs", #""job""#)
             try await node.until("taken") { try await node.history("lab", "a").contains("job") }
             try await node.send("lab", "a", "numbers", "7")
-            return [try await node.end(), try await node.notes()]
+            return [try await node.settledStatus(), try await node.notes()]
         }
     }
 
@@ -365,7 +365,7 @@ struct BranchTests {
     @Test("W7: renaming a branch of an open join, or removing a recorded timeout, stalls the run")
     func renamedBranchStallsRun() async throws {
         for (before, after) in [("a", "b"), ("a", "a")] {
-            let seen = try await live { workflow, log in
+            let seen = try await runLive { workflow, log in
                 try await workflow.join(
                     "j",
                     Branch(before) { branch in
@@ -378,7 +378,7 @@ struct BranchTests {
                 try await node.until("waiting") { try await node.describe("lab", "a").status == "waiting" }
                 node.clock.advance(by: .seconds(2))
                 try await node.until("once") { node.effects.names == ["once"] }
-                _ = try await node.end()
+                _ = try await node.settledStatus()
                 try node.deploy(
                     Lab(node.effects) { workflow, log in
                         try await workflow.join(
@@ -388,7 +388,7 @@ struct BranchTests {
                                 try await branch.step("s") { log.note("once") }
                             })
                     })
-                return [try await node.end(), "\(node.effects.names.count)"]
+                return [try await node.settledStatus(), "\(node.effects.names.count)"]
             }
             #expect(seen == ["stalled", "1"], "\(after)")
         }
@@ -412,11 +412,11 @@ struct BranchTests {
 
     @Test("W80: the history reports a losing branch and its open waits as cancelled")
     func losingBranchIsShownAsCancelled() async throws {
-        let history = try await live(Self.auction) { node in
+        let history = try await runLive(Self.auction) { node in
             try await node.create()
             try await node.until("asleep") { try await node.history("lab", "a").contains("sleeping") }
             try await node.send("lab", "a", "numbers", "42")
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             return try await node.history("lab", "a")
         }
         #expect(history.components(separatedBy: #""status":"cancelled""#).count == 3, "\(history)")

@@ -23,7 +23,7 @@ struct CatchAllRunTests {
             }
         }
         for way in [false, true] {
-            _ = try await live(script) { node in
+            _ = try await runLive(script) { node in
                 try await node.create()
                 _ = try await node.perform("lab", "a", .send(queue: "jobs", body: Payload("\"one\"")))
                 if way { try await node.restart() } else { node.crash() }

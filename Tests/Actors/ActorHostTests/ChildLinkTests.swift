@@ -110,7 +110,7 @@ struct ChildLinkTests {
     }
 
     @Test("W60: a restarted parent waits for the release of its parked child")
-    func parkedChildOfRestartedParent() async throws {
+    func restartedParentAwaitsParkedChild() async throws {
         let seen = try await WorkflowHarness { Family($0) }.runWithoutCrashes { node -> String in
             try await startWaitingChild(node)
             _ = try await node.steer("child", "c", .park(reason: ""))
@@ -123,7 +123,7 @@ struct ChildLinkTests {
     }
 
     @Test("W60: a cancellation does not overtake the restart of a parked child that has ended")
-    func cancelledBehindRestart() async throws {
+    func cancellationDoesNotOvertakeRestart() async throws {
         let seen = try await WorkflowHarness { Family($0) }.runWithoutCrashes { node -> String in
             try await node.create("parent", "p", input: #""ada""#)
             _ = try await result(node)
@@ -142,7 +142,7 @@ struct ChildLinkTests {
     }
 
     @Test("W60: a cancellation reaches a child as soon as the call that starts it has been sent")
-    func cancelledWhileStarting() async throws {
+    func cancellationReachesStartingChild() async throws {
         let (seen, _) = try await WorkflowHarness { Family($0) }.run { node -> String in
             try await node.create("parent", "p", input: #""wait""#)
             try await node.until("the call") { try await node.history("parent", "p").contains("start") }
@@ -154,7 +154,7 @@ struct ChildLinkTests {
     }
 
     @Test("W60: a cancellation reaches a child in any state", arguments: ["parked", "paused", "stalled"])
-    func childInAnyState(state: String) async throws {
+    func cancelsChildInAnyState(state: String) async throws {
         let seen = try await WorkflowHarness { Family($0) }.runWithoutCrashes { node -> [String] in
             try await node.create("parent", "p", input: #""wait""#)
             try await node.until("the child waits") {

@@ -14,7 +14,7 @@ struct ChurnTests {
     private struct Client {
         let session: SessionID
         var sequence: UInt64 = 1
-        var answers: [Int] = []
+        var responses: [Int] = []
 
         mutating func add(to key: String, at node: MovingNode) async throws {
             while true {
@@ -24,7 +24,7 @@ struct ChurnTests {
                     await Task.yield()
                     continue
                 }
-                answers.append(try #require(Int(response), "\(response)"))
+                responses.append(try #require(Int(response), "\(response)"))
                 sequence += 1
                 return
             }
@@ -50,14 +50,14 @@ struct ChurnTests {
                 }
             }
         }
-        await node.own()
+        await node.acquirePartition()
         let end = StopFlag()
         async let clients = withThrowingTaskGroup(of: [Int].self) { group in
             for number in 0..<4 {
                 group.addTask {
                     var client = Client(session: SessionID(high: 1, low: UInt64(number)))
                     while !end.isSignaled { try await client.add(to: "a", at: node) }
-                    return client.answers
+                    return client.responses
                 }
             }
             var all: [[Int]] = []
@@ -76,9 +76,9 @@ struct ChurnTests {
                 epochs += 1
                 node.store.standDown(node.partition, keeping: Int.random(in: 0..<3, using: &random))
                 node.store.resumeCommits()
-                node.store.lead(node.partition)
+                node.store.becomeOwner(node.partition)
             }
-            for _ in 0..<Int.random(in: 0..<6, using: &random) { await node.host.ready() }
+            for _ in 0..<Int.random(in: 0..<6, using: &random) { await node.host.waitUntilReady() }
         }
         node.store.resumeCommits()
         end.signal()
@@ -87,7 +87,7 @@ struct ChurnTests {
         // Consecutive, unique results prove that each addition ran once and none was lost.
         #expect(answers.joined().sorted() == Array(1..<total + 1))
         for one in answers { #expect(one == one.sorted()) }
-        #expect(await node.until { (try? await node.perform(.count)) == "\(total)" })
+        #expect(await node.waitUntil { (try? await node.perform(.count)) == "\(total)" })
         try await node.host.stop()
     }
 
@@ -108,7 +108,7 @@ struct ChurnTests {
                 kinds: try RegistryReader.kinds(of: Lab()), store: SingleNodeStore(store),
                 settings: HostSettings(shards: 2), logger: quietLogger()
             ) { _ in }
-            await host.ready()
+            await host.waitUntilReady()
             #expect(await host.servedPartitions().count == store.identity.ring.partitionCount)
             let reply = try await host.perform(ActorRequest(target: address, operation: .add()))
             #expect(reply == .output(Payload("\(round)")))

@@ -32,7 +32,7 @@ struct CommandFailoverTests {
         let partition = nodes.base.identity.ring.partition(of: try MovingNode.address("a"))
         func description(once status: String) async throws -> String {
             var text = ""
-            try await nodes.until("the run is \(status)") {
+            try await nodes.runUntil("the run is \(status)") {
                 if case .document(let found) = try await nodes.perform("lab", "a", .describe) {
                     text = found.text
                 }

@@ -22,7 +22,7 @@ struct CrashLoopTests {
     }
 
     private func outcomeAfterCrashes(_ policy: RetryPolicy, crashCount: Int = .max) async throws -> [String] {
-        try await live(Self.crashingWorkflow(policy)) { node in
+        try await runLive(Self.crashingWorkflow(policy)) { node in
             node.effects.when("deadly") { [weak node] in
                 guard let node, node.effects.entries.count <= crashCount else { return }
                 node.crash()
@@ -41,7 +41,7 @@ struct CrashLoopTests {
 
     @Test("W13: only a step's own errors consume its retries")
     func onlyErrorsConsumeRetries() async throws {
-        let seen = try await live { workflow, log in
+        let seen = try await runLive { workflow, log in
             for order in 1...2 {
                 try await workflow.step("pay \(order)", retry: .upTo(1)) {
                     log.note("pay")
@@ -57,7 +57,7 @@ struct CrashLoopTests {
                 if node.effects.entries.last?.attempt != 7 { node.crash() }
             }
             try await node.create()
-            return [try await node.end()] + node.effects.entries.map { "\($0.attempt)" }
+            return [try await node.settledStatus()] + node.effects.entries.map { "\($0.attempt)" }
         }
         let attempts = (1...7).map { "\($0)" }
         #expect(seen == ["completed"] + attempts + attempts)
@@ -65,7 +65,7 @@ struct CrashLoopTests {
 
     @Test("W13: a crash before a step has restarted does not count as an attempt")
     func crashBeforeStepIsNotAnAttempt() async throws {
-        let seen = try await live { workflow, log in
+        let seen = try await runLive { workflow, log in
             log.note("start")
             try await workflow.step("work") {
                 log.note("work")
@@ -81,15 +81,15 @@ struct CrashLoopTests {
                 node.crash()
             }
             try await node.create()
-            return [try await node.end()]
+            return [try await node.settledStatus()]
                 + node.effects.entries.filter { $0.name == "work" }.map { "\($0.attempt)" }
         }
         #expect(seen == ["completed", "1", "2"])
     }
 
     @Test("W13 W17: the failure history lists crashed attempts in order")
-    func history() async throws {
-        let seen = try await live { workflow, log in
+    func historyListsCrashedAttempts() async throws {
+        let seen = try await runLive { workflow, log in
             do {
                 try await workflow.step("work", retry: .upTo(3)) {
                     log.note("work")
@@ -105,7 +105,7 @@ struct CrashLoopTests {
                 node.crash()
             }
             try await node.create()
-            return [try await node.end(), try await node.notes()]
+            return [try await node.settledStatus(), try await node.notes()]
         }
         let died = [2, 3].map {
             "\"ProcessDied: the process exited during attempt \($0); its outcome is unknown\""
@@ -120,20 +120,20 @@ struct CrashLoopTests {
     }
 
     @Test("W13: a step that forbids retries is not repeated after a crash")
-    func never() async throws {
+    func unretryableStepIsNotRepeated() async throws {
         #expect(try await outcomeAfterCrashes(.never) == ["completed", "1", #"["ProcessDied","1","1"]"#])
     }
 
     @Test(
         "W13: ten consecutive crashes during a step quarantine the run under any retry policy",
         arguments: [RetryPolicy.default, .forever, .upTo(1), .upTo(30)])
-    func quarantine(_ policy: RetryPolicy) async throws {
+    func crashLoopQuarantinesRun(_ policy: RetryPolicy) async throws {
         #expect(try await outcomeAfterCrashes(policy) == ["stalled", "10", "[]", "quarantined"])
     }
 
     @Test("W13: a quarantined run is not rolled back, and resumes once its step stops crashing")
     func quarantinedRunCanResume() async throws {
-        let seen = try await live { workflow, log in
+        let seen = try await runLive { workflow, log in
             try await workflow.step("first") {
             } rollback: {
                 log.note("undo")
@@ -142,11 +142,11 @@ struct CrashLoopTests {
         } _: { node in
             node.effects.when("deadly") { [weak node] in node?.crash() }
             try await node.create()
-            let end = try await node.end()
+            let end = try await node.settledStatus()
             node.effects.when("deadly") {}
             node.crash()
             _ = try await node.call("lab", "a", "count")
-            return [end, try await node.end()] + node.effects.distinctNames
+            return [end, try await node.settledStatus()] + node.effects.distinctNames
         }
         #expect(seen == ["stalled", "completed", "deadly"])
     }
@@ -162,7 +162,7 @@ struct CrashLoopTests {
             let end = try await node.settle("lab", "a")
             let tried = node.effects.entries.count
             for _ in 0..<5 { _ = try await node.call("lab", "a", "add", "1") }
-            return [end.status, "\(node.effects.entries.count - tried)", try await node.end()]
+            return [end.status, "\(node.effects.entries.count - tried)", try await node.settledStatus()]
         }
         #expect(seen == ["stalled", "0", "stalled"])
     }
@@ -194,7 +194,7 @@ struct CrashLoopTests {
         let (seen, effects, crashed) = try await WorkflowHarness { Lab($0, Self.crashingWorkflow(.never)) }
             .run(.crashedAfter(records: 1)) { node in
                 try await node.create()
-                return [try await node.end(), try await node.notes()]
+                return [try await node.settledStatus(), try await node.notes()]
             }
         #expect(crashed)
         #expect(seen == ["completed", "[]"])
@@ -202,8 +202,8 @@ struct CrashLoopTests {
     }
 
     @Test("W13: a crash during a retry delay does not count as an attempt")
-    func crashWhileRetrying() async throws {
-        let seen = try await live { workflow, log in
+    func crashInRetryDelayIsNoAttempt() async throws {
+        let seen = try await runLive { workflow, log in
             try await workflow.step("work", retry: .upTo(1)) {
                 log.note("work")
                 if StepAttempt.current?.number == 1 { throw Oops("first") }
@@ -228,7 +228,7 @@ struct CrashLoopTests {
     /// Each attempt gets a new number (W11), but only the step's own errors consume retries.
     @Test("W13 W11: graceful stops advance the attempt number but never count as crashes")
     func gracefulStopsAreNotCrashes() async throws {
-        let seen = try await live { workflow, log in
+        let seen = try await runLive { workflow, log in
             try await workflow.step("long", retry: .upTo(2), timeout: nil) {
                 let number = StepAttempt.current?.number ?? 0
                 log.note("long \(number)")
@@ -259,7 +259,7 @@ struct CrashLoopTests {
 
     @Test("W11: an attempt interrupted by a graceful stop does not change the number of retries")
     func gracefulStopConsumesNoRetry() async throws {
-        let seen = try await live { workflow, log in
+        let seen = try await runLive { workflow, log in
             try await workflow.step("long", retry: .upTo(2), timeout: nil) {
                 let number = StepAttempt.current?.number ?? 0
                 log.note("long \(number)")
@@ -280,14 +280,14 @@ struct CrashLoopTests {
 
     @Test("W30 W13: a graceful restart does not wake a waiting actor")
     func restartWakesNoActor() async throws {
-        let seen = try await live { workflow, log in
+        let seen = try await runLive { workflow, log in
             log.note("run")
             _ = try await workflow.next("wait", from: \.jobs)
         } _: { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             try await node.restart()
-            await node.host.ready()
+            await node.host.waitUntilReady()
             let awake = try await node.describe("lab", "a").isAwake
             return "\(awake) \(node.effects.entries.count)"
         }

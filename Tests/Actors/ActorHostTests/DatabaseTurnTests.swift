@@ -54,7 +54,7 @@ private struct Shelf: DurableActor {
             }
             return "none"
         }
-        private static let kept = Keeper()
+        private static let kept = HandleRetainer()
         let count = AsyncAction<NoInput, [Int]> { context, _ in
             let before = try await context.db.first(Int.self, "SELECT sum(copies) FROM books") ?? 0
             try await context.turn { try $0.db.execute("UPDATE books SET copies = copies * 2") }
@@ -85,10 +85,10 @@ private struct Shelf: DurableActor {
 }
 
 /// Retains a database handle after its turn has ended, as user code might.
-private final class Keeper: Sendable {
-    private let held = Mutex<Database?>(nil)
+private final class HandleRetainer: Sendable {
+    private let retainedDatabase = Mutex<Database?>(nil)
     func exchange(_ database: Database) -> Database? {
-        held.withLock { held in
+        retainedDatabase.withLock { held in
             defer { held = database }
             return held
         }
@@ -136,20 +136,20 @@ private struct TableDiary: DurableActor {
 
 @Suite("Actor databases")
 struct DatabaseTurnTests {
-    private static func add(_ title: String, _ copies: Int) -> String {
+    private static func bookJSON(_ title: String, _ copies: Int) -> String {
         #"{"title":"\#(title)","copies":\#(copies)}"#
     }
 
     @Test("W20: SQL, state, step results and messages commit atomically and exactly once")
     func turnCommitsAtomically() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Library() }.run { node in
-            _ = try await node.call("shelf", "a", "add", Self.add("Emma", 3))
-            _ = try await node.call("shelf", "a", "add", Self.add("Emma", 2))
-            _ = try await node.call("shelf", "b", "add", Self.add("Ulysses", 1))
+            _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 3))
+            _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 2))
+            _ = try await node.call("shelf", "b", "add", Self.bookJSON("Ulysses", 1))
             let failed = try await node.refusal(
-                "shelf", "a", .action("addAndFail", input: Payload(Self.add("Lost", 1))))
+                "shelf", "a", .action("addAndFail", input: Payload(Self.bookJSON("Lost", 1))))
             // Violates a CHECK constraint, so the state change is rolled back too.
-            _ = try await node.refusal("shelf", "a", .action("add", input: Payload(Self.add("Emma", 95))))
+            _ = try await node.refusal("shelf", "a", .action("add", input: Payload(Self.bookJSON("Emma", 95))))
             for _ in 0..<2 { try await node.send("shelf", "a", "orders", #""Emma""#) }
             _ = try await node.settle("shelf", "a")
             return [
@@ -170,7 +170,7 @@ struct DatabaseTurnTests {
     @Test("Queries cannot write, a handle expires with its turn, and an oversized turn has no effect")
     func databaseRestrictionsAreEnforced() async throws {
         let seen = try await WorkflowHarness { _ in Library() }.runWithoutCrashes { node in
-            _ = try await node.call("shelf", "a", "add", Self.add("Emma", 3))
+            _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 3))
             _ = try await node.call("shelf", "a", "keep")
             let tooLarge = try await node.refusal(
                 "shelf", "a", .action("addTooMuch", input: Payload("7500000")))
@@ -220,7 +220,7 @@ struct DatabaseTurnTests {
                 else { return "" }
                 return answer.text
             }
-            _ = try await node.call("shelf", "a", "add", Self.add("Emma", 3))
+            _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 3))
             try await node.create("shelf", "b")
             var seen = [
                 try await ask("a", .query, #"{"sql":"SELECT title, ? AS x FROM books","parameters":[null]}"#),
@@ -255,7 +255,7 @@ struct DatabaseTurnTests {
         let (seen, _, _) = try await WorkflowHarness { _ in Library() }.run(.live) { node in
             for round in 0..<2 {
                 for key in 0..<600 {
-                    _ = try await node.call("shelf", "\(key)", "add", Self.add("Emma", key % 7 + round))
+                    _ = try await node.call("shelf", "\(key)", "add", Self.bookJSON("Emma", key % 7 + round))
                 }
             }
             var wrong: [Int] = []
@@ -270,9 +270,9 @@ struct DatabaseTurnTests {
     }
 
     @Test("Each migration runs once, and a failed one parks the actor until compatible code is deployed")
-    func migrations() async throws {
+    func eachMigrationRunsOnce() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Library() }.run { node in
-            _ = try await node.call("shelf", "a", "add", Self.add("Emma", 3))
+            _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 3))
             try node.deploy(Library(["ALTER TABLE books ADD COLUMN shelf TEXT", "DROP TABLE magazines"]))
             let wrong = try await node.refusal("shelf", "a", .action("list", input: .null))
             let reason = try await node.describe("shelf", "a").reason
@@ -280,7 +280,7 @@ struct DatabaseTurnTests {
                 "ALTER TABLE books ADD COLUMN shelf TEXT", "UPDATE books SET copies = copies + 1",
             ]
             try node.deploy(Library(corrected))
-            _ = try await node.call("shelf", "a", "add", Self.add("Emma", 10))
+            _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 10))
             let newer = try await node.call("shelf", "a", "list")
             try node.deploy(Library())
             let older = try await node.refusal("shelf", "a", .action("list", input: .null))

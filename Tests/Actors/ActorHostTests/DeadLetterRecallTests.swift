@@ -16,7 +16,7 @@ struct DeadLetterRecallTests {
 
     private static func failOnce(_ node: HarnessNode<Lab>) async throws -> [String] {
         try await node.send("lab", "a", "tasks", #""x""#)
-        return [try await node.end(), try await node.queued("lab", "a")]
+        return [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
     }
 
     @Test(
@@ -27,7 +27,7 @@ struct DeadLetterRecallTests {
             let failure = try await Self.failOnce(node)
             node.effects.note("fixed")
             _ = try await node.steer("lab", "a", command)
-            return failure + [try await node.end(), try await node.queued("lab", "a")]
+            return failure + [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
         }
     }
 
@@ -38,7 +38,7 @@ struct DeadLetterRecallTests {
         try await inAllModes(expecting: ["failed", "1", "failed", "1"], Self.worker) { node in
             let failure = try await Self.failOnce(node)
             _ = try await node.steer("lab", "a", command)
-            return failure + [try await node.end(), try await node.queued("lab", "a")]
+            return failure + [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
         }
     }
 
@@ -49,7 +49,7 @@ struct DeadLetterRecallTests {
             _ = try await node.steer("lab", "a", .restart())
             let failure = try await Self.failOnce(node)
             _ = try await node.recover()
-            return failure + [try await node.end(), try await node.queued("lab", "a")]
+            return failure + [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
         }
     }
 
@@ -66,10 +66,10 @@ struct DeadLetterRecallTests {
             _ = try await workflow.next("never", from: \.jobs)
         } _: { node in
             try await node.send("lab", "a", "parcels", #""x""#)
-            let failure = [try await node.end(), try await node.queued("lab", "a")]
+            let failure = [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
             node.effects.note("fixed")
             _ = try await node.steer("lab", "a", .rewind(step: "take-two"))
-            let end = [try await node.end(), try await node.queued("lab", "a")]
+            let end = [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
             return failure + end + [try await node.call("lab", "a", "count")]
         }
     }
@@ -84,9 +84,9 @@ struct DeadLetterRecallTests {
             try await workflow.step("work", retry: .upTo(1)) { try log.requireFixed() }
         } _: { node in
             try await node.send("lab", "a", "orders", #""x""#)
-            let failure = [try await node.end(), try await node.queued("lab", "a")]
+            let failure = [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
             _ = try await node.recover()
-            return failure + [try await node.end(), try await node.queued("lab", "a")]
+            return failure + [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
         }
     }
 }

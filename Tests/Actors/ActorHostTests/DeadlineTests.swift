@@ -11,7 +11,7 @@ import WorkflowTrials
 @Suite("Shard sleep deadlines")
 struct DeadlineTests {
     @Test("W60: a timer set at the end of a round, such as a resend timer, wakes the thread")
-    func setByFlush() async {
+    func timerSetByFlushWakesThread() async {
         let (executor, flushes) = (ShardExecutor(), ArrivalLog())
         let roundHooks = ShardExecutor.RoundHooks(
             begin: {}, flush: { flushes.note("") }, deadline: { flushes.all.count == 1 ? 1_000 : nil })
@@ -23,7 +23,7 @@ struct DeadlineTests {
     }
 
     @Test("An idle timeout of zero does not make the shard spin while a step runs")
-    func withoutIdleTime() async throws {
+    func zeroIdleTimeoutDoesNotSpin() async throws {
         let (clock, log, begun) = (CountingClock(), EffectLog(), ContinuousClock.now)
         let lab = Lab(log) { workflow, log in
             try await workflow.step("slow") { try await Task.sleep(for: .milliseconds(300)) }
@@ -46,7 +46,7 @@ struct DeadlineTests {
 private final class CountingClock: HostClock {
     let readings = Atomic<Int>(0)
     private let base = SystemClock()
-    var isReal: Bool { true }
+    var isRealTime: Bool { true }
 
     func reading() -> ClockReading {
         readings.add(1, ordering: .relaxed)

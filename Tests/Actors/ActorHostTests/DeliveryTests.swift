@@ -31,8 +31,8 @@ struct DeliveryTests {
             clock.onAdvance { [host] in host.clockDidAdvance() }
         }
 
-        func take(_ partition: PartitionID, _ epoch: UInt64 = 1) {
-            store.take(partition, Epoch(rawValue: epoch))
+        func takeOwnership(_ partition: PartitionID, _ epoch: UInt64 = 1) {
+            store.grantOwnership(partition, Epoch(rawValue: epoch))
         }
 
         func partition(_ key: String) throws -> PartitionID {
@@ -51,12 +51,12 @@ struct DeliveryTests {
             }
             while true {
                 if let result = reply.withLock({ $0 }) { return try result.get() }
-                store.release()
-                await host.ready()
+                store.commitPending()
+                await host.waitUntilReady()
             }
         }
 
-        func act(_ key: String, _ action: String, _ input: Int) async throws -> ActorReply {
+        func callAction(_ key: String, _ action: String, _ input: Int) async throws -> ActorReply {
             try await perform(key, .action(action, input: Payload("\(input)")))
         }
 
@@ -67,11 +67,11 @@ struct DeliveryTests {
             } catch let error as ActorError where error.code == "not_found" { return "" }
         }
 
-        func until(_ what: String, _ condition: () async throws -> Bool) async throws {
+        func waitUntil(_ what: String, _ condition: () async throws -> Bool) async throws {
             for _ in 0..<20_000 {
                 if try await condition() { return }
                 clock.advance(by: .milliseconds(50))
-                await host.ready()
+                await host.waitUntilReady()
             }
             throw Oops("never came: \(what)")
         }
@@ -91,9 +91,9 @@ struct DeliveryTests {
     }
 
     private final class Results: Sendable {
-        private let live = Mutex<[BatchResult]>([])
-        func note(_ result: BatchResult) { live.withLock { $0.append(result) } }
-        var all: [BatchResult] { live.withLock { $0 } }
+        private let storage = Mutex<[BatchResult]>([])
+        func note(_ result: BatchResult) { storage.withLock { $0.append(result) } }
+        var all: [BatchResult] { storage.withLock { $0 } }
     }
 
     @Test("R17, W60: a batch is acknowledged when it is committed, and not if the epoch ends before")
@@ -101,23 +101,23 @@ struct DeliveryTests {
         let node = try Node(holds: true)
         let partition = try node.partition("e")
         let results = Results()
-        node.take(partition)
-        node.store.release()
+        node.takeOwnership(partition)
+        node.store.commitPending()
         node.host.deliver(try node.batch(to: "e"), results.note)
         node.host.deliver(try node.batch(to: "e"), results.note)
-        for _ in 0..<20 { await node.host.ready() }
+        for _ in 0..<20 { await node.host.waitUntilReady() }
         #expect(results.all == [])
-        node.store.lose(partition)
-        try await node.until("both are notified") { results.all.count == 2 }
+        node.store.revokeOwnership(partition)
+        try await node.waitUntil("both are notified") { results.all.count == 2 }
         #expect(results.all == [.unavailable, .unavailable])
         // The batch was not committed, so the next epoch must process it again.
-        node.take(partition, 2)
+        node.takeOwnership(partition, 2)
         node.host.deliver(try node.batch(to: "e"), results.note)
         node.host.deliver(try node.batch(to: "e"), results.note)
-        for _ in 0..<20 { await node.host.ready() }
+        for _ in 0..<20 { await node.host.waitUntilReady() }
         #expect(results.all.count == 2)
-        node.store.release()
-        try await node.until("both are notified") { results.all.count == 4 }
+        node.store.commitPending()
+        try await node.waitUntil("both are notified") { results.all.count == 4 }
         #expect(
             results.all.suffix(2) == [
                 .received(through: 1, isHeld: false), .received(through: 1, isHeld: false),
@@ -131,28 +131,28 @@ struct DeliveryTests {
         let node = try Node(holds: false)
         let results = Results()
         node.host.deliver(try node.batch(to: "e"), results.note)
-        node.take(try node.partition("e"))
+        node.takeOwnership(try node.partition("e"))
         var wrong = try node.batch(to: "e")
         wrong.destination = PartitionID((Int(wrong.destination.rawValue) + 1) % 4)
-        node.take(wrong.destination)
+        node.takeOwnership(wrong.destination)
         node.host.deliver(wrong, results.note)
         var far = wrong
         far.destination = PartitionID(4_000)
         node.host.deliver(far, results.note)
-        try await node.until("all are answered") { results.all.count == 3 }
+        try await node.waitUntil("all are answered") { results.all.count == 3 }
         #expect(results.all == [.unavailable, .unavailable, .unavailable])
         // If a batch skips message numbers, the receiver reports its current position.
         var late = try node.batch(to: "e", number: 3)
-        late.acknowledged = 0
+        late.lastAcknowledged = 0
         node.host.deliver(late, results.note)
-        try await node.until("it is answered") { results.all.count == 4 }
+        try await node.waitUntil("it is answered") { results.all.count == 4 }
         #expect(results.all.last == .received(through: 0, isHeld: false))
         node.host.abandon()
     }
 
     @Test(
         "A full outbox suspends a run after each turn instead of failing it", arguments: [false, true])
-    func fullOutboxInTurns(startsWithStep: Bool) async throws {
+    func fullOutboxSuspendsAfterEachTurn(startsWithStep: Bool) async throws {
         let node = try Node(holds: false) { workflow, _ in
             guard workflow.key.parts == ["a"] else { return }
             _ = try await workflow.next("start", from: \.numbers)
@@ -168,13 +168,13 @@ struct DeliveryTests {
             }
         }
         try await startWithFullOutbox(node)
-        try await node.until("the run waits") {
+        try await node.waitUntil("the run waits") {
             try await node.describe("a").contains("room for a message to lab/e")
         }
-        node.take(try node.partition("e"))
+        node.takeOwnership(try node.partition("e"))
         node.host.retryMessages(to: try node.partition("e"))
-        try await node.until("all have come") { try await node.describe("e").contains(#""many":4098"#) }
-        try await node.until("the run ends") { try await node.describe("a").contains(#""completed""#) }
+        try await node.waitUntil("all have come") { try await node.describe("e").contains(#""many":4098"#) }
+        try await node.waitUntil("the run ends") { try await node.describe("a").contains(#""completed""#) }
         node.host.abandon()
     }
 
@@ -198,31 +198,31 @@ struct DeliveryTests {
     }
 
     @Test("An actor stays awake while the outbox has no room for the messages of onSleep")
-    func fullOutboxOnSleep() async throws {
+    func fullOutboxKeepsActorAwake() async throws {
         let registry = Sleepers()
         let node = try Node(holds: false, idle: .seconds(1), registry: registry)
-        node.take(try node.partition("a"))
+        node.takeOwnership(try node.partition("a"))
         for _ in 0..<4 {
-            _ = try await node.act("a", "ping", 0)
-            try await node.until("a hibernates") { try await node.describe("a").contains(#""awake":false"#) }
+            _ = try await node.callAction("a", "ping", 0)
+            try await node.waitUntil("a hibernates") { try await node.describe("a").contains(#""awake":false"#) }
         }
-        _ = try await node.act("a", "ping", 0)
-        try await node.until("the hook is repeated") { registry.lab.log.entries.count > 5 }
-        node.take(try node.partition("e"))
+        _ = try await node.callAction("a", "ping", 0)
+        try await node.waitUntil("the hook is repeated") { registry.lab.log.entries.count > 5 }
+        node.takeOwnership(try node.partition("e"))
         node.host.retryMessages(to: try node.partition("e"))
-        try await node.until("a hibernates") { try await node.describe("a").contains(#""awake":false"#) }
+        try await node.waitUntil("a hibernates") { try await node.describe("a").contains(#""awake":false"#) }
         node.host.abandon()
     }
 
     /// Starts the run of "a" after filling the outbox to the partition of "e", which is not served.
     private func startWithFullOutbox(_ node: Node) async throws {
-        node.take(try node.partition("a"))
-        for _ in 0..<4 { _ = try await node.act("a", "spread", 1_024) }
+        node.takeOwnership(try node.partition("a"))
+        for _ in 0..<4 { _ = try await node.callAction("a", "spread", 1_024) }
         _ = try await node.perform("a", .send(queue: "numbers", body: Payload("1")))
     }
 
     @Test("A full outbox does not delay a cancellation with a rollback")
-    func rollbackWithFullOutbox() async throws {
+    func fullOutboxDoesNotDelayRollback() async throws {
         let node = try Node(holds: false) { workflow, _ in
             _ = try await workflow.next("start", from: \.numbers)
             try await workflow.turn("begin") { $0.state.count = 0 }
@@ -234,9 +234,9 @@ struct DeliveryTests {
             }
         }
         try await startWithFullOutbox(node)
-        try await node.until("the run waits") { try await node.describe("a").contains("room for a message") }
+        try await node.waitUntil("the run waits") { try await node.describe("a").contains("room for a message") }
         _ = try await node.perform("a", .steer(Steering(.cancel(rollback: true))))
-        try await node.until("the rollback ends") {
+        try await node.waitUntil("the rollback ends") {
             try await node.describe("a").contains(#""status":"cancelled""#)
         }
         node.host.abandon()
@@ -260,29 +260,29 @@ struct DeliveryTests {
             }
         }
         try await startWithFullOutbox(node)
-        try await node.until("the first message") { try await node.describe("a").contains(#""count":4097"#) }
+        try await node.waitUntil("the first message") { try await node.describe("a").contains(#""count":4097"#) }
         for _ in 0..<30 {
             node.clock.advance(by: .seconds(2))
             await node.host.settle()
         }
         #expect(try await node.describe("a").contains(#""count":4097"#))
-        node.take(try node.partition("e"))
+        node.takeOwnership(try node.partition("e"))
         node.host.retryMessages(to: try node.partition("e"))
-        try await node.until("all have come") { try await node.describe("e").contains(#""many":4099"#) }
+        try await node.waitUntil("all have come") { try await node.describe("e").contains(#""many":4099"#) }
         node.host.abandon()
     }
 
     private func deliver(_ batch: MessageBatch, to node: Node) async throws -> BatchResult? {
         let results = Results()
         node.host.deliver(batch, results.note)
-        try await node.until("it is answered") { !results.all.isEmpty }
+        try await node.waitUntil("it is answered") { !results.all.isEmpty }
         return results.all.last
     }
 
     @Test("A full queue blocks its stream for a minute, even if responses keep arriving")
     func fullQueueBlocksStream() async throws {
         let node = try Node(holds: false) { workflow, _ in try await workflow.sleep("nap", for: .days(9)) }
-        node.take(try node.partition("e"))
+        node.takeOwnership(try node.partition("e"))
         for _ in 0..<5 { _ = try await node.perform("e", .send(queue: "jobs", body: Payload(#""x""#))) }
         var (message, response) = (try node.batch(to: "e"), try node.batch(to: "e"))
         message.messages[0].content = .send(queue: "jobs", body: Array(#""y""#.utf8), MessageDelivery())
@@ -296,9 +296,9 @@ struct DeliveryTests {
     }
 
     @Test("A duplicate message does not create a destroyed actor again")
-    func duplicateAfterDestroy() async throws {
+    func duplicateDoesNotRecreateActor() async throws {
         let node = try Node(holds: false) { workflow, _ in try await workflow.sleep("nap", for: .days(9)) }
-        node.take(try node.partition("e"))
+        node.takeOwnership(try node.partition("e"))
         for number: UInt64 in 1...2 {
             var batch = try node.batch(to: "e", number: number)
             let delivery = MessageDelivery(delayMicros: 0, priority: 0, deduplicationKey: "once")
@@ -320,23 +320,23 @@ struct DeliveryTests {
         }
         let (here, there) = (try node.partition("a"), try node.partition("e"))
         try #require(here != there)
-        node.take(here)
-        for _ in 0..<4 { _ = try await node.act("a", "spread", 1_024) }
+        node.takeOwnership(here)
+        for _ in 0..<4 { _ = try await node.callAction("a", "spread", 1_024) }
         await #expect {
-            try await node.act("a", "spread", 1)
+            try await node.callAction("a", "spread", 1)
         } throws: { error in
             (error as? ActorError)?.group == "outbox" && (error as? ActorError)?.code == "full"
         }
         #expect(
             try await node.describe("a").contains(#""count":4096"#), "the turn that failed changed nothing")
         _ = try await node.perform("a", .send(queue: "numbers", body: Payload("1")))
-        try await node.until("the run waits") {
+        try await node.waitUntil("the run waits") {
             try await node.describe("a").contains("room for a message to lab/e")
         }
-        node.take(there)
+        node.takeOwnership(there)
         node.host.retryMessages(to: there)
-        try await node.until("all have come") { try await node.describe("e").contains(#""many":4097"#) }
-        try await node.until("the run continues") { try await node.describe("a").contains(#"["sent"]"#) }
+        try await node.waitUntil("all have come") { try await node.describe("e").contains(#""many":4097"#) }
+        try await node.waitUntil("the run continues") { try await node.describe("a").contains(#"["sent"]"#) }
         node.host.abandon()
     }
 }

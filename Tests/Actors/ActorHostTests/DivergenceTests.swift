@@ -71,11 +71,11 @@ struct DivergenceTests {
     @Test(
         "W7: a divergence stalls the run but not its actions, and fixed code resumes it", arguments: changes
     )
-    func atTheRoot(change: Change) async throws {
+    func divergenceAtRootStallsRun(change: Change) async throws {
         try await check(change, Self.original, fixed: Self.original)
     }
 
-    static func looped(_ body: @escaping LabActor.Script) -> LabActor.Script {
+    static func wrappedInLoop(_ body: @escaping LabActor.Script) -> LabActor.Script {
         { workflow, log in
             _ = try await workflow.step("before") { 1 }
             _ = try await workflow.loop("rounds", state: 0) { loop, round in
@@ -91,7 +91,7 @@ struct DivergenceTests {
     }
 
     @Test("W7: a divergence inside a loop iteration stalls the run", arguments: changes)
-    func inALoop(change: Change) async throws {
+    func divergenceInLoopStallsRun(change: Change) async throws {
         let expectedPhrases = change.expectedPhrases.map {
             switch $0 {
             case "the run": #""rounds/#1""#
@@ -99,14 +99,14 @@ struct DivergenceTests {
             }
         }
         let changed = Change(
-            name: change.name, code: Self.looped(change.code), expectedPhrases: expectedPhrases)
+            name: change.name, code: Self.wrappedInLoop(change.code), expectedPhrases: expectedPhrases)
         // An error also exits the loop, so the unvisited entries are detected at the end of the run.
         let error = change.name == "an error before its time"
         try await check(
             error
                 ? Change(name: change.name, code: changed.code, expectedPhrases: ["also has", "second"])
                 : changed,
-            Self.looped(Self.original), fixed: Self.looped(Self.original))
+            Self.wrappedInLoop(Self.original), fixed: Self.wrappedInLoop(Self.original))
     }
 
     @Test("W7: a duplicate operation name stalls a run on its first execution")
@@ -136,15 +136,15 @@ struct DivergenceTests {
 
     @Test("W7 W40: a loop's body may change while the run waits in a new iteration, even after a crash")
     func loopBodyMayChangeBetweenIterations() async throws {
-        let seen = try await live(Self.worker("old")) { node in
+        let seen = try await runLive(Self.worker("old")) { node in
             try await node.create()
             try await node.send("lab", "a", "jobs", #""1""#)
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             node.clock.advance(by: .seconds(1))
             _ = try await node.call("lab", "a", "count")
             try node.deploy(Lab(node.effects, Self.worker("new")))
             try await node.send("lab", "a", "jobs", #""2""#)
-            return [try await node.end()] + node.effects.distinctNames
+            return [try await node.settledStatus()] + node.effects.distinctNames
         }
         #expect(seen == ["waiting", "old1", "new2"])
     }
@@ -160,7 +160,7 @@ struct DivergenceTests {
         ) { node in
             var seen: [String] = []
             try await node.create()
-            seen.append(try await node.end())
+            seen.append(try await node.settledStatus())
             try node.deploy(Lab(node.effects, change.code))
             seen.append(try await node.call("lab", "a", "add", "1"))
             let parked = try await node.settle("lab", "a")
@@ -177,8 +177,8 @@ struct DivergenceTests {
             seen.append("\(still.status) \(still.reason == parked.reason)")
             try node.deploy(Lab(node.effects, original))
             try await node.send("lab", "a", "jobs", #""go""#)
-            _ = try await node.end()
-            seen.append(try await node.end())
+            _ = try await node.settledStatus()
+            seen.append(try await node.settledStatus())
             return seen + node.effects.distinctNames
         }
     }

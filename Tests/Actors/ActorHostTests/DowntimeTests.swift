@@ -26,21 +26,21 @@ struct DowntimeTests {
             try await node.create()
             try await node.until("both sleep") { try await node.history("lab", "a").contains("early/one") }
             try await node.restart(after: .hours(3))
-            try await node.until("the run ends") { try await node.end() == "completed" }
+            try await node.until("the run ends") { try await node.settledStatus() == "completed" }
             return try await node.notes()
         }
     }
 
     @Test("A timeout and a delayed message keep their order", arguments: [5, 20])
-    func timeoutOrMessage(delay: Int) async throws {
+    func timeoutAndMessageKeepOrder(delay: Int) async throws {
         try await withoutCrashes(expecting: (delay < 10 ? #"["job"]"# : #"["timeout"]"#)) { workflow, _ in
             let job = try await workflow.next("job", from: \.jobs, within: .seconds(10))?.body
             try await workflow.turn("note") { $0.state.notes.append(job ?? "timeout") }
         } _: { node -> String in
             _ = try await node.call("lab", "a", "postWith", #"{"body":"job","delay":\#(delay),"priority":0}"#)
-            try await node.until("the run waits") { try await node.end() == "waiting" }
+            try await node.until("the run waits") { try await node.settledStatus() == "waiting" }
             try await node.restart(after: .hours(1))
-            try await node.until("the run ends") { try await node.end() == "completed" }
+            try await node.until("the run ends") { try await node.settledStatus() == "completed" }
             return try await node.notes()
         }
     }
@@ -75,7 +75,7 @@ struct DowntimeTests {
     struct Clocks: Registry { let clock = Clock() }
 
     @Test("A50: a schedule and a sleep keep their order", arguments: [1, 3])
-    func scheduleOrSleep(hours: Int) async throws {
+    func scheduleAndSleepKeepOrder(hours: Int) async throws {
         let state = try await WorkflowHarness { _ in Clocks() }.run(.live) { node -> String in
             try await node.create("clock", "a", input: "\(hours)")
             try await node.until("the run sleeps") {
@@ -92,7 +92,7 @@ struct DowntimeTests {
     }
 
     @Test("A50: a due schedule fires although onWake declares it again")
-    func declaredAtWake() async throws {
+    func redeclaredScheduleStillFires() async throws {
         let state = try await WorkflowHarness { _ in Clocks() }.run(.live) { node -> String in
             try await node.create("clock", "wakes")
             try await node.restart(after: .hours(3))
@@ -115,14 +115,14 @@ struct DowntimeTests {
             }
         }
         let next = worker("new")
-        let notes = try await live(worker("old")) { node -> String in
+        let notes = try await runLive(worker("old")) { node -> String in
             try await node.send("lab", "a", "jobs", "\"one\"")
             try await node.until("the first job") { try await node.notes() != "[]" }
-            #expect(try await node.end() == "waiting")
+            #expect(try await node.settledStatus() == "waiting")
             try node.deploy(Lab(node.effects, next))
             try await node.send("lab", "a", "jobs", "\"two\"")
             try await node.until("the second job") {
-                try await node.end() == "stalled" ? true : try await node.notes().contains("new")
+                try await node.settledStatus() == "stalled" ? true : try await node.notes().contains("new")
             }
             return try await node.notes()
         }

@@ -23,9 +23,9 @@ private struct Book: Encodable {
     var words: Set<String> = []
     var numbers: [Int?] = []
     var byNumber: [Int: Shape] = [:]
-    var others = Others()
+    var others = AssortedValues()
 
-    struct Others: Encodable {
+    struct AssortedValues: Encodable {
         var url = URL(string: "https://example.org/a?b"), data = Data([255, 255, 1]), id = UUID()
         var price = Decimal(string: "-1.50"), most = UInt64.max, wide = Int128.min,
             pause = Duration.seconds(1.5)
@@ -49,7 +49,7 @@ private struct Boxed: Encodable {
     func encode(to encoder: any Encoder) throws { try box.count.encode(to: encoder) }
 }
 
-private struct Counted: Encodable {
+private struct EncodeCountingValue: Encodable {
     @TaskLocal static var confirm: Confirmation?
     var isSet = true
     var text: String
@@ -134,23 +134,23 @@ struct EncodingTests {
         for type in unfit { #expect(ValueLayout.of(type) == nil, "\(type)") }
         let boxes = (0..<20).map { _ in Boxed() }
         var memory: EncodedCollections? = EncodedCollections()
-        let before = try #require(try PayloadCoding.encode(boxes, unless: [], &memory))
+        let before = try #require(try PayloadCoding.encode(boxes, previous: [], &memory))
         boxes[7].box.count = 1
-        #expect(try PayloadCoding.encode(boxes, unless: before, &memory) != nil)
+        #expect(try PayloadCoding.encode(boxes, previous: before, &memory) != nil)
     }
 
     @Test("Only changed elements are encoded again")
     func onlyChangedElementsAreEncodedAgain() async throws {
-        #expect(ValueLayout.of(Line.self) != nil && ValueLayout.of(Book.Others.self) != nil)
-        var lines = (0..<500).map { Counted(text: "a text that lies on the heap, \($0)") }
+        #expect(ValueLayout.of(Line.self) != nil && ValueLayout.of(Book.AssortedValues.self) != nil)
+        var lines = (0..<500).map { EncodeCountingValue(text: "a text that lies on the heap, \($0)") }
         var memory: EncodedCollections? = EncodedCollections()
-        _ = try PayloadCoding.encode(lines, unless: [], &memory)
+        _ = try PayloadCoding.encode(lines, previous: [], &memory)
         lines.removeFirst()
         lines[200].text += "!"
-        lines.append(Counted(text: "new"))
+        lines.append(EncodeCountingValue(text: "new"))
         try await confirmation(expectedCount: 2) { confirm in
-            _ = try Counted.$confirm.withValue(confirm) {
-                try PayloadCoding.encode(lines, unless: [], &memory)
+            _ = try EncodeCountingValue.$confirm.withValue(confirm) {
+                try PayloadCoding.encode(lines, previous: [], &memory)
             }
         }
     }

@@ -17,7 +17,7 @@ private final class ManualGate: Sendable {
 @Suite("Losing ownership of a partition")
 struct EpochEndTests {
     @Test("R5: a step result that arrives after its epoch is dropped, and the next owner retries")
-    func step() async throws {
+    func lateStepResultIsDropped() async throws {
         let stop = ManualGate()
         let node = try MovingNode { workflow, log in
             defer { log.note("left") }
@@ -29,32 +29,32 @@ struct EpochEndTests {
             }
             try await workflow.turn("keep") { $0.state.count = value }
         }
-        await node.own()
+        await node.acquirePartition()
         #expect(try await node.perform(.getOrCreate(input: nil)) == "created")
-        await node.until { node.noted("long") == 1 }
+        await node.waitUntil { node.effectCount("long") == 1 }
         node.store.standDown(node.partition)
         // The run's code ends immediately, although the step's body is still running.
-        #expect(await node.until { node.noted("left") == 1 })
-        #expect(node.noted("done") == 0)
+        #expect(await node.waitUntil { node.effectCount("left") == 1 })
+        #expect(node.effectCount("done") == 0)
         let end = node.store.base.logEnd(of: node.partition)
         node.store.holdCommits()
-        node.store.lead(node.partition)
+        node.store.becomeOwner(node.partition)
         await node.settle()
         stop.open()
-        await node.until { node.noted("done") == 1 }
+        await node.waitUntil { node.effectCount("done") == 1 }
         await node.settle()
-        #expect(node.store.late == 0)
-        #expect(node.store.uncommitted(node.partition) == 1)
+        #expect(node.store.lateAppendCount == 0)
+        #expect(node.store.uncommittedCount(node.partition) == 1)
         #expect(node.store.base.logEnd(of: node.partition) == end)
         node.store.resumeCommits()
-        #expect(await node.until { (try? await node.perform(.count)) == "7" })
-        #expect(node.noted("long") == 2)
-        #expect(await node.until { node.noted("left") == 2 })
+        #expect(await node.waitUntil { (try? await node.perform(.count)) == "7" })
+        #expect(node.effectCount("long") == 2)
+        #expect(await node.waitUntil { node.effectCount("left") == 2 })
         try await node.host.stop()
     }
 
     @Test("R17 A12: uncommitted replies, events, turns and steps have no effect after the epoch ends")
-    func uncommitted() async throws {
+    func uncommittedWorkHasNoEffect() async throws {
         let node = try MovingNode { workflow, log in
             do {
                 try await workflow.step("first") { log.note("first") }
@@ -68,13 +68,13 @@ struct EpochEndTests {
                 try await workflow.turn("late") { $0.state.notes.append("late") }
             }
         }
-        await node.own()
+        await node.acquirePartition()
         let receivedEvents = MovingNode.Replies()
         _ = try node.host.subscribe(to: "changed", of: MovingNode.address("a")) {
             receivedEvents.note($0.ending.map { "\($0.group).\($0.code)" } ?? $0.payload.text)
         }
         _ = try await node.perform(.add())
-        await node.until { node.noted("beyond") == 1 }
+        await node.waitUntil { node.effectCount("beyond") == 1 }
         await node.settle()
         node.store.holdCommits()
         try node.submit("two", .add())
@@ -82,35 +82,35 @@ struct EpochEndTests {
         try node.submit("send", .send(queue: "jobs", body: Payload(#""x""#)))
         try node.submit("get", .describe)
         await node.settle()
-        #expect(node.store.uncommitted(node.partition) >= 2)
+        #expect(node.store.uncommittedCount(node.partition) >= 2)
         node.store.standDown(node.partition)
         let moved = await node.replies(4).sorted()
         #expect(moved == ["count", "get", "send", "two"].map { "\($0): node.moved" })
         #expect(receivedEvents.all == ["1", "node.moved"])
-        await node.until { node.noted("caught") == 1 }
+        await node.waitUntil { node.effectCount("caught") == 1 }
         await node.settle()
         // The new epoch reuses log positions. Committing them must not release the old epoch's output.
-        node.store.lead(node.partition)
+        node.store.becomeOwner(node.partition)
         node.store.resumeCommits()
-        await node.until { await node.host.servedPartitions() == [node.partition] }
+        await node.waitUntil { await node.host.servedPartitions() == [node.partition] }
         #expect(try await node.perform(.count) == "1")
         #expect(try await node.perform(.add(10)) == "11")
         #expect(try await node.perform(.action("notes", input: .null)) == "[]")
         await node.settle()
         #expect(node.replies.all.count == 4)
         #expect(receivedEvents.all == ["1", "node.moved"])
-        #expect(node.noted("first") == 1 && node.noted("second") == 0)
-        #expect(node.store.late == 0)
+        #expect(node.effectCount("first") == 1 && node.effectCount("second") == 0)
+        #expect(node.store.lateAppendCount == 0)
         _ = try await node.perform(.send(queue: "jobs", body: Payload(#""x""#)))
         #expect(
-            await node.until { (try? await node.perform(.action("notes", input: .null))) == #"["taken"]"# })
+            await node.waitUntil { (try? await node.perform(.action("notes", input: .null))) == #"["taken"]"# })
         try await node.host.stop()
     }
 
     @Test("A13: a request retried after a failover runs once, whether or not its record survived")
     func retryAfterFailoverRunsOnce() async throws {
         let node = try MovingNode()
-        await node.own()
+        await node.acquirePartition()
         let session = SessionID(high: 1, low: 1)
         func identity(_ sequence: UInt64) -> RequestIdentity {
             .session(session, sequence: sequence, acknowledged: 0)
@@ -120,11 +120,11 @@ struct EpochEndTests {
             node.store.holdCommits()
             try node.submit("\(sequence)", .add(), as: identity(UInt64(sequence)))
             await node.settle()
-            #expect(node.store.uncommitted(node.partition) == 1)
+            #expect(node.store.uncommittedCount(node.partition) == 1)
             node.store.standDown(node.partition, keeping: kept)
             #expect(await node.replies(sequence - 1).last == "\(sequence): node.moved")
             node.store.resumeCommits()
-            await node.own()
+            await node.acquirePartition()
             #expect(try await node.perform(.count) == "\(kept == 1 ? sequence : sequence - 1)")
             for _ in 0..<2 {
                 let received = try await node.perform(.add(), as: identity(UInt64(sequence)))
@@ -143,23 +143,23 @@ struct EpochEndTests {
             log.note("awake")
             try await workflow.turn("keep") { $0.state.count = 1 }
         }
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil))
-        #expect(await node.until { await node.host.status().text.contains(#""timers":1,"#) })
+        #expect(await node.waitUntil { await node.host.status().text.contains(#""timers":1,"#) })
         await node.settle()
         node.store.standDown(node.partition)
         #expect(
-            await node.until {
+            await node.waitUntil {
                 let status = await node.host.status().text
                 return status.contains(#""actorsAwake":0,"timers":0,"#)
             })
         node.clock.advance(by: .seconds(1_000))
         await node.settle()
-        #expect(node.noted("awake") == 0)
-        #expect(node.store.late == 0)
-        await node.own()
-        #expect(await node.until { (try? await node.perform(.count)) == "1" })
-        #expect(node.noted("awake") == 1)
+        #expect(node.effectCount("awake") == 0)
+        #expect(node.store.lateAppendCount == 0)
+        await node.acquirePartition()
+        #expect(await node.waitUntil { (try? await node.perform(.count)) == "1" })
+        #expect(node.effectCount("awake") == 1)
         try await node.host.stop()
     }
 
@@ -171,7 +171,7 @@ struct EpochEndTests {
             let ask = try await workflow.next("ask", from: \.asks)
             try await ask.complete("re: \(ask.body)")
         }
-        await node.own()
+        await node.acquirePartition()
         let identity = RequestIdentity.key("ask")
         try node.submit("ask", .ask("x"), as: identity)
         let left = try node.submit("left", .ask("y"))
@@ -180,7 +180,7 @@ struct EpochEndTests {
         node.host.abandon(left)
         node.store.standDown(node.partition)
         #expect(await node.replies(1) == ["ask: node.moved"])
-        await node.own()
+        await node.acquirePartition()
         try node.submit("again", .ask("x"), as: identity)
         await node.settle()
         #expect(node.replies.all.count == 1)
@@ -202,23 +202,23 @@ struct EpochEndTests {
                 try await workflow.step("other") {}
             }
         }
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.send(queue: "jobs", body: Payload(#""x""#)))
-        await node.until { (try? await node.perform(.history))?.contains("done") ?? false }
+        await node.waitUntil { (try? await node.perform(.history))?.contains("done") ?? false }
         for round in 1...3 {
             node.store.standDown(node.partition)
-            await node.own()
-            #expect(await node.until { (try? await node.perform(.describe))?.contains("stalled") ?? false })
+            await node.acquirePartition()
+            #expect(await node.waitUntil { (try? await node.perform(.describe))?.contains("stalled") ?? false })
             #expect(try await node.perform(.add()) == "\(round)")
         }
-        #expect(node.store.late == 0)
+        #expect(node.store.lateAppendCount == 0)
         try await node.host.stop()
     }
 
     @Test("A5: a request that waited for an unloading actor can safely be sent to the next owner")
     func queuedRequestCanBeResent() async throws {
         let node = try MovingNode(settings: HostSettings(shards: 1, idleOverride: .zero))
-        await node.own()
+        await node.acquirePartition()
         node.store.holdApplying()
         _ = try await node.perform(.getOrCreate(input: nil))
         await node.settle()
@@ -229,7 +229,7 @@ struct EpochEndTests {
         #expect(await node.replies(1) == ["parked: node.not_owner"])
         node.store.apply(node.partition)
         await node.settle()
-        await node.own()
+        await node.acquirePartition()
         node.store.apply(node.partition)
         try node.submit("again", .add())
         await node.settle()
@@ -251,14 +251,14 @@ struct EpochEndTests {
         _ = try subscribe("early")
         #expect(await node.replies(1) == ["early: node.not_owner"])
         node.store.holdServing()
-        node.store.lead(node.partition)
+        node.store.becomeOwner(node.partition)
         _ = try subscribe("waiting")
         let gone = try subscribe("gone")
         await node.settle()
         node.host.unsubscribe(gone)
         node.store.standDown(node.partition)
         #expect(await node.replies(2).last == "waiting: node.not_owner")
-        node.store.lead(node.partition)
+        node.store.becomeOwner(node.partition)
         _ = try subscribe("patient")
         node.store.serve(node.partition)
         _ = try await node.perform(.add())
@@ -270,7 +270,7 @@ struct EpochEndTests {
         node.store.standDown(node.partition)
         let received = await node.replies(6).dropFirst(3).sorted()
         #expect(received == ["add", "beginning", "patient"].map { "\($0): node.moved" })
-        node.store.lead(node.partition)
+        node.store.becomeOwner(node.partition)
         node.store.commit(node.partition)
         node.store.serve(node.partition)
         node.store.resumeCommits()
@@ -283,26 +283,26 @@ struct EpochEndTests {
     @Test("A11: an asynchronous action has no further effect after its epoch ends")
     func asyncActionEndsWithEpoch() async throws {
         let stops = [ManualGate(), ManualGate()]
-        let node = try MovingNode(registry: { Slow.Kinds(slow: Slow(log: $0, stops: stops)) })
-        await node.own()
+        let node = try MovingNode(registry: { SlowActor.Kinds(slow: SlowActor(log: $0, stops: stops)) })
+        await node.acquirePartition()
         let act = ActorRequest.Operation.action("act", input: .null)
         _ = try await node.perform(.getOrCreate(input: nil), kind: "slow")
         let identity = RequestIdentity.key("act")
         try node.submit("act", act, kind: "slow", as: identity)
-        await node.until { node.noted("first turn") == 1 }
+        await node.waitUntil { node.effectCount("first turn") == 1 }
         // Hold commits, so that the action's second turn is appended but not committed.
         node.store.holdCommits()
         stops[0].open()
-        await node.until { node.store.uncommitted(node.partition) == 1 }
+        await node.waitUntil { node.store.uncommittedCount(node.partition) == 1 }
         node.store.standDown(node.partition)
         #expect(await node.replies(1) == ["act: node.moved"])
-        #expect(await node.until { node.noted("second turn lost") == 1 })
-        node.store.lead(node.partition)
+        #expect(await node.waitUntil { node.effectCount("second turn lost") == 1 })
+        node.store.becomeOwner(node.partition)
         node.store.resumeCommits()
         stops[1].open()
-        #expect(await node.until { node.noted("state lost") == 1 && node.noted("third turn lost") == 1 })
+        #expect(await node.waitUntil { node.effectCount("state lost") == 1 && node.effectCount("third turn lost") == 1 })
         await node.settle()
-        #expect(node.store.late == 0)
+        #expect(node.store.lateAppendCount == 0)
         #expect(try await node.perform(act, kind: "slow", as: identity) == "3")
         #expect(try await node.perform(act, kind: "slow", as: identity) == "3")
         try await node.host.stop()
@@ -311,11 +311,11 @@ struct EpochEndTests {
     @Test("A stop that waits for a commit is not held up by the end of the epoch")
     func epochEndDoesNotBlockStop() async throws {
         let node = try MovingNode()
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.add())
         node.store.holdCommits()
         try node.submit("two", .add())
-        await node.until { node.store.uncommitted(node.partition) >= 1 }
+        await node.waitUntil { node.store.uncommittedCount(node.partition) >= 1 }
         async let stopped: Void = node.host.stop()
         await node.settle()
         node.store.standDown(node.partition)
@@ -325,11 +325,11 @@ struct EpochEndTests {
 }
 
 /// An actor with an action of three turns.
-private struct Slow: DurableActor {
+private struct SlowActor: DurableActor {
     struct Kinds: Registry {
-        let slow: Slow
-        init() { slow = Slow(log: EffectLog(), stops: []) }
-        init(slow: Slow) { self.slow = slow }
+        let slow: SlowActor
+        init() { slow = SlowActor(log: EffectLog(), stops: []) }
+        init(slow: SlowActor) { self.slow = slow }
     }
     struct State: DurableState { var count = 0 }
     struct Actions: Declarations {

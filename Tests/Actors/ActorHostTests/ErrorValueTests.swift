@@ -39,7 +39,7 @@ struct ErrorValueTests {
             try await workflow.turn("note") { [notes] in $0.state.notes = notes }
         } _: { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             return try await node.notes()
         }
     }

@@ -8,7 +8,7 @@ import WorkflowTrials
 
 /// The host writes only formats that the cluster's version allows.
 @Suite struct FormatGateTests {
-    private static let pending = "cluster.upgrade_pending"
+    private static let upgradePendingCode = "cluster.upgrade_pending"
 
     /// Checks the stored data against the limits of the decoders of release 0.1.
     private static func expectVersion1(_ node: HarnessNode<Warehouse>) {
@@ -30,10 +30,10 @@ import WorkflowTrials
         let script: Depot.Script = { workflow, _ in try await workflow.next("ask", from: \.asks).body }
         try await inWarehouse(at: .v1, script: script) { node in
             let write = ActorRequest.Operation.action("write", input: .null)
-            #expect(try await node.refusal("depot", "a", write, as: .key("k")) == Self.pending)
-            #expect(try await node.refusal(of: "plan", "\"daily\"") == Self.pending)
-            #expect(try await node.steer("depot", "a", .pause(reason: "")) == Self.pending)
-            #expect(try await node.steer("depot", "a", .park(reason: "")) == Self.pending)
+            #expect(try await node.refusal("depot", "a", write, as: .key("k")) == Self.upgradePendingCode)
+            #expect(try await node.refusal(of: "plan", "\"daily\"") == Self.upgradePendingCode)
+            #expect(try await node.steer("depot", "a", .pause(reason: "")) == Self.upgradePendingCode)
+            #expect(try await node.steer("depot", "a", .park(reason: "")) == Self.upgradePendingCode)
             #expect(try await node.count() == "0")
             _ = try await node.perform("depot", "b", .action("add", input: Payload("1")), as: .key("k"))
             #expect(try await node.perform("depot", "b", .destroy) == .destroyed)
@@ -69,14 +69,14 @@ import WorkflowTrials
         }
         try await inWarehouse(at: .v1, way, script: script) { node in
             try await node.create("depot", "a")
-            #expect(try await node.reach("stalled").reason.contains("format version 2"))
+            #expect(try await node.pollUntilStatus("stalled").reason.contains("format version 2"))
             #expect(try await node.call("depot", "a", "add", "10") == "10")
             #expect(try await node.refusal("ledger", "child", .describe) == "actor.not_found")
             Self.expectVersion1(node)
             if feature == "result" { node.crash() }
-            try await node.reach("stalled")
+            try await node.pollUntilStatus("stalled")
             node.store.formatVersion = .current
-            try await node.reach("completed")
+            try await node.pollUntilStatus("completed")
             #expect(try await node.count() == (["turn", "commit"].contains(feature) ? "11" : "10"))
             #expect(node.effects.entries.count == 1)
             if feature.hasSuffix("child") {
@@ -94,7 +94,7 @@ import WorkflowTrials
         }
         try await inWarehouse(at: .v1, script: script) { node in
             try await node.create("depot", "a")
-            #expect(try await node.reach("failed").failure.contains("no stock"))
+            #expect(try await node.pollUntilStatus("failed").failure.contains("no stock"))
             Self.expectVersion1(node)
         }
     }
@@ -116,7 +116,7 @@ import WorkflowTrials
             #expect(try await node.describe("depot", "a").status == "waiting")
             Self.expectVersion1(node)
             node.store.formatVersion = .v2
-            try await node.reach("completed")
+            try await node.pollUntilStatus("completed")
             #expect(try await [node.count("a"), node.count("b")] == ["1", "1"])
         }
     }
@@ -131,8 +131,8 @@ import WorkflowTrials
                 next.ledger.plansAtWake = !migrates
                 try node.deploy(next)
                 let add = ActorRequest.Operation.action("add", input: Payload("1"))
-                #expect(try await node.refusal("ledger", "l", add) == (migrates ? Self.pending : nil))
-                #expect(try await node.refusal("ledger", "new", add) == Self.pending)
+                #expect(try await node.refusal("ledger", "l", add) == (migrates ? Self.upgradePendingCode : nil))
+                #expect(try await node.refusal("ledger", "new", add) == Self.upgradePendingCode)
                 Self.expectVersion1(node)
                 node.store.formatVersion = .v2
                 try await node.until("the actor catches up automatically") {
@@ -157,7 +157,7 @@ import WorkflowTrials
             node.crash()
             #expect(try await node.call("depot", "sql", "write") == "2")
             #expect(try await node.steer("depot", "paused", .resume) == "done")
-            #expect(try await node.refusal(of: "write", at: "paused") == Self.pending)
+            #expect(try await node.refusal(of: "write", at: "paused") == Self.upgradePendingCode)
             node.clock.advance(by: .days(1))
             try await node.until("the schedule fires") { try await node.count("clock") == "101" }
         }

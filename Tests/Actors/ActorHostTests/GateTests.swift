@@ -10,7 +10,7 @@ import WorkflowTrials
 @Suite("The output gate and actors that are being unloaded")
 struct GateTests {
     @Test("A12 A40 W3: replies and events wait for the commit, and then arrive in order")
-    func gate() async throws {
+    func outputWaitsForCommit() async throws {
         let node = try HeldHost()
         _ = try node.host.subscribe(to: "changed", of: node.address) { [arrivals = node.arrivals] in
             arrivals.note("event \($0.payload.text)")
@@ -26,7 +26,7 @@ struct GateTests {
         try node.submit("sent", .send(queue: "jobs", body: Payload(#""x""#)))
         await node.settle()
         #expect(node.arrivals.all.count == 1)
-        let waiting = node.store.waiting
+        let waiting = node.store.heldCommitCount
         #expect(waiting >= 2)
         node.store.releaseDurable(1)
         await node.settle()
@@ -43,7 +43,7 @@ struct GateTests {
         let node = try HeldHost()
         try node.submit("created", .getOrCreate(input: nil))
         _ = await node.arrivals(1)
-        _ = try node.host.subscribe(to: ClientWire.changes, of: node.address) { [arrivals = node.arrivals] in
+        _ = try node.host.subscribe(to: ClientWire.changesEvent, of: node.address) { [arrivals = node.arrivals] in
             let count = $0.payload.text.split(separator: #""count":"#).last?.prefix(1) ?? ""
             arrivals.note("told \(count)")
         }
@@ -96,7 +96,7 @@ struct GateTests {
     }
 
     @Test("A12 A31: a request with a zero timeout returns only after its message is durable")
-    func requestWithoutWaiting() async throws {
+    func zeroTimeoutWaitsForDurability() async throws {
         let node = try HeldHost { workflow, _ in _ = try await workflow.next("never", from: \.jobs) }
         try node.submit("created", .getOrCreate(input: nil))
         _ = await node.arrivals(1)
@@ -129,7 +129,7 @@ struct GateTests {
     }
 
     @Test("A7: a graceful stop fails the requests that wait for an actor to unload")
-    func stopWithParkedRequests() async throws {
+    func stopFailsQueuedRequests() async throws {
         let node = try HeldHost(idle: .zero)
         node.store.holdApplied()
         try node.submit("created", .getOrCreate(input: nil))
@@ -180,7 +180,7 @@ struct GateTests {
     }
 
     @Test("A5: a request abandoned during unloading does not keep the actor awake")
-    func abandonedWhileParked() async throws {
+    func abandonedRequestAllowsHibernation() async throws {
         let node = try HeldHost(idle: .zero) { workflow, _ in
             _ = try await workflow.next("never", from: \.jobs)
         }

@@ -14,7 +14,7 @@ private struct GatedActor: DurableActor {
     struct State: DurableState {}
     struct Actions: Declarations {
         let pass = AsyncAction<Int, Int> { _, number in
-            GatedActor.begun.add(1, ordering: .relaxed)
+            GatedActor.startedCount.add(1, ordering: .relaxed)
             while !GatedActor.isOpen.load(ordering: .relaxed) {
                 try Task.checkCancellation()
                 await Task.yield()
@@ -22,7 +22,7 @@ private struct GatedActor: DurableActor {
             return number
         }
     }
-    static let begun = Atomic<Int>(0)
+    static let startedCount = Atomic<Int>(0)
     static let isOpen = Atomic<Bool>(false)
 }
 
@@ -79,7 +79,7 @@ private struct BellRegistry: Registry {
         }
     }
 
-    private static func begin(_ node: MovingNode, _ epoch: Epoch = epoch) -> Switch {
+    private static func beginHandover(_ node: MovingNode, _ epoch: Epoch = epoch) -> Switch {
         let done = Switch()
         node.host.handOver(node.partition, epoch, .begin { done.turnOn() })
         return done
@@ -89,30 +89,30 @@ private struct BellRegistry: Registry {
     func handoverWaitsForRunningSteps() async throws {
         let door = Switch()
         let node = try Self.node(door)
-        await node.own()
+        await node.acquirePartition()
         #expect(try await node.perform(.getOrCreate(input: nil)) == "created")
-        await node.until { node.noted("one 1") == 1 }
-        let done = Self.begin(node)
+        await node.waitUntil { node.effectCount("one 1") == 1 }
+        let done = Self.beginHandover(node)
         #expect(try await node.perform(.add()) == "1")
         #expect(!done.isOn)
         door.turnOn()
-        #expect(await node.until { done.isOn })
-        #expect(node.noted("two") == 0)
+        #expect(await node.waitUntil { done.isOn })
+        #expect(node.effectCount("two") == 0)
         try node.submit("waits", .add())
         await node.settle()
         #expect(node.replies.all.isEmpty)
         // The waiting request is redirected, and the next owner continues the run.
         node.store.standDown(node.partition)
         #expect(await node.replies(1) == ["waits: node.not_owner"])
-        node.store.lead(node.partition)
-        await node.until { node.noted("two") == 1 }
+        node.store.becomeOwner(node.partition)
+        await node.waitUntil { node.effectCount("two") == 1 }
         #expect(try await node.perform(.add()) == "2")
-        #expect(node.noted("one 1") == 1 && node.noted("one 2") == 0)
+        #expect(node.effectCount("one 1") == 1 && node.effectCount("one 2") == 0)
         try await node.host.stop()
     }
 
     @Test("Cancelling a handover resumes steps, waiting requests and timers")
-    func cancel() async throws {
+    func cancellingHandoverResumesWork() async throws {
         let door = Switch()
         let node = try MovingNode { workflow, log in
             try await workflow.step("one", timeout: nil) {
@@ -122,35 +122,35 @@ private struct BellRegistry: Registry {
             try await workflow.sleep("nap", for: .seconds(10))
             try await workflow.step("two") { log.note("two") }
         }
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil))
-        await node.until { node.noted("one") == 1 }
+        await node.waitUntil { node.effectCount("one") == 1 }
         // Cancel a handover while the step is still running.
-        _ = Self.begin(node)
+        _ = Self.beginHandover(node)
         node.host.handOver(node.partition, Self.epoch, .cancel)
         door.turnOn()
         await node.settle()
         // Cancel a second handover after the run's sleep has become due.
-        let done = Self.begin(node)
-        #expect(await node.until { done.isOn })
+        let done = Self.beginHandover(node)
+        #expect(await node.waitUntil { done.isOn })
         try node.submit("waits", .add())
         node.clock.advance(by: .seconds(20))
         await node.settle()
-        #expect(node.noted("two") == 0)
+        #expect(node.effectCount("two") == 0)
         #expect(node.replies.all.isEmpty)
         node.host.handOver(node.partition, Self.epoch, .cancel)
         #expect(await node.replies(1) == ["waits: 1"])
-        #expect(await node.until { node.noted("two") == 1 })
+        #expect(await node.waitUntil { node.effectCount("two") == 1 })
         #expect(await node.host.servedPartitions() == [node.partition])
         try await node.host.stop()
     }
 
     @Test("A schedule that became due during a handover fires when the handover is cancelled")
-    func scheduleAfterCancellation() async throws {
+    func scheduleFiresAfterCancellation() async throws {
         let node = try MovingNode(registry: { _ in BellRegistry() })
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil), kind: "bell")
-        let done = Self.begin(node)
+        let done = Self.beginHandover(node)
         await node.settle()
         node.clock.advance(by: .seconds(20))
         await node.settle()
@@ -162,16 +162,16 @@ private struct BellRegistry: Registry {
     }
 
     @Test("A waiting run keeps its status if a handover ends after a graceful stop has closed the run")
-    func statusAfterStopAndHandover() async throws {
+    func statusSurvivesStopAndHandover() async throws {
         let node = try MovingNode { workflow, _ in _ = try await workflow.next("wait", from: \.jobs) }
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil))
         let (shard, address) = (node.host.shard(of: node.partition), try MovingNode.address("a"))
         await shard.executor.run {
             guard let actor = shard.partition(of: address)?.actors[address] else { return }
-            actor.deactivation.settle()
+            actor.deactivation.recordWaits()
             actor.run.close()
-            actor.deactivation.leaveForHandover()
+            actor.deactivation.unloadForHandover()
         }
         await node.settle()
         let description = try await node.perform(.describe)
@@ -182,18 +182,18 @@ private struct BellRegistry: Registry {
     @Test("Requests that have waited for their partition, and then for their actor, are performed in order")
     func requeuedRequestsKeepOrder() async throws {
         let node = try MovingNode()
-        await node.own()
+        await node.acquirePartition()
         node.store.holdApplying()
         #expect(try await node.perform(.add()) == "1")
         // The actor cannot unload until the state store has applied its change.
-        let done = Self.begin(node)
-        #expect(await node.until { done.isOn })
+        let done = Self.beginHandover(node)
+        #expect(await node.waitUntil { done.isOn })
         // The deadline ends the test if the shard requeues the requests forever.
         for number in 2...6 { try node.submit("\(number)", .add(), timeLeftMillis: 1_000) }
         node.host.handOver(node.partition, Self.epoch, .cancel)
         await node.settle()
         node.store.apply(node.partition)
-        await node.until { node.replies.all.count == 5 }
+        await node.waitUntil { node.replies.all.count == 5 }
         node.clock.advance(by: .seconds(2))
         #expect(node.replies.all == (2...6).map { "\($0): \($0)" })
         node.host.abandon()
@@ -202,14 +202,14 @@ private struct BellRegistry: Registry {
     @Test("Requests that were waiting when a handover began keep their place ahead of later ones")
     func earlierRequestsKeepTheirPlace() async throws {
         let node = try MovingNode(settings: HostSettings(shards: 1, idleOverride: .seconds(1)))
-        await node.own()
+        await node.acquirePartition()
         node.store.holdApplying()
         #expect(try await node.perform(.add()) == "1")
         node.clock.advance(by: .seconds(2))
         await node.settle()
         for number in 2...3 { try node.submit("\(number)", .add()) }
-        let done = Self.begin(node)
-        #expect(await node.until { done.isOn })
+        let done = Self.beginHandover(node)
+        #expect(await node.waitUntil { done.isOn })
         try node.submit("4", .add())
         node.store.apply(node.partition)
         await node.settle()
@@ -229,39 +229,39 @@ private struct BellRegistry: Registry {
                 try await door.wait()
             }
         }
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil))
-        await node.until { node.noted("long") == 1 }
-        let done = Self.begin(node)
+        await node.waitUntil { node.effectCount("long") == 1 }
+        let done = Self.beginHandover(node)
         node.host.handOver(
             node.partition, Self.epoch, .watchDelay { if $0 == .seconds(60) { isReported.turnOn() } })
-        #expect(await node.until { isReported.isOn })
+        #expect(await node.waitUntil { isReported.isOn })
         #expect(!done.isOn)
         door.turnOn()
-        #expect(await node.until { done.isOn })
+        #expect(await node.waitUntil { done.isOn })
         node.host.abandon()
     }
 
     @Test("W11 W13: a step interrupted by a handover consumes no retry and counts no crash")
-    func insist() async throws {
+    func forcedHandoverConsumesNoRetry() async throws {
         let door = Switch()
         let node = try Self.node(door, retry: .upTo(1))
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil))
         for round in 1...12 {
-            #expect(await node.until { node.noted("one \(round)") == 1 }, "round \(round)")
+            #expect(await node.waitUntil { node.effectCount("one \(round)") == 1 }, "round \(round)")
             let epoch = node.store.base.logEnd(of: node.partition).epoch
-            let done = Self.begin(node, epoch)
+            let done = Self.beginHandover(node, epoch)
             await node.settle()
             #expect(!done.isOn)
             node.host.handOver(node.partition, epoch, .insist)
-            #expect(await node.until { done.isOn })
+            #expect(await node.waitUntil { done.isOn })
             node.store.standDown(node.partition)
-            node.store.lead(node.partition)
+            node.store.becomeOwner(node.partition)
             await node.settle()
         }
         door.turnOn()
-        #expect(await node.until { node.noted("two") == 1 })
+        #expect(await node.waitUntil { node.effectCount("two") == 1 })
         let history = try await node.perform(.history)
         #expect(history.contains("Interrupted") && !history.contains("ProcessDied"), "\(history)")
         try await node.host.stop()
@@ -278,21 +278,21 @@ private struct BellRegistry: Registry {
             try await workflow.step("work", timeout: nil) { try await door.wait() }
             try await ask.complete(ask.body + "!")
         }
-        await node.own()
+        await node.acquirePartition()
         let receivedError = Mutex<ActorError?>(nil)
         node.host.submit(ActorRequest(target: try MovingNode.address("a"), operation: .ask("who"))) { reply in
             if case .failure(let error) = reply { receivedError.withLock { $0 = error } }
         }
         await node.settle()
-        let done = Self.begin(node)
+        let done = Self.beginHandover(node)
         node.host.handOver(node.partition, Self.epoch, .insist)
-        #expect(await node.until { done.isOn })
-        #expect(await node.until { receivedError.withLock { $0 } != nil })
+        #expect(await node.waitUntil { done.isOn })
+        #expect(await node.waitUntil { receivedError.withLock { $0 } != nil })
         let error = try #require(receivedError.withLock { $0 })
         let key = try #require(error.metadata["identity"])
         #expect(error.code == "moved")
         node.store.standDown(node.partition)
-        node.store.lead(node.partition)
+        node.store.becomeOwner(node.partition)
         try node.submit("again", .ask("who"), as: .key(key))
         await node.settle()
         door.turnOn()
@@ -303,7 +303,7 @@ private struct BellRegistry: Registry {
     @Test("W60: an interrupted call from another actor restarts after a completed or cancelled handover")
     func interruptedCallRestarts() async throws {
         let node = try MovingNode { _ in GatedRegistry() }
-        await node.own()
+        await node.acquirePartition()
         let call = ActorMessage(
             sender: try MovingNode.address("sender"), target: try MovingNode.address("a", kind: "doorkeeper"),
             actorID: ActorID(rawValue: 1), content: .call(action: "pass", input: Array("42".utf8)))
@@ -314,25 +314,25 @@ private struct BellRegistry: Registry {
                 source: source, destination: node.partition, flow: .request, acknowledged: 0, first: 1,
                 messages: [call])
         ) { _ in taken.turnOn() }
-        #expect(await node.until { taken.isOn })
+        #expect(await node.waitUntil { taken.isOn })
         for round in 1...3 {
             await node.settle()
-            #expect(await node.until { GatedActor.begun.load(ordering: .relaxed) == round })
+            #expect(await node.waitUntil { GatedActor.startedCount.load(ordering: .relaxed) == round })
             let epoch = node.store.base.logEnd(of: node.partition).epoch
-            let done = Self.begin(node, epoch)
+            let done = Self.beginHandover(node, epoch)
             node.host.handOver(node.partition, epoch, .insist)
-            #expect(await node.until { done.isOn })
+            #expect(await node.waitUntil { done.isOn })
             if round == 2 {
                 node.host.handOver(node.partition, epoch, .cancel)
             } else {
                 node.store.standDown(node.partition)
-                node.store.lead(node.partition)
+                node.store.becomeOwner(node.partition)
             }
         }
         GatedActor.isOpen.store(true, ordering: .relaxed)
         await node.settle()
         let answers = { node.store.base.items(of: .partition, in: node.partition, space: .outbox) }
-        #expect(await node.until { answers().count == 1 })
+        #expect(await node.waitUntil { answers().count == 1 })
         let answer = try ActorMessage.decode(try #require(answers().first).body)
         guard case .answer(1, let reply) = answer.content else {
             Issue.record("\(answer)")

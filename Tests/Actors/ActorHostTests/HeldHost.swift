@@ -10,9 +10,9 @@ import WorkflowTrials
 
 /// Collects replies and events in order of arrival.
 final class ArrivalLog: Sendable {
-    private let live = Mutex<[String]>([])
-    func note(_ text: String) { live.withLock { $0.append(text) } }
-    var all: [String] { live.withLock { $0 } }
+    private let storage = Mutex<[String]>([])
+    func note(_ text: String) { storage.withLock { $0.append(text) } }
+    var all: [String] { storage.withLock { $0 } }
 }
 
 /// A test host whose store can delay commits.

@@ -6,15 +6,15 @@ import WorkflowTrials
 
 /// A store that can delay its commit and apply notifications until the test releases them.
 final class HeldStore: HostStore {
-    enum Read: Equatable {
+    enum ReadKind: Equatable {
         case actor(ActorAddress)
         case items(ItemSpace)
     }
 
-    private struct Held {
-        var failing: Read?
+    private struct State {
+        var failingRead: ReadKind?
         var failedReadCount = 0
-        var committed: [PartitionEvent] = []
+        var heldEvents: [PartitionEvent] = []
         var holdsDurable = false
         var holdsApplied = false
         var isLowOnDisk = false
@@ -24,33 +24,33 @@ final class HeldStore: HostStore {
     }
 
     let base: MemoryStore
-    private let held = Mutex(Held())
+    private let state = Mutex(State())
 
     init(_ base: MemoryStore = MemoryStore()) { self.base = base }
 
-    func setLowOnDisk(_ isLow: Bool) { held.withLock { $0.isLowOnDisk = isLow } }
-    func holdDurable() { held.withLock { $0.holdsDurable = true } }
-    func holdApplied() { held.withLock { $0.holdsApplied = true } }
+    func setLowOnDisk(_ isLow: Bool) { state.withLock { $0.isLowOnDisk = isLow } }
+    func holdDurable() { state.withLock { $0.holdsDurable = true } }
+    func holdApplied() { state.withLock { $0.holdsApplied = true } }
 
     /// Makes the given kind of read fail with a temporary error. Pass nil to let all reads succeed again.
-    func failReads(of read: Read?) { held.withLock { $0.failing = read } }
-    var failedReadCount: Int { held.withLock { $0.failedReadCount } }
+    func failReads(of read: ReadKind?) { state.withLock { $0.failingRead = read } }
+    var failedReadCount: Int { state.withLock { $0.failedReadCount } }
 
-    private func attempt(_ read: Read) throws(StoreError) {
-        guard held.withLock({ $0.failing == read }) else { return }
-        held.withLock { $0.failedReadCount += 1 }
+    private func throwIfFailing(_ read: ReadKind) throws(StoreError) {
+        guard state.withLock({ $0.failingRead == read }) else { return }
+        state.withLock { $0.failedReadCount += 1 }
         throw .locked(directory: "held")
     }
 
     /// The number of delayed commit notifications.
-    var waiting: Int { held.withLock { $0.committed.count } }
+    var heldCommitCount: Int { state.withLock { $0.heldEvents.count } }
 
     /// Sends the first `count` delayed commit notifications. If `count` is nil, sends all of them and stops
     /// delaying.
     func releaseDurable(_ count: Int? = nil) {
-        let (marks, notify) = held.withLock { held in
-            let marks = Array(held.committed.prefix(count ?? .max))
-            held.committed.removeFirst(marks.count)
+        let (marks, notify) = state.withLock { held in
+            let marks = Array(held.heldEvents.prefix(count ?? .max))
+            held.heldEvents.removeFirst(marks.count)
             if count == nil { held.holdsDurable = false }
             return (marks, held.onEvents)
         }
@@ -59,15 +59,15 @@ final class HeldStore: HostStore {
 
     /// Reports all held commits as one event, as a slow sync does.
     func releaseDurableAtOnce() {
-        let (marks, notify) = held.withLock { held in
+        let (marks, notify) = state.withLock { held in
             held.holdsDurable = false
-            return (exchange(&held.committed, with: []), held.onEvents)
+            return (exchange(&held.heldEvents, with: []), held.onEvents)
         }
         notify?(marks)
     }
 
     func releaseApplied() {
-        let notify = held.withLock { held in
+        let notify = state.withLock { held in
             held.holdsApplied = false
             return held.onApplied
         }
@@ -81,10 +81,10 @@ final class HeldStore: HostStore {
 
     var identity: StoreIdentity { base.identity }
     var formatVersion: FormatVersion {
-        get { held.withLock { $0.formatVersion } }
-        set { held.withLock { $0.formatVersion = newValue } }
+        get { state.withLock { $0.formatVersion } }
+        set { state.withLock { $0.formatVersion = newValue } }
     }
-    func isLowOnDisk(_ partition: PartitionID) -> Bool { held.withLock { $0.isLowOnDisk } }
+    func isLowOnDisk(_ partition: PartitionID) -> Bool { state.withLock { $0.isLowOnDisk } }
     var backlogBytes: Int { base.backlogBytes }
     var startsEmptyLogs: Bool { base.startsEmptyLogs }
 
@@ -92,11 +92,11 @@ final class HeldStore: HostStore {
         onEvents: @escaping @Sendable ([PartitionEvent]) -> Void,
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) {
-        held.withLock { $0.onEvents = onEvents }
+        state.withLock { $0.onEvents = onEvents }
         base.start(
             onEvents: { [weak self] events in
-                let isHeld = self?.held.withLock { held in
-                    if held.holdsDurable { held.committed += events }
+                let isHeld = self?.state.withLock { held in
+                    if held.holdsDurable { held.heldEvents += events }
                     return held.holdsDurable
                 }
                 if isHeld == false { onEvents(events) }
@@ -108,15 +108,15 @@ final class HeldStore: HostStore {
     }
 
     func setOnApplied(_ handler: @escaping @Sendable ([DurableMark]) -> Void) {
-        held.withLock { $0.onApplied = handler }
+        state.withLock { $0.onApplied = handler }
         base.setOnApplied { [weak self] marks in
-            let isHeld = self?.held.withLock { $0.holdsApplied }
+            let isHeld = self?.state.withLock { $0.holdsApplied }
             if isHeld == false { handler(marks) }
         }
     }
 
     func appliedPosition(of partition: PartitionID) -> LogPosition {
-        held.withLock { held in
+        state.withLock { held in
             guard held.holdsApplied else { return nil }
             return LogPosition.zero
         } ?? base.appliedPosition(of: partition)
@@ -125,14 +125,14 @@ final class HeldStore: HostStore {
     func append(_ records: [SealedRecord]) { base.append(records) }
     func requestApply(_ partitions: [PartitionID]) { base.requestApply(partitions) }
     func actor(at address: ActorAddress, in partition: PartitionID) throws(StoreError) -> StoredActor? {
-        try attempt(.actor(address))
+        try throwIfFailing(.actor(address))
         return base.actor(at: address, in: partition)
     }
     func actor(_ id: ActorID, in partition: PartitionID) -> StoredActor? { base.actor(id, in: partition) }
     func items(
         of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem] {
-        try attempt(.items(space))
+        try throwIfFailing(.items(space))
         return base.items(of: actor, in: partition, space: space)
     }
     func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] {

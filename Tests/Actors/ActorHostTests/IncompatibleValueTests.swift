@@ -8,9 +8,9 @@ import WorkflowTrials
 struct IncompatibleValueTests {
     struct Change: Sendable, CustomTestStringConvertible {
         var name: String
-        var earlier: Earlier.Order.Script
+        var earlierScript: Earlier.Order.Script
         /// The code of an incompatible release.
-        var later: Later.Order.Script
+        var laterScript: Later.Order.Script
         var expectedPhrases: [String]
         var testDescription: String { name }
     }
@@ -18,24 +18,24 @@ struct IncompatibleValueTests {
     static let changes: [Change] = [
         Change(
             name: "a step's result",
-            earlier: { workflow in
+            earlierScript: { workflow in
                 _ = try await workflow.step("charge") { Earlier.Status.paid }
                 _ = try await workflow.next("wait", from: \.jobs)
             },
-            later: { workflow in
+            laterScript: { workflow in
                 _ = try await workflow.step("charge") { Later.Status.open }
                 _ = try await workflow.next("wait", from: \.jobs)
             }, expectedPhrases: [#""charge""#, "Status", "paid"]),
         Change(
             name: "a field of a turn's result, in a loop",
-            earlier: { workflow in
+            earlierScript: { workflow in
                 try await workflow.loop("rounds") { loop in
                     _ = try await loop.turn("count") { _ in ["status": Earlier.Status.paid] }
                     _ = try await loop.next("wait", from: \.jobs)
                     throw Oops("enough")
                 }
             },
-            later: { workflow in
+            laterScript: { workflow in
                 try await workflow.loop("rounds") { loop in
                     _ = try await loop.turn("count") { _ in ["status": 1] }
                     _ = try await loop.next("wait", from: \.jobs)
@@ -43,7 +43,7 @@ struct IncompatibleValueTests {
             }, expectedPhrases: [#""rounds/#0/count""#, #""status""#, "Int"]),
         Change(
             name: "a loop's state",
-            earlier: { workflow in
+            earlierScript: { workflow in
                 _ = try await workflow.loop("rounds", state: Earlier.Status.open) { loop, status in
                     if status == .paid {
                         _ = try await loop.turn("begin") { _ in 1 }
@@ -53,7 +53,7 @@ struct IncompatibleValueTests {
                     return status == .paid ? .done(1) : .again
                 }
             },
-            later: { workflow in
+            laterScript: { workflow in
                 _ = try await workflow.loop("rounds", state: Later.Status.open) { loop, status in
                     _ = try await loop.next("wait", from: \.jobs)
                     return .done(1)
@@ -61,24 +61,24 @@ struct IncompatibleValueTests {
             }, expectedPhrases: [#""rounds""#, "Status", "paid"]),
         Change(
             name: "the input, although the code does without it",
-            earlier: { workflow in
+            earlierScript: { workflow in
                 _ = try workflow.input
                 _ = try await workflow.next("wait", from: \.jobs)
             },
-            later: { workflow in
+            laterScript: { workflow in
                 _ = try? workflow.input
                 _ = try? await workflow.next("wait", from: \.jobs)
             }, expectedPhrases: ["input", #""status""#, "paid"]),
         Change(
             name: "a step with a rollback, whose run would have failed",
-            earlier: { workflow in
+            earlierScript: { workflow in
                 _ = try await workflow.step("charge") {
                     Earlier.Status.paid
                 } rollback: { _ in
                 }
                 _ = try await workflow.next("wait", from: \.jobs)
             },
-            later: { workflow in
+            laterScript: { workflow in
                 _ = try await workflow.step("charge") {
                     Later.Status.open
                 } rollback: { _ in
@@ -87,12 +87,12 @@ struct IncompatibleValueTests {
             }, expectedPhrases: [#""charge""#, "Status", "paid"]),
         Change(
             name: "the result of a branch",
-            earlier: { workflow in
+            earlierScript: { workflow in
                 _ = try await workflow.join(
                     "both", Branch("one") { _ in Earlier.Status.paid }, Branch("two") { _ in 2 })
                 _ = try await workflow.next("wait", from: \.jobs)
             },
-            later: { workflow in
+            laterScript: { workflow in
                 _ = try await workflow.join(
                     "both", Branch("one") { _ in Later.Status.open }, Branch("two") { _ in 2 })
                 _ = try await workflow.next("wait", from: \.jobs)
@@ -102,11 +102,11 @@ struct IncompatibleValueTests {
     @Test(
         "W7: an undecodable value stalls the run with its location, and compatible code resumes it",
         arguments: changes)
-    func stalls(change: Change) async throws {
-        let (seen, _) = try await WorkflowHarness { _ in Earlier.Program(change.earlier) }.run { node in
+    func incompatibleValueStallsRun(change: Change) async throws {
+        let (seen, _) = try await WorkflowHarness { _ in Earlier.Program(change.earlierScript) }.run { node in
             try await node.create("order", "a", input: #"{"status":"paid"}"#)
             var seen = [try await node.settle("order", "a").status]
-            try node.deploy(Later.Program(change.later))
+            try node.deploy(Later.Program(change.laterScript))
             seen.append(try await node.call("order", "a", "add", "1"))
             let stalled = try await node.settle("order", "a")
             seen.append(stalled.status)
@@ -116,7 +116,7 @@ struct IncompatibleValueTests {
             node.crash()
             seen.append(try await node.call("order", "a", "add", "1"))
             seen.append(try await node.settle("order", "a").status)
-            try node.deploy(Earlier.Program(change.earlier))
+            try node.deploy(Earlier.Program(change.earlierScript))
             seen.append(try await node.settle("order", "a").status)
             try await node.send("order", "a", "jobs", #"{"name":"tea"}"#)
             try await node.until("the end") { try await node.describe("order", "a").status != "waiting" }
@@ -160,7 +160,7 @@ struct IncompatibleValueTests {
     }
 
     @Test("W7, W51: a compensation waits for code that can decode its step's result")
-    func rollback() async throws {
+    func compensationWaitsForCompatibleCode() async throws {
         let undone = EffectLog()
         let (seen, _, _) = try await WorkflowHarness { _ in
             Earlier.Program { workflow in

@@ -30,7 +30,7 @@ private struct HangingStepRegistry: Registry { let patient = HangingStepActor() 
 @Suite("Interrupted attempts")
 struct InterruptedAttemptTests {
     @Test("A trap in an action interrupts the running step, which then starts a new attempt")
-    func trap() async throws {
+    func trapInterruptsRunningStep() async throws {
         let host = ActorHost(
             kinds: try RegistryReader.kinds(of: HangingStepRegistry()), store: MemoryStore(),
             settings: HostSettings(shards: 1), logger: quietLogger()
@@ -51,8 +51,8 @@ struct InterruptedAttemptTests {
     }
 
     @Test("A crash followed by a pause never reuses an attempt number")
-    func pausedAtOnce() async throws {
-        let seen = try await live { workflow, log in
+    func pauseNeverReusesAttemptNumber() async throws {
+        let seen = try await runLive { workflow, log in
             try await workflow.step("work") { log.note("work") }
         } _: { node in
             // The restarted node pauses the run itself, because a command would race with the second attempt.
@@ -63,14 +63,14 @@ struct InterruptedAttemptTests {
             try await node.create()
             try await node.until("the pause") { try await node.describe("lab", "a").status == "paused" }
             _ = try await node.steer("lab", "a", .resume)
-            return [try await node.end()] + node.effects.entries.map { "\($0.attempt)" }
+            return [try await node.settledStatus()] + node.effects.entries.map { "\($0.attempt)" }
         }
         #expect(seen == ["completed", "1", "2"])
     }
 
     @Test("A crash and a pause during the second attempt each advance the attempt number")
-    func pausedDuringSecondAttempt() async throws {
-        let seen = try await live { workflow, log in
+    func crashAndPauseAdvanceAttemptNumber() async throws {
+        let seen = try await runLive { workflow, log in
             try await workflow.step("work", timeout: nil) {
                 log.note("work")
                 if StepAttempt.current?.number == 2 { try await Task.sleep(for: .seconds(3_600)) }
@@ -83,14 +83,14 @@ struct InterruptedAttemptTests {
             try await node.until("its second attempt") { node.effects.entries.count == 2 }
             _ = try await node.steer("lab", "a", .pause(reason: ""))
             _ = try await node.steer("lab", "a", .resume)
-            return [try await node.end()] + node.effects.entries.map { "\($0.attempt)" }
+            return [try await node.settledStatus()] + node.effects.entries.map { "\($0.attempt)" }
         }
         #expect(seen == ["completed", "1", "2", "3"])
     }
 
     @Test("A crash during a step does not count as an attempt of a later compensation")
     func crashDoesNotCountAgainstCompensation() async throws {
-        let seen = try await live { workflow, log in
+        let seen = try await runLive { workflow, log in
             try await workflow.step("reserve") {
             } rollback: {
                 log.note("release")
@@ -106,7 +106,7 @@ struct InterruptedAttemptTests {
             try await node.create()
             try await node.until("its first attempt") { !node.effects.entries.isEmpty }
             _ = try await node.steer("lab", "a", .cancel(rollback: true))
-            return [try await node.end()]
+            return [try await node.settledStatus()]
                 + node.effects.entries.filter { $0.name == "release" }.map { "\($0.attempt)" }
         }
         #expect(seen == ["cancelled", "1"])

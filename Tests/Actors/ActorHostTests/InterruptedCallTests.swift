@@ -82,7 +82,7 @@ struct InterruptedCallTests {
     }
 
     @Test("W60: a response that arrives after the run has failed is available after recovery")
-    func responseAfterFailure() async throws {
+    func lateResponseSurvivesRecovery() async throws {
         let seen = try await WorkflowHarness { Market($0) }.runWithoutCrashes { node -> String in
             try await start(node, "join")
             try await node.send("buyer", "b", "go", "1")
@@ -127,7 +127,7 @@ struct InterruptedCallTests {
     }
 
     @Test("W60: a call is not repeated if the action's own code throws a temporary error")
-    func errorOfNestedCall() async throws {
+    func actionErrorDoesNotRepeatCall() async throws {
         let seen = try await WorkflowHarness { Market($0) }.run(.live) { node -> String in
             try await start(node, "throws")
             return try await outcome(node)
@@ -136,7 +136,7 @@ struct InterruptedCallTests {
     }
 
     @Test("W60: a wait with a timeout returns nil if the run was paused beyond the timeout")
-    func pausedBeyondTimeout() async throws {
+    func waitTimesOutDuringPause() async throws {
         let seen = try await WorkflowHarness { Market($0) }.runWithoutCrashes { node -> String in
             try await start(node, "timeout")
             _ = try await node.steer("buyer", "b", .pause(reason: ""))
@@ -153,7 +153,7 @@ struct InterruptedCallTests {
     }
 
     @Test("A graceful stop ends the requests that wait for a reply or for the run")
-    func stop() async throws {
+    func stopEndsWaitingRequests() async throws {
         let node = try HeldHost { workflow, _ in
             _ = try await workflow.next("never", from: \.jobs)
         }

@@ -20,9 +20,9 @@ struct InterruptedRollbackTests {
     private func duringRelease(
         _ body: @Sendable (HarnessNode<Lab>) async throws -> String
     ) async throws -> String {
-        try await live(Self.order) { node in
+        try await runLive(Self.order) { node in
             try await node.create()
-            #expect(try await node.end() == "waiting")
+            #expect(try await node.settledStatus() == "waiting")
             _ = try await node.steer("lab", "a", .cancel(rollback: true))
             try await node.until("the release") { node.effects.names.contains("release") }
             return try await body(node)
@@ -30,7 +30,7 @@ struct InterruptedRollbackTests {
     }
 
     @Test("W81: a run cannot be rewound to a point after a step whose compensation has begun")
-    func rewind() async throws {
+    func rewindCannotSkipStartedCompensation() async throws {
         let outcomes = try await duringRelease { node in
             try await node.steer("lab", "a", .rewind(step: "charge", isPreview: false)) + " "
                 + node.steer("lab", "a", .rewind(step: "reserve", isPreview: false))
@@ -39,7 +39,7 @@ struct InterruptedRollbackTests {
     }
 
     @Test("W81: a restart lists the compensation that it interrupts, with its key")
-    func restart() async throws {
+    func restartListsInterruptedCompensation() async throws {
         let listsKey = try await duringRelease { node in
             let key = try #require(node.effects.entries.last?.idempotencyKey)
             let reply = try await node.perform("lab", "a", .steer(Steering(.restart(input: nil))))

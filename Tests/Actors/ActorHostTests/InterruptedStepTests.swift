@@ -56,7 +56,7 @@ struct InterruptedStepTests {
     }
 
     @Test("W54: a cancellation compensates the interrupted step first", arguments: [true, false])
-    func cancel(rollback: Bool) async throws {
+    func cancelCompensatesInterruptedStep(rollback: Bool) async throws {
         let undone = rollback ? ["refund unknown", "release"] : []
         try await inAllModes(
             expecting: [["cancelled"], ["reserve", "charge"] + undone, ["charge"]], Self.order
@@ -64,20 +64,20 @@ struct InterruptedStepTests {
             try await startCharging(node)
             let detail = try await outcome(of: .cancel(rollback: rollback), node)
             #expect(detail.contains("outcome unknown: \"charge\""))
-            return [[try await node.end()], node.effects.distinctNames, try await unknownSteps(node)]
+            return [[try await node.settledStatus()], node.effects.distinctNames, try await unknownSteps(node)]
         }
     }
 
     @Test(
         "W54 W81: a rewind and a restart compensate the interrupted step, and no other",
         arguments: [Steering.Command.rewind(step: "charge"), .rewind(step: "reserve"), .restart()])
-    func rewindAndRestart(command: Steering.Command) async throws {
+    func rewindAndRestartCompensateStep(command: Steering.Command) async throws {
         try await inAllModes(expecting: ["completed", "charge", "refund unknown", "charge"], Self.order) {
             node -> [String] in
             try await startCharging(node)
             let key = node.effects.entries.first { $0.name == "charge" }?.idempotencyKey ?? "none"
             #expect(try await outcome(of: command, node).contains(key))
-            let status = try await node.end()
+            let status = try await node.settledStatus()
             #expect(try await node.history("lab", "a").contains(key))
             var keys: Set<String> = []
             let effects = node.effects.entries.filter { keys.insert($0.idempotencyKey).inserted }
@@ -86,8 +86,8 @@ struct InterruptedStepTests {
     }
 
     @Test("W81: the history keeps the keys of many steps that a rewind interrupts")
-    func manyInterruptedSteps() async throws {
-        let missing = try await live { workflow, log in
+    func historyKeepsInterruptedKeys() async throws {
+        let missing = try await runLive { workflow, log in
             try await workflow.step("price") {}
             _ = try await workflow.forEach("orders", over: Array(0..<60)) { branch, _ in
                 try await branch.step("charge", timeout: nil) {
@@ -108,14 +108,14 @@ struct InterruptedStepTests {
     }
 
     @Test("W54 W81: a restart reports that a stalled run cannot compensate its interrupted step")
-    func restartOfAStalledRun() async throws {
-        let detail = try await live(Self.order) { node -> String in
+    func restartReportsUncompensatedStep() async throws {
+        let detail = try await runLive(Self.order) { node -> String in
             try await startCharging(node)
             _ = try await outcome(of: .pause(reason: ""), node)
             try node.deploy(
                 Lab(node.effects) { workflow, _ in try await workflow.sleep("reserve", for: .zero) })
             _ = try await outcome(of: .resume, node)
-            #expect(try await node.end() == "stalled")
+            #expect(try await node.settledStatus() == "stalled")
             return try await outcome(of: .restart(), node)
         }
         #expect(detail.contains("outcome unknown") && detail.contains("cannot compensate"), "\(detail)")
@@ -123,7 +123,7 @@ struct InterruptedStepTests {
 
     @Test("W81: a preview lists the running step and does not interrupt it")
     func previewDoesNotInterruptStep() async throws {
-        let detail = try await live { workflow, log in
+        let detail = try await runLive { workflow, log in
             try await workflow.step("price") {}
             try await workflow.step("charge", timeout: nil) {
                 log.note("charge")
@@ -165,7 +165,7 @@ struct InterruptedStepTests {
                 return node.effects.names.contains("send")
             }
             try await node.send("lab", "a", "jobs", "\"stop\"")
-            try await node.until("the run ends") { try await node.end() == "completed" }
+            try await node.until("the run ends") { try await node.settledStatus() == "completed" }
             let unknown = try await unknownSteps(node).sorted()
             let names = node.effects.distinctNames
             return [
@@ -186,7 +186,7 @@ struct InterruptedStepTests {
             }
         } _: { node -> [String] in
             try await node.create()
-            let status = try await node.end()
+            let status = try await node.settledStatus()
             #expect(
                 Set(node.effects.entries.filter { $0.name == "measure" }.map(\.idempotencyKey)).count == 1)
             return [status] + node.effects.distinctNames + (try await unknownSteps(node))
@@ -211,9 +211,9 @@ struct InterruptedStepTests {
         try await withoutCrashes(expecting: ["stalled", "42", "charge"], script(letters: 1 << 20)) {
             node -> [String] in
             try await node.create()
-            let before = try await node.end()
+            let before = try await node.settledStatus()
             try node.deploy(Lab(node.effects, fixed))
-            try await node.until("the run ends") { try await node.end() == "completed" }
+            try await node.until("the run ends") { try await node.settledStatus() == "completed" }
             return [before, try await node.call("lab", "a", "count")] + node.effects.entries.map(\.name)
         }
     }

@@ -9,8 +9,8 @@ import WorkflowTrials
 /// An idempotency key identifies one request of one caller.
 @Suite struct KeyReuseTests {
     private typealias Operation = ActorRequest.Operation
-    private static let reused = "request.idempotency_key_reused"
-    private static let idle: LabActor.Script = { workflow, _ in
+    private static let keyReusedCode = "request.idempotency_key_reused"
+    private static let idleScript: LabActor.Script = { workflow, _ in
         _ = try await workflow.next("never", from: \.chores)
     }
 
@@ -31,7 +31,7 @@ import WorkflowTrials
         arguments: ["awake", "hibernated", "crashed", "destroyed", "recreated"])
     func everyOtherRequestIsRejectedAndTheRetryMatches(condition: String) async throws {
         let way: WorkflowHarness<Lab>.Way = condition == "hibernated" ? .hibernatedAtEveryWait : .live
-        _ = try await WorkflowHarness { Lab($0, Self.idle) }.run(way) { node in
+        _ = try await WorkflowHarness { Lab($0, Self.idleScript) }.run(way) { node in
             for (index, first) in Self.operations.enumerated() {
                 let actor = "actor \(index)"
                 if index > 0 { try await node.create(actor) }
@@ -43,11 +43,11 @@ import WorkflowTrials
                 let before = try? await node.describe("lab", actor).state
                 for (number, other) in Self.operations.enumerated() where number != index {
                     let refusal = try await node.refusal("lab", actor, other, as: .key("k"))
-                    #expect(refusal == Self.reused, "\(other) after \(first)")
+                    #expect(refusal == Self.keyReusedCode, "\(other) after \(first)")
                 }
                 #expect((try? await node.describe("lab", actor).state) == before)
                 let retry = try await node.refusal("lab", actor, first, as: .key("k"))
-                #expect(isGone ? retry != Self.reused : retry == outcome, "\(first)")
+                #expect(isGone ? retry != Self.keyReusedCode : retry == outcome, "\(first)")
             }
             return true
         }
@@ -55,7 +55,7 @@ import WorkflowTrials
 
     @Test("Keys and deduplication keys are compared as bytes")
     func keysAndDeduplicationKeysAreComparedAsBytes() async throws {
-        try await withoutCrashes(expecting: 4, Self.idle) { node in
+        try await withoutCrashes(expecting: 4, Self.idleScript) { node in
             var replies: Set<ActorReply> = []
             for key in ["caf\u{E9}", "cafe\u{301}", "caf\u{E9}", "cafe\u{301}"] {
                 let add = Operation.action("add", input: Payload("1"))
@@ -75,7 +75,7 @@ import WorkflowTrials
         }
         let effects = try await inAllModes(expecting: "completed", script) { node in
             try await node.create()
-            return try await node.end()
+            return try await node.settledStatus()
         }
         #expect(Set(effects.map(\.idempotencyKey)).count == 2)
     }
@@ -93,7 +93,7 @@ import WorkflowTrials
 
     @Test("Idempotency keys are scoped to the caller")
     func aKeyBelongsToItsCaller() async throws {
-        try await live(Self.idle) { node in
+        try await runLive(Self.idleScript) { node in
             func add(as caller: String?) async throws -> Result<ActorReply, ActorError> {
                 var request = ActorRequest(
                     target: ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"])),
@@ -123,7 +123,7 @@ import WorkflowTrials
             let first = Task { try await node.perform("till", "a", sell, as: .key("k")) }
             try await node.until("the action runs") { node.effects.entries.count == 1 }
             for other in [Operation.action("sell", input: Payload("2")), .destroy, .getOrCreate(input: nil)] {
-                #expect(try await node.refusal("till", "a", other, as: .key("k")) == Self.reused)
+                #expect(try await node.refusal("till", "a", other, as: .key("k")) == Self.keyReusedCode)
             }
             let retry = Task { try await node.perform("till", "a", sell, as: .key("k")) }
             open.finish()
@@ -135,7 +135,7 @@ import WorkflowTrials
 
     @Test("Keys of earlier releases match their retries and reject other operations")
     func keysOfEarlierReleasesMatchTheirRetriesAndRejectOtherOperations() async throws {
-        try await live(Self.idle) { node in
+        try await runLive(Self.idleScript) { node in
             node.store.formatVersion = .v2
             let add = Operation.action("add", input: Payload("1"))
             _ = try await node.perform("lab", "a", .getOrCreate(input: nil), as: .key("create"))
@@ -144,15 +144,15 @@ import WorkflowTrials
             node.crash()
             #expect(try await node.perform("lab", "a", add, as: .key("add")) == .output(Payload("1")))
             let send = Operation.send(queue: "numbers", body: Payload("1"))
-            #expect(try await node.refusal("lab", "a", send, as: .key("create")) == Self.reused)
-            #expect(try await node.refusal("lab", "a", .destroy, as: .key("add")) == Self.reused)
+            #expect(try await node.refusal("lab", "a", send, as: .key("create")) == Self.keyReusedCode)
+            #expect(try await node.refusal("lab", "a", .destroy, as: .key("add")) == Self.keyReusedCode)
             return true
         }
     }
 
     @Test("A key can be reused after it expires or after its input was rejected")
     func aKeyIsFreeAfterItsRetentionAndAfterInvalidInput() async throws {
-        try await live(Self.idle) { node in
+        try await runLive(Self.idleScript) { node in
             _ = try await node.perform("lab", "a", .action("add", input: Payload("1")), as: .key("k"))
             node.clock.advance(by: .days(2))
             let invalid = Operation.action("slow", input: Payload("\"text\""))

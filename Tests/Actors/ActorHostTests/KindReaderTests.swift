@@ -30,7 +30,7 @@ private struct FaultyDecoderRegistry: Registry { let awkward = FaultyDecoderActo
 @Suite("Reading the schemas of actor kinds")
 struct KindReaderTests {
     @Test("A decoder that traps or hangs makes only its own type unknown")
-    func awkward() async throws {
+    func faultyDecoderAffectsOnlyItsType() async throws {
         let kinds = await KindReader.read(try RegistryReader.kinds(of: FaultyDecoderRegistry()))
         #expect(
             kinds == [

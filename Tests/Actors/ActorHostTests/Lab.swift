@@ -186,7 +186,7 @@ func withoutCrashes<Observation: Equatable & Sendable>(
 
 /// Runs a script once, without forced hibernation or crashes.
 @discardableResult
-func live<Observation: Equatable & Sendable>(
+func runLive<Observation: Equatable & Sendable>(
     options: ActorOptions = ActorOptions(), _ script: @escaping LabActor.Script,
     _ body: @Sendable (HarnessNode<Lab>) async throws -> Observation
 ) async throws -> Observation {
@@ -197,7 +197,7 @@ extension HarnessNode where R == Lab {
     /// Returns the notes in the actor's state.
     func notes(_ key: String = "a") async throws -> String { try await call("lab", key, "notes") }
     /// Waits until the run ends or waits indefinitely, and returns its status.
-    func end(_ key: String = "a") async throws -> String { try await settle("lab", key).status }
+    func settledStatus(_ key: String = "a") async throws -> String { try await settle("lab", key).status }
     func create(_ key: String = "a") async throws { try await create("lab", key) }
 }
 

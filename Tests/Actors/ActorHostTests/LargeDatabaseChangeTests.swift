@@ -28,7 +28,7 @@ private struct Archive: DurableActor {
 }
 
 extension HarnessNode {
-    fileprivate func database(
+    fileprivate func sendDatabaseRequest(
         _ command: DatabaseRequest.Command, _ json: String, key: String = "a"
     ) async throws -> String {
         do {
@@ -51,18 +51,18 @@ extension HarnessNode {
     /// that are not pages.
     fileprivate func inspect(_ key: String = "a") async throws -> [String] {
         let total = try await call("archive", key, "total")
-        let integrity = try await database(.query, #"{"sql":"PRAGMA integrity_check"}"#, key: key)
+        let integrity = try await sendDatabaseRequest(.query, #"{"sql":"PRAGMA integrity_check"}"#, key: key)
         let address = ActorAddress(kind: try ActorKind("archive"), key: try ActorKey([key]))
         let partition = store.identity.ring.partition(of: address)
         let actor = try #require(store.actor(at: address, in: partition))
         let items = store.items(of: actor.id, in: partition, space: .page)
-        return [total, integrity, "\(items.count - 1 - Int(try PageItems.count(items.first?.body)))"]
+        return [total, integrity, "\(items.count - 1 - Int(try PageItems.decodePageCount(items.first?.body)))"]
     }
 }
 
 @Suite("Migrations, imports and external SQL")
 struct LargeDatabaseChangeTests {
-    private static let intact = #"{"columns":["integrity_check"],"rows":[["ok"]]}"#
+    private static let integrityOKResponse = #"{"columns":["integrity_check"],"rows":[["ok"]]}"#
 
     @Test("A migration that spans many records takes effect exactly once, after a crash at any record")
     func largeMigrationAppliesOnce() async throws {
@@ -71,24 +71,24 @@ struct LargeDatabaseChangeTests {
             try node.deployWithSmallRecords(["UPDATE items SET n = n + 1; CREATE INDEX i ON items (text)"])
             return try await node.inspect()
         }
-        #expect(seen == ["12", Self.intact, "0"])
+        #expect(seen == ["12", Self.integrityOKResponse, "0"])
     }
 
     @Test(
         "An import and a script that span many records take effect exactly once, after a crash at any record")
-    func importAndScript() async throws {
+    func largeImportAndScriptApplyOnce() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Archives() }.run { node in
             try node.deployWithSmallRecords()
             _ = try await node.call("archive", "source", "fill", "9")
             _ = try await node.call("archive", "a", "fill", "2")
-            let file = try await node.database(.read, #"{"offset":0}"#, key: "source")
+            let file = try await node.sendDatabaseRequest(.read, #"{"offset":0}"#, key: "source")
             return [
-                try await node.database(.replace, file),
-                try await node.database(.query, #"{"sql":"UPDATE items SET n = n + 1","write":true}"#),
+                try await node.sendDatabaseRequest(.replace, file),
+                try await node.sendDatabaseRequest(.query, #"{"sql":"UPDATE items SET n = n + 1","write":true}"#),
             ] + (try await node.inspect())
         }
         #expect(
-            seen == [#"{"received":45056}"#, #"{"changedRows":9,"lastRowId":0}"#, "18", Self.intact, "0"])
+            seen == [#"{"received":45056}"#, #"{"changedRows":9,"lastRowId":0}"#, "18", Self.integrityOKResponse, "0"])
     }
 
     @Test("An actor does not hibernate between the chunks of an import")
@@ -96,23 +96,23 @@ struct LargeDatabaseChangeTests {
         let seen = try await WorkflowHarness { _ in Archives() }.runWithoutCrashes { node in
             _ = try await node.call("archive", "source", "fill", "3")
             try await node.create("archive", "a")
-            let json = try await node.database(.read, #"{"offset":0}"#, key: "source")
+            let json = try await node.sendDatabaseRequest(.read, #"{"offset":0}"#, key: "source")
             let file = [UInt8](
-                try JSONDecoder().decode(DatabaseDocuments.Piece.self, from: Data(json.utf8)).bytes)
+                try JSONDecoder().decode(DatabaseDocuments.Chunk.self, from: Data(json.utf8)).bytes)
             for offset in stride(from: 0, to: file.count, by: 4_096) {
-                let piece = DatabaseDocuments.Piece(
+                let piece = DatabaseDocuments.Chunk(
                     offset: offset, size: file.count, bytes: Array(file[offset..<offset + 4_096]))
-                _ = try await node.database(
+                _ = try await node.sendDatabaseRequest(
                     .replace, String(decoding: try JSONEncoder().encode(piece), as: UTF8.self))
                 _ = try await node.call("archive", "source", "total")
             }
             return try await node.inspect()
         }
-        #expect(seen == ["3", Self.intact, "0"])
+        #expect(seen == ["3", Self.integrityOKResponse, "0"])
     }
 
     @Test("Releasing an actor retries its failed migration and reports any new failure", arguments: [2, 12])
-    func release(rows: Int) async throws {
+    func releaseRetriesFailedMigration(rows: Int) async throws {
         let seen = try await WorkflowHarness { _ in Archives() }.runWithoutCrashes { node in
             _ = try await node.call("archive", "a", "fill", "\(rows)")
             try node.deployWithSmallRecords(["UPDATE items SET n = n + 1; CREATE UNIQUE INDEX i ON items (n)"]
@@ -120,14 +120,14 @@ struct LargeDatabaseChangeTests {
             return [
                 try await node.refusal("archive", "a", .action("total", input: .null)) ?? "",
                 try await node.steer("archive", "a", .release),
-                try await node.database(.query, #"{"sql":"UPDATE items SET n = -rowid","write":true}"#),
+                try await node.sendDatabaseRequest(.query, #"{"sql":"UPDATE items SET n = -rowid","write":true}"#),
                 try await node.steer("archive", "a", .release),
             ] + (try await node.inspect())
         }
         #expect(
             seen == [
                 "actor.database_unreadable", "actor.database_unreadable",
-                #"{"changedRows":\#(rows),"lastRowId":0}"#, "done", "\(-rows * (rows - 1) / 2)", Self.intact,
+                #"{"changedRows":\#(rows),"lastRowId":0}"#, "done", "\(-rows * (rows - 1) / 2)", Self.integrityOKResponse,
                 "0",
             ])
     }
@@ -140,8 +140,8 @@ struct LargeDatabaseChangeTests {
             try node.deploy(
                 Archives(["INSERT INTO items SELECT 2, zeroblob(14000000) FROM json_each('[1,2,3,4,5]')"]))
             let refusal = try await node.refusal("archive", "a", .action("total", input: .null))
-            let upload = try await node.database(.replace, #"{"offset":0,"size":20480000,"bytes":""}"#)
-            let rows = try await node.database(.query, #"{"sql":"SELECT n FROM items"}"#)
+            let upload = try await node.sendDatabaseRequest(.replace, #"{"offset":0,"size":20480000,"bytes":""}"#)
+            let rows = try await node.sendDatabaseRequest(.query, #"{"sql":"SELECT n FROM items"}"#)
             return [refusal ?? "", upload, rows]
         }
         #expect(
@@ -169,7 +169,7 @@ struct LargeDatabaseChangeTests {
                 #"{"sql":"SELECT ?","parameters":[9223372036854775808]}"#,
                 #"{"sql":"SELECT n FROM items WHERE 0; -- none"}"#,
                 #"{"sql":"DELETE FROM items RETURNING n","write":true}"#,
-            ] { seen.append(try await node.database(.query, query)) }
+            ] { seen.append(try await node.sendDatabaseRequest(.query, query)) }
             return seen
         }
         #expect(
@@ -190,7 +190,7 @@ struct LargeDatabaseChangeTests {
             var archives = Archives([SQL(text: count)])
             archives.archive.options = ActorOptions(turnTimeout: .milliseconds(200))
             try node.deploy(archives)
-            return try await node.database(.query, #"{"sql":"\#(count)"}"#)
+            return try await node.sendDatabaseRequest(.query, #"{"sql":"\#(count)"}"#)
         }
         #expect(seen == #"{"columns":["n"],"rows":[[1500000]]}"#)
     }

@@ -15,12 +15,12 @@ private struct Album: DurableActor {
     struct Queues: Declarations { let looks = Queue<Int>() }
     struct Actions: Declarations {
         let look = Action<Int, Int> { turn, picture in
-            turn.state.look(at: picture)
+            turn.state.recordView(of: picture)
             return turn.state.count
         }
         let clear = Action<NoInput, NoOutput> { turn, _ in turn.state.pictures = [] }
         let refuse = Action<Int, NoOutput> { (turn, picture) -> NoOutput in
-            turn.state.look(at: picture)
+            turn.state.recordView(of: picture)
             throw ActorError("closed", "nobody looks at pictures now")
         }
     }
@@ -28,13 +28,13 @@ private struct Album: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         try await workflow.loop("looks") { loop in
             let look = try await loop.next("look", from: \.looks)
-            try await loop.turn("see") { $0.state.look(at: look.body) }
+            try await loop.turn("see") { $0.state.recordView(of: look.body) }
         }
     }
 }
 
 extension Album.State {
-    fileprivate mutating func look(at picture: Int) {
+    fileprivate mutating func recordView(of picture: Int) {
         count += 1
         pictures[picture] = "picture \(picture), seen \(count) times"
         zone = "UTC+\(count % 3)"

@@ -23,7 +23,7 @@ struct LoopTests {
     }
 
     @Test("W40: a loop passes its state between iterations and returns the last one's value")
-    func stateAndValue() async throws {
+    func loopPassesStateAndReturnsValue() async throws {
         let effects = try await inAllModes(expecting: ["completed", "30"]) { workflow, log in
             let sum = try await workflow.loop("sum", state: [0]) { loop, list in
                 let next = list.count
@@ -38,16 +38,16 @@ struct LoopTests {
             try await workflow.turn("note") { $0.state.count = sum }
         } _: { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             node.crash()
             try await node.send("lab", "a", "jobs", #""go""#)
-            return [try await node.end(), try await node.call("lab", "a", "count")]
+            return [try await node.settledStatus(), try await node.call("lab", "a", "count")]
         }
         #expect(effects.count == 4)
     }
 
     @Test("W40: a loop of 200 iterations retains the last 20, and a replay resumes in the current one")
-    func pruning() async throws {
+    func loopRetainsLastIterations() async throws {
         let options = ActorOptions(historyMax: 100)
         try await withoutCrashes(expecting: ["waiting", "true", "true 199"], options: options) {
             workflow, log in
@@ -63,13 +63,13 @@ struct LoopTests {
             for number in 0..<200 {
                 try await node.send("lab", "a", "numbers", "\(number)")
                 if number % 61 == 60 {
-                    _ = try await node.end()
+                    _ = try await node.settledStatus()
                     node.crash()
                 }
             }
             try await node.until("all") { try await node.call("lab", "a", "count") == "200" }
             node.crash()
-            let status = try await node.end()
+            let status = try await node.settledStatus()
             let (count, numbers) = try await iterations(node)
             #expect(node.effects.entries.map(\.name) == (0..<200).map(String.init))
             return [
@@ -80,7 +80,7 @@ struct LoopTests {
     }
 
     @Test("W40: pruning produces the same history after a crash at any record")
-    func pruningWithCrashes() async throws {
+    func pruningSurvivesCrashes() async throws {
         let options = ActorOptions(retainedIterations: 2)
         let expected = ["waiting", "9", "[4, 5]", "12"]
         try await inAllModes(expecting: expected, options: options) { workflow, log in
@@ -97,7 +97,7 @@ struct LoopTests {
             _ = try await workflow.next("wait", from: \.jobs)
         } _: { node in
             try await node.create()
-            let status = try await node.end()
+            let status = try await node.settledStatus()
             let (count, numbers) = try await iterations(node)
             return [status, "\(count)", "\(numbers.sorted())", try await node.call("lab", "a", "count")]
         }
@@ -120,7 +120,7 @@ struct LoopTests {
             try await workflow.turn("note") { $0.state.count = rounds }
         } _: { node in
             try await node.create()
-            let status = try await node.end()
+            let status = try await node.settledStatus()
             return [
                 status, try await node.call("lab", "a", "count"), "\(try await iterations(node).numbers)",
             ]
@@ -128,7 +128,7 @@ struct LoopTests {
     }
 
     @Test("W80: a description reports each run status and its reason")
-    func states() async throws {
+    func descriptionReportsEachStatus() async throws {
         try await withoutCrashes(expecting: [
             #"running: step "hold", attempt 1"#, "sleeping: a timer",
             #"waiting: a message in "jobs" or "numbers""#,
@@ -165,7 +165,7 @@ struct LoopTests {
     }
 
     @Test("W80: `since` is the time of the last status change, even after hibernation")
-    func since() async throws {
+    func sinceIsLastStatusChange() async throws {
         try await withoutCrashes(expecting: "true") { workflow, _ in
             try await workflow.sleep("nap", for: .hours(1))
             _ = try await workflow.next("take", from: \.jobs)

@@ -6,7 +6,7 @@ import WorkflowTrials
 @Suite("An actor with several pages of idempotency keys", .timeLimit(.minutes(2)))
 struct ManyKeysTests {
     @Test("A13: a duplicate request is detected while the keys are loading, and old keys expire")
-    func keysOfLaterPages() async throws {
+    func detectsDuplicateWhileKeysLoad() async throws {
         let node = try HeldHost(idle: .seconds(1))
         func add(_ key: String) async throws -> ActorReply {
             try await node.host.perform(

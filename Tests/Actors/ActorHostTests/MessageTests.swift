@@ -25,11 +25,11 @@ struct MessageTests {
         }
     }
 
-    static func note(_ text: String, _ name: String, _ workflow: inout Workflow<LabActor>) async throws {
+    static func appendNote(_ text: String, _ name: String, _ workflow: inout Workflow<LabActor>) async throws {
         try await workflow.turn(name) { $0.state.notes.append(text) }
     }
 
-    static func count(_ node: HarnessNode<Lab>, _ key: String) async throws -> Int {
+    static func noteCount(_ node: HarnessNode<Lab>, _ key: String) async throws -> Int {
         let notes = try await node.call("lab", key, "notes")
         return notes == "[]" ? 0 : notes.split(separator: ",").count
     }
@@ -43,9 +43,9 @@ struct MessageTests {
     }
 
     /// Waits until the actor has recorded `count` numbers, and returns them.
-    static func noted(_ node: HarnessNode<Lab>, _ count: Int, _ key: String = "e") async throws -> String {
+    static func waitForNotes(_ node: HarnessNode<Lab>, _ count: Int, _ key: String = "e") async throws -> String {
         try await node.until("\(count) notes of \(key)") {
-            try await Self.count(node, key) == count
+            try await Self.noteCount(node, key) == count
         }
         return try await node.notes(key)
     }
@@ -57,12 +57,12 @@ struct MessageTests {
             let second = try await workflow.call("second", \Lab.lab, "e") { $0.add(3) }
             let read = try await workflow.call("read", \Lab.lab, "e") { $0.count() }
             let own = try await workflow.call("own", \Lab.lab, "a") { $0.add(1) }
-            try await Self.note("\(first) \(second) \(read) \(own)", "note", &workflow)
+            try await Self.appendNote("\(first) \(second) \(read) \(own)", "note", &workflow)
         }
         try await inAllModes(expecting: ["completed", #"["4 7 7 1"]"#, "7"], script) { node in
             try await node.create()
             return [
-                try await node.end(), try await node.notes(), try await node.call("lab", "e", "count"),
+                try await node.settledStatus(), try await node.notes(), try await node.call("lab", "e", "count"),
             ]
         }
     }
@@ -82,7 +82,7 @@ struct MessageTests {
                 as ActorError
             { seen.append("\(error.group).\(error.code)") }
             let text = seen.joined(separator: ", ")
-            try await Self.note(text, "note", &workflow)
+            try await Self.appendNote(text, "note", &workflow)
         }
         let errors =
             #"user.too_late [\"hour\": \"23\"], internal.internal_error, "#
@@ -90,7 +90,7 @@ struct MessageTests {
         try await inAllModes(expecting: ["completed", "[\"\(errors)\"]", "0"], script) { node in
             try await node.create()
             return [
-                try await node.end(), try await node.notes(), try await node.call("lab", "e", "count"),
+                try await node.settledStatus(), try await node.notes(), try await node.call("lab", "e", "count"),
             ]
         }
     }
@@ -113,22 +113,22 @@ struct MessageTests {
             ], script
         ) { node in
             try await node.create()
-            return [try await node.end(), try await Self.noted(node, 9), try await Self.noted(node, 3, "c")]
+            return [try await node.settledStatus(), try await Self.waitForNotes(node, 9), try await Self.waitForNotes(node, 3, "c")]
         }
     }
 
     @Test("W20, W60: a failed turn sends no messages, but a turn that destroys its actor does")
-    func turnsOfActions() async throws {
+    func failedTurnSendsNoMessages() async throws {
         try await inAllModes(expecting: ["user.unlucky", #"["1","2"]"#], Self.script { _ in }) { node in
             let refused = try await node.refusal("lab", "c", .action("tell", input: Payload("13")))
             _ = try await node.call("lab", "c", "tell", "1")
             _ = try await node.call("lab", "c", "farewell", "2")
-            return [refused ?? "", try await Self.noted(node, 2)]
+            return [refused ?? "", try await Self.waitForNotes(node, 2)]
         }
     }
 
     @Test("W60: an undeliverable message is returned and stored, and does not block later ones")
-    func undelivered() async throws {
+    func undeliverableMessageIsReturned() async throws {
         let script = Self.script { workflow in
             try await workflow.send("large", String(repeating: "x", count: 65), to: \.jobs, of: \Lab.lab, "e")
             try await workflow.send("stranger", 1, to: \.knocks, of: \UnknownKinds.stranger, "e")
@@ -136,7 +136,7 @@ struct MessageTests {
         }
         try await inAllModes(expecting: [#"["7"]"#, "true", "true", "true"], script) { node in
             try await node.create()
-            let numbers = try await Self.noted(node, 1)
+            let numbers = try await Self.waitForNotes(node, 1)
             var text = ""
             try await node.until("both came back") {
                 text = try await Self.description(node, "a")
@@ -154,12 +154,12 @@ struct MessageTests {
         let script = Self.script { workflow in
             let none = try await workflow.call("none", \Lab.lab, "e", within: .zero) { $0.add(1) }
             let some = try await workflow.call("some", \Lab.lab, "e", within: .seconds(60)) { $0.add(1) }
-            try await Self.note("\(none == nil) \(some ?? 0)", "note", &workflow)
+            try await Self.appendNote("\(none == nil) \(some ?? 0)", "note", &workflow)
         }
         try await inAllModes(expecting: ["completed", #"["true 2"]"#, "2"], script) { node in
             try await node.create()
             return [
-                try await node.end(), try await node.notes(), try await node.call("lab", "e", "count"),
+                try await node.settledStatus(), try await node.notes(), try await node.call("lab", "e", "count"),
             ]
         }
     }
@@ -176,10 +176,10 @@ struct MessageTests {
         }
         try await inAllModes(expecting: [#"["2"]"#, #"["2","1"]"#], script) { node in
             try await node.create()
-            _ = try await node.end()
-            let early = try await Self.noted(node, 1)
+            _ = try await node.settledStatus()
+            let early = try await Self.waitForNotes(node, 1)
             node.clock.advance(by: .seconds(60))
-            return [early, try await Self.noted(node, 2)]
+            return [early, try await Self.waitForNotes(node, 2)]
         }
     }
 
@@ -206,7 +206,7 @@ struct MessageTests {
             try await node.send("lab", "e", "numbers", "1")
             try await node.until("all have come") {
                 node.clock.advance(by: .seconds(1))
-                return try await Self.count(node, "e") == 12
+                return try await Self.noteCount(node, "e") == 12
             }
             return try await node.notes("e")
         }
@@ -253,7 +253,7 @@ struct MessageTests {
             // The caller may be destroyed before or after the response arrives.
             _ = try await node.perform("lab", "a", .destroy)
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             return try await node.call("lab", "e", "count")
         }
     }
@@ -268,11 +268,11 @@ struct MessageTests {
                 as ActorError
             { code = error.code }
             let none = try await workflow.call("none", \Lab.lab, "e", within: .zero) { $0.slow(5) }
-            try await Self.note("\(some) \(code) \(none == nil)", "note", &workflow)
+            try await Self.appendNote("\(some) \(code) \(none == nil)", "note", &workflow)
         }
         try await inAllModes(expecting: ["completed", #"["4 unlucky true"]"#, #"["1"]"#], script) { node in
             try await node.create()
-            let status = try await node.end()
+            let status = try await node.settledStatus()
             try await node.until("the abandoned call has ended") {
                 try await node.call("lab", "e", "count") == "222"
             }
@@ -283,7 +283,7 @@ struct MessageTests {
                     node.store.items(of: .partition, in: PartitionID($0), space: .call).isEmpty
                 }
             }
-            return [status, try await node.notes(), try await Self.noted(node, 1)]
+            return [status, try await node.notes(), try await Self.waitForNotes(node, 1)]
         }
     }
 
@@ -291,19 +291,19 @@ struct MessageTests {
     func responseToUnloadableActorIsKept() async throws {
         let script = Self.script { workflow in
             let sum = try await workflow.call("slow", \BarrierOnly.barrier, "g") { $0.pass() }
-            try await Self.note("\(sum)", "note", &workflow)
+            try await Self.appendNote("\(sum)", "note", &workflow)
         }
         let barrier = Barrier()
-        try await live(script) { node in
+        try await runLive(script) { node in
             try node.deploy(BarrierAndLab(barrier: barrier, lab: LabActor(log: node.effects, script)))
             try await node.create()
             try await node.until("the barrier is asked") { barrier.isAsked }
             // Open the barrier and deploy a program that lacks the caller's kind.
             barrier.open()
             try node.deploy(BarrierOnly(barrier: barrier))
-            try await node.until("the answer is kept") { try Self.hasAnswer(node.store) }
+            try await node.until("the answer is kept") { try Self.hasResponse(node.store) }
             try node.deploy(BarrierAndLab(barrier: barrier, lab: LabActor(log: node.effects, script)))
-            #expect(try await node.end() == "completed")
+            #expect(try await node.settledStatus() == "completed")
             #expect(try await node.notes() == #"["7"]"#)
             #expect(try await node.call("barrier", "g", "count") == "1")
             return 0
@@ -318,7 +318,7 @@ struct MessageTests {
                 for number in 0..<8 { turn.send("\(number)", to: \.jobs, of: \Lab.lab, "e") }
             }
         }
-        try await live(script) { node in
+        try await runLive(script) { node in
             // From format version 4, the messages would wait for their kind instead of returning.
             node.store.formatVersion = .v3
             try await node.create()
@@ -338,7 +338,7 @@ struct MessageTests {
     }
 
     /// Whether the history of "a" contains the response to a call.
-    private static func hasAnswer(_ store: MemoryStore) throws -> Bool {
+    private static func hasResponse(_ store: MemoryStore) throws -> Bool {
         let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
         let partition = store.identity.ring.partition(of: address)
         guard let actor = store.actor(at: address, in: partition) else { return false }
@@ -361,15 +361,15 @@ struct MessageTests {
     }
 
     @Test("W60: the history lists messages, calls and their outcomes")
-    func history() async throws {
+    func historyListsMessagesAndCalls() async throws {
         let script = Self.script { workflow in
             try await workflow.send("send", 1, to: \.numbers, of: \Lab.lab, "e")
             _ = try await workflow.call("call", \Lab.lab, "e", within: .seconds(60)) { $0.add(2) }
             do { try await workflow.call("refused", \Lab.lab, "e") { $0.refuse(9) } } catch is ActorError {}
         }
-        try await live(script) { node in
+        try await runLive(script) { node in
             try await node.create()
-            #expect(try await node.end() == "completed")
+            #expect(try await node.settledStatus() == "completed")
             let text = try await node.history("lab", "a")
             for part in [
                 #""kind":"send""#, #""to":"lab/e""#, #""kind":"call""#, #""value":2"#, #""status":"failed""#,

@@ -12,9 +12,9 @@ import WorkflowTrials
 /// A test host that gains and loses partitions on demand, and collects the replies to its clients.
 struct MovingNode: Sendable {
     final class Replies: Sendable {
-        private let live = Mutex<[String]>([])
-        func note(_ text: String) { live.withLock { $0.append(text) } }
-        var all: [String] { live.withLock { $0 } }
+        private let storage = Mutex<[String]>([])
+        func note(_ text: String) { storage.withLock { $0.append(text) } }
+        var all: [String] { storage.withLock { $0 } }
     }
 
     let store = MovingStore()
@@ -95,16 +95,16 @@ struct MovingNode: Sendable {
     }
 
     /// Takes ownership of the partition of "a", and waits until it is served.
-    func own() async {
-        store.lead(partition)
-        await until { await host.servedPartitions() == [partition] }
+    func acquirePartition() async {
+        store.becomeOwner(partition)
+        await waitUntil { await host.servedPartitions() == [partition] }
     }
 
     /// Waits until the host has processed its queued work.
     func settle() async { await host.settle() }
 
     @discardableResult
-    func until(at place: SourceLocation = #_sourceLocation, _ condition: () async -> Bool) async -> Bool {
+    func waitUntil(at place: SourceLocation = #_sourceLocation, _ condition: () async -> Bool) async -> Bool {
         let isSatisfied = await eventually(condition)
         #expect(isSatisfied, sourceLocation: place)
         return isSatisfied
@@ -112,12 +112,12 @@ struct MovingNode: Sendable {
 
     /// Waits for at least `count` replies, and returns all of them.
     func replies(_ count: Int) async -> [String] {
-        await until { replies.all.count >= count }
+        await waitUntil { replies.all.count >= count }
         await settle()
         return replies.all
     }
 
-    func noted(_ name: String) -> Int { log.entries.filter { $0.name == name }.count }
+    func effectCount(_ name: String) -> Int { log.entries.filter { $0.name == name }.count }
 }
 
 struct ConditionNotMet: Error {}

@@ -13,7 +13,7 @@ final class MovingStore: HostStore {
     private struct Partition {
         var epoch: Epoch?
         /// The most recent epoch.
-        var last = Epoch(rawValue: 0)
+        var lastEpoch = Epoch(rawValue: 0)
         /// Records that are appended but not committed.
         var tail: [SealedRecord] = []
         /// Records that are committed but not applied.
@@ -22,67 +22,67 @@ final class MovingStore: HostStore {
         var isServing = false
     }
 
-    private struct Live {
+    private struct MutableState {
         var partitions: [PartitionID: Partition] = [:]
         var holdsCommits = false
         var holdsApplying = false
         var holdsServing = false
         var isReadable = true
         var confirmation = Confirmation.yes
-        var confirming: [@Sendable (Bool) -> Void] = []
+        var pendingConfirmations: [@Sendable (Bool) -> Void] = []
         /// The number of records appended after their epoch had ended.
-        var late = 0
+        var lateAppendCount = 0
         var applyRequests: [PartitionID] = []
         var onEvents: (@Sendable ([PartitionEvent]) -> Void)?
         var onApplied: (@Sendable ([DurableMark]) -> Void)?
     }
 
     let base = MemoryStore()
-    private let live = Mutex(Live())
+    private let lockedState = Mutex(MutableState())
     /// Serializes state changes by the test and the shard, together with the events that each change emits.
-    private let order = NSRecursiveLock()
+    private let eventLock = NSRecursiveLock()
 
     // MARK: Test controls
 
-    func holdCommits() { live.withLock { $0.holdsCommits = true } }
+    func holdCommits() { lockedState.withLock { $0.holdsCommits = true } }
 
     /// Commits the pending records, and commits later ones immediately.
     func resumeCommits() {
-        let partitions = live.withLock { live in
+        let partitions = lockedState.withLock { live in
             live.holdsCommits = false
             return live.partitions.keys.sorted()
         }
         for partition in partitions { commit(partition) }
     }
 
-    func setReadable(_ isReadable: Bool) { live.withLock { $0.isReadable = isReadable } }
-    func holdApplying() { live.withLock { $0.holdsApplying = true } }
-    func holdServing() { live.withLock { $0.holdsServing = true } }
-    func confirm(_ confirmation: Confirmation) { live.withLock { $0.confirmation = confirmation } }
-    var late: Int { live.withLock { $0.late } }
-    var confirming: Int { live.withLock { $0.confirming.count } }
-    var applyRequests: [PartitionID] { live.withLock { $0.applyRequests } }
+    func setReadable(_ isReadable: Bool) { lockedState.withLock { $0.isReadable = isReadable } }
+    func holdApplying() { lockedState.withLock { $0.holdsApplying = true } }
+    func holdServing() { lockedState.withLock { $0.holdsServing = true } }
+    func setConfirmation(_ confirmation: Confirmation) { lockedState.withLock { $0.confirmation = confirmation } }
+    var lateAppendCount: Int { lockedState.withLock { $0.lateAppendCount } }
+    var pendingConfirmationCount: Int { lockedState.withLock { $0.pendingConfirmations.count } }
+    var applyRequests: [PartitionID] { lockedState.withLock { $0.applyRequests } }
 
     /// The number of uncommitted records in a partition.
-    func uncommitted(_ partition: PartitionID) -> Int {
-        live.withLock { $0.partitions[partition]?.tail.count ?? 0 }
+    func uncommittedCount(_ partition: PartitionID) -> Int {
+        lockedState.withLock { $0.partitions[partition]?.tail.count ?? 0 }
     }
 
     /// Makes this node the owner, in a new epoch.
     /// - Parameter time: a lower bound for the time of the log's last record.
-    func lead(_ partition: PartitionID, time: UInt64? = nil) {
-        order.lock()
-        defer { order.unlock() }
-        let (epoch, end, notify) = live.withLock { live in
+    func becomeOwner(_ partition: PartitionID, time: UInt64? = nil) {
+        eventLock.lock()
+        defer { eventLock.unlock() }
+        let (epoch, end, notify) = lockedState.withLock { live in
             var own = live.partitions[partition] ?? Partition()
-            own.last = Epoch(rawValue: own.last.rawValue + 1)
-            own.epoch = own.last
+            own.lastEpoch = Epoch(rawValue: own.lastEpoch.rawValue + 1)
+            own.epoch = own.lastEpoch
             own.isServing = false
             live.partitions[partition] = own
             var end = base.logEnd(of: partition)
             if let last = (own.unapplied + own.tail).last { end = LogEnd(last) }
             end.time = max(end.time, time ?? 0)
-            return (own.last, end, live.onEvents)
+            return (own.lastEpoch, end, live.onEvents)
         }
         notify?([.lead(partition, epoch, after: end)])
     }
@@ -91,24 +91,24 @@ final class MovingStore: HostStore {
     /// - Parameter kept: the number of uncommitted records that survive into the next epoch. The rest are
     ///   truncated.
     func standDown(_ partition: PartitionID, keeping kept: Int = 0) {
-        order.lock()
-        defer { order.unlock() }
-        let (epoch, notify) = live.withLock { live in
+        eventLock.lock()
+        defer { eventLock.unlock() }
+        let (epoch, notify) = lockedState.withLock { live in
             var own = live.partitions[partition] ?? Partition()
             own.epoch = nil
             own.tail = Array(own.tail.prefix(kept))
             live.partitions[partition] = own
-            return (own.last, live.onEvents)
+            return (own.lastEpoch, live.onEvents)
         }
         notify?([.standDown(partition, epoch)])
     }
 
     /// Commits the first `count` pending records, or all of them.
     func commit(_ partition: PartitionID, _ count: Int? = nil) {
-        order.lock()
-        defer { order.unlock() }
+        eventLock.lock()
+        defer { eventLock.unlock() }
         var events: [PartitionEvent] = []
-        let (notify, applies) = live.withLock { live in
+        let (notify, applies) = lockedState.withLock { live in
             guard var own = live.partitions[partition], let epoch = own.epoch else {
                 return (live.onEvents, false)
             }
@@ -131,20 +131,20 @@ final class MovingStore: HostStore {
 
     /// Sends `.serve`, as a replica does once the epoch's first record is committed.
     func serve(_ partition: PartitionID) {
-        order.lock()
-        defer { order.unlock() }
-        let (epoch, notify) = live.withLock { live in
+        eventLock.lock()
+        defer { eventLock.unlock() }
+        let (epoch, notify) = lockedState.withLock { live in
             live.partitions[partition]?.isServing = true
-            return (live.partitions[partition]?.last ?? Epoch(rawValue: 0), live.onEvents)
+            return (live.partitions[partition]?.lastEpoch ?? Epoch(rawValue: 0), live.onEvents)
         }
         notify?([.serve(partition, epoch)])
     }
 
     /// Applies the committed records.
     func apply(_ partition: PartitionID) {
-        order.lock()
-        defer { order.unlock() }
-        let (records, notify) = live.withLock { live in
+        eventLock.lock()
+        defer { eventLock.unlock() }
+        let (records, notify) = lockedState.withLock { live in
             let records = live.partitions[partition]?.unapplied ?? []
             live.partitions[partition]?.unapplied = []
             return (records, live.onApplied)
@@ -155,10 +155,10 @@ final class MovingStore: HostStore {
     }
 
     /// Completes the pending read confirmations.
-    func answerConfirmations(_ isConfirmed: Bool) {
-        let waiting = live.withLock { live in
-            defer { live.confirming = [] }
-            return live.confirming
+    func completeConfirmations(_ isConfirmed: Bool) {
+        let waiting = lockedState.withLock { live in
+            defer { live.pendingConfirmations = [] }
+            return live.pendingConfirmations
         }
         for reply in waiting { reply(isConfirmed) }
     }
@@ -172,14 +172,14 @@ final class MovingStore: HostStore {
     func start(
         onEvents: @escaping @Sendable ([PartitionEvent]) -> Void,
         onFailure: @escaping @Sendable (StoreError) -> Void
-    ) { live.withLock { $0.onEvents = onEvents } }
+    ) { lockedState.withLock { $0.onEvents = onEvents } }
 
     func append(_ records: [SealedRecord]) {
-        let commits = live.withLock { live in
+        let commits = lockedState.withLock { live in
             var commits: [PartitionID] = []
             for record in records {
                 guard live.partitions[record.partition]?.epoch == record.epoch else {
-                    live.late += 1
+                    live.lateAppendCount += 1
                     continue
                 }
                 live.partitions[record.partition]?.tail.append(record)
@@ -191,12 +191,12 @@ final class MovingStore: HostStore {
     }
 
     func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void) {
-        let answer: Bool? = live.withLock { live in
+        let answer: Bool? = lockedState.withLock { live in
             switch live.confirmation {
             case .yes: return true
             case .no: return false
             case .held:
-                live.confirming.append(reply)
+                live.pendingConfirmations.append(reply)
                 return nil
             }
         }
@@ -205,30 +205,30 @@ final class MovingStore: HostStore {
 
     func appliedPosition(of partition: PartitionID) -> LogPosition { base.appliedPosition(of: partition) }
     func setOnApplied(_ handler: @escaping @Sendable ([DurableMark]) -> Void) {
-        live.withLock { $0.onApplied = handler }
+        lockedState.withLock { $0.onApplied = handler }
     }
-    func requestApply(_ partitions: [PartitionID]) { live.withLock { $0.applyRequests += partitions } }
+    func requestApply(_ partitions: [PartitionID]) { lockedState.withLock { $0.applyRequests += partitions } }
     func actor(at address: ActorAddress, in partition: PartitionID) -> StoredActor? {
         base.actor(at: address, in: partition)
     }
     func actor(_ id: ActorID, in partition: PartitionID) throws(StoreError) -> StoredActor? {
-        try tables().actor(id, in: partition)
+        try readableStore().actor(id, in: partition)
     }
     func items(
         of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem] {
-        try tables().items(of: actor, in: partition, space: space)
+        try readableStore().items(of: actor, in: partition, space: space)
     }
     func wakeTimes(in partition: PartitionID) throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)] {
-        try tables().wakeTimes(in: partition)
+        try readableStore().wakeTimes(in: partition)
     }
     func actors(in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?) -> [StoredActor] {
         base.actors(in: partition, kind: kind, limit: limit, after: after)
     }
     func close() {}
 
-    private func tables() throws(StoreError) -> MemoryStore {
-        guard live.withLock({ $0.isReadable }) else { throw .locked(directory: "state.db") }
+    private func readableStore() throws(StoreError) -> MemoryStore {
+        guard lockedState.withLock({ $0.isReadable }) else { throw .locked(directory: "state.db") }
         return base
     }
 }

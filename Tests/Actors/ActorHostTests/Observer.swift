@@ -7,7 +7,7 @@ import WorkflowTrials
 /// Observes an actor as a client does, and resumes from its cursor after a crash or a partial delivery.
 final class Observer: Sendable {
     private struct ObservedState {
-        var actor = KnownActor()
+        var actor = ActorMirror()
         var position: String?
         var events: [Payload] = []
         /// The number of the current subscription. Deliveries from earlier ones are dropped.
@@ -18,7 +18,7 @@ final class Observer: Sendable {
 
     private let node: HarnessNode<Lab>
     private let address: ActorAddress
-    private let seen = Mutex(ObservedState())
+    private let observedState = Mutex(ObservedState())
 
     init(_ node: HarnessNode<Lab>, _ key: String = "a") throws {
         self.node = node
@@ -26,30 +26,30 @@ final class Observer: Sendable {
         try resubscribeIfNeeded()
     }
 
-    var actor: KnownActor { seen.withLock { $0.actor } }
-    var events: [Payload] { seen.withLock { $0.events } }
+    var actor: ActorMirror { observedState.withLock { $0.actor } }
+    var events: [Payload] { observedState.withLock { $0.events } }
 
     /// Resubscribes if the subscription has ended or the node has restarted.
     func resubscribeIfNeeded() throws {
         let incarnation = node.incarnations
-        let start = seen.withLock { seen -> (number: Int, after: String?)? in
+        let start = observedState.withLock { seen -> (number: Int, after: String?)? in
             guard seen.hasEnded || seen.incarnation != incarnation else { return nil }
             (seen.hasEnded, seen.incarnation) = (false, incarnation)
             seen.subscription += 1
             return (seen.subscription, seen.position)
         }
         guard let start else { return }
-        _ = try node.host.subscribe(to: ClientWire.changes, of: address, after: start.after) {
+        _ = try node.host.subscribe(to: ClientWire.changesEvent, of: address, after: start.after) {
             [self] delivery in take(delivery, of: start.number)
         }
     }
 
     private func take(_ delivery: EventDelivery, of subscription: Int) {
-        seen.withLock { seen in
+        observedState.withLock { seen in
             guard seen.subscription == subscription else { return }
             seen.hasEnded = delivery.isPartial || delivery.ending != nil
             guard delivery.ending == nil else { return }
-            do { try seen.actor.take(delivery.payload) } catch { seen.actor = KnownActor() }
+            do { try seen.actor.applyChange(delivery.payload) } catch { seen.actor = ActorMirror() }
             seen.position = delivery.position
             seen.events.append(delivery.payload)
         }
@@ -58,7 +58,7 @@ final class Observer: Sendable {
     /// Whether the observed state matches the actor's current description and history.
     func matchesActor() async throws -> Bool {
         try resubscribeIfNeeded()
-        var expected = KnownActor()
+        var expected = ActorMirror()
         do {
             guard
                 case .document(let actor) = try await node.perform(
@@ -67,7 +67,7 @@ final class Observer: Sendable {
                 let entries = try JSONSlice.members(of: history.bytes.span)["entries"]
             else { return false }
             let text = entries.payload(in: history.bytes.span).text
-            try expected.take(Payload("{\"actor\":\(actor.text),\"entries\":\(text),\"retained\":[]}"))
+            try expected.applyChange(Payload("{\"actor\":\(actor.text),\"entries\":\(text),\"retained\":[]}"))
         } catch let error as ActorError where error.code == "not_found" {}
         return actor == expected
     }

@@ -33,16 +33,16 @@ struct ObservingTests {
 
     @Test(
         "A41: an observer matches direct reads from before an actor's creation until after its end")
-    func agreement() async throws {
+    func observerAgreesWithActor() async throws {
         let (seen, _) = try await labHarness(Self.sampleWorkflow).run { node in
             let observer = try Observer(node)
             try await observer.waitUntilConsistent("that there is no actor")
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             try await observer.waitUntilConsistent("while it waits")
             let waiting = observer.actor.entries.count
             try await node.send("lab", "a", "jobs", #""go""#)
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             try await observer.waitUntilConsistent("after its end")
             let ended = observer.actor.entries.count
             _ = try await node.call("lab", "a", "add", "1")
@@ -50,7 +50,7 @@ struct ObservingTests {
             _ = try await node.perform("lab", "a", .destroy)
             try await observer.waitUntilConsistent("that it is gone")
             _ = try await node.call("lab", "a", "add", "1")
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             try await observer.waitUntilConsistent("about the next one of that key")
             return [waiting, ended, observer.actor.entries.count]
         }
@@ -71,7 +71,7 @@ struct ObservingTests {
         } _: { node in
             let observer = try Observer(node)
             try await node.create()
-            var seen = [try await node.end()]
+            var seen = [try await node.settledStatus()]
             try await observer.waitUntilConsistent("about the failure")
             let done = try await node.recover()
             seen.append(done)
@@ -92,10 +92,10 @@ struct ObservingTests {
             }
         }.runWithoutCrashes { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             let observer = try Observer(node)
             try await node.until("the first part") { !observer.events.isEmpty }
-            for _ in 0..<20 { await node.host.ready() }
+            for _ in 0..<20 { await node.host.waitUntilReady() }
             #expect(observer.events.count == 1)
             try await observer.waitUntilConsistent("in the end")
             #expect(observer.events.map { $0.text.contains(#""more":true"#) } == [true, true, false])
@@ -108,30 +108,30 @@ struct ObservingTests {
     @Test(
         "A41: a resumed observer gets only new changes, or everything if its cursor is invalid")
     func resumedObserverGetsOnlyNewChanges() async throws {
-        let seen = try await live { workflow, _ in
+        let seen = try await runLive { workflow, _ in
             for number in 0..<5 { try await workflow.step("step \(number)") {} }
             _ = try await workflow.next("take", from: \.jobs)
         } _: { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             node.clock.advance(by: .seconds(1))
             let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
             func firstDelivery(after position: String?) async throws -> (entries: Int, position: String?) {
                 let reported = Mutex<EventDelivery?>(nil)
                 let subscription = try node.host.subscribe(
-                    to: ClientWire.changes, of: address, after: position
+                    to: ClientWire.changesEvent, of: address, after: position
                 ) { delivery in reported.withLock { if $0 == nil { $0 = delivery } } }
                 defer { node.host.unsubscribe(subscription) }
                 try await node.until("an event") { reported.withLock { $0 } != nil }
                 let event = try #require(reported.withLock { $0 })
-                var actor = KnownActor()
-                try actor.take(event.payload)
+                var actor = ActorMirror()
+                try actor.applyChange(event.payload)
                 return (actor.entries.count, event.position)
             }
             let (all, position) = try await firstDelivery(after: nil)
             var seen = [all, try await firstDelivery(after: position).entries]
             try await node.send("lab", "a", "jobs", #""go""#)
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             seen.append(try await firstDelivery(after: position).entries)
             for unknown in ["", "x", "1.2", "9999.0.1.1"] {
                 seen.append(try await firstDelivery(after: unknown).entries)
@@ -161,7 +161,7 @@ struct ObservingTests {
         while try await metric("actorsAwake") != 0 { await Task.yield() }
         let reported = Mutex<[ActorAddress: Payload]>([:])
         for address in [asleep, absent] {
-            _ = try host.subscribe(to: ClientWire.changes, of: address) { delivery in
+            _ = try host.subscribe(to: ClientWire.changesEvent, of: address) { delivery in
                 reported.withLock { $0[address] = delivery.payload }
             }
         }
@@ -184,7 +184,7 @@ struct ObservingTests {
         ) { _ in }
         let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
         let events = Mutex<[Payload]>([])
-        _ = try host.subscribe(to: ClientWire.changes, of: address) { delivery in
+        _ = try host.subscribe(to: ClientWire.changesEvent, of: address) { delivery in
             events.withLock { $0.append(delivery.payload) }
         }
         let start = ContinuousClock.now
@@ -210,12 +210,12 @@ struct ObservingTests {
         let node = try MovingNode()
         let address = try MovingNode.address("a")
         func observe(_ name: String) throws {
-            _ = try node.host.subscribe(to: ClientWire.changes, of: address) {
+            _ = try node.host.subscribe(to: ClientWire.changesEvent, of: address) {
                 [replies = node.replies] event in
                 replies.note("\(name): \(event.ending.map { "\($0.group).\($0.code)" } ?? "told")")
             }
         }
-        await node.own()
+        await node.acquirePartition()
         try observe("early")
         #expect(await node.replies(1) == ["early: told"])
         node.store.holdCommits()

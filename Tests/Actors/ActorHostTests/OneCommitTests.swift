@@ -9,7 +9,7 @@ struct OneCommitTests {
     @Test(
         "W4 R17: a run continues before the commit, but its output waits",
         arguments: [false, true])
-    func nothingLeavesEarly(hasStep: Bool) async throws {
+    func noOutputPrecedesCommit(hasStep: Bool) async throws {
         let inside = ArrivalLog()
         let node = try HeldHost { workflow, _ in
             let message = try await workflow.next("wait", from: \.asks)
@@ -31,7 +31,7 @@ struct OneCommitTests {
         await node.settle()
         #expect(inside.all == ["turned"] && node.arrivals.all.count == 1)
         // The records of the message, the turn and the reply all wait for the same sync.
-        #expect(node.store.waiting == (hasStep ? 2 : 3))
+        #expect(node.store.heldCommitCount == (hasStep ? 2 : 3))
         node.store.releaseDurable(hasStep ? nil : 3)
         #expect(await node.arrivals(4).count == 4)
         #expect(inside.all.contains("effect") == hasStep)
@@ -53,7 +53,7 @@ struct OneCommitTests {
         try node.submit("asked", .request(queue: "asks", body: Payload(#""x""#), timeoutMillis: nil))
         await node.settle()
         // The pending records are the creation, the message and, unless a step comes first, its receipt.
-        #expect(node.store.waiting == (beginsWithStep ? 2 : 3))
+        #expect(node.store.heldCommitCount == (beginsWithStep ? 2 : 3))
         #expect(inside.all.isEmpty && node.arrivals.all.isEmpty)
         node.store.releaseDurable()
         #expect(await node.arrivals(1).count == 1)
@@ -62,7 +62,7 @@ struct OneCommitTests {
     }
 
     @Test("I18: a loop of turns can run only a few records ahead of the commit")
-    func theLeadIsBounded() async throws {
+    func uncommittedTurnsAreBounded() async throws {
         let inside = ArrivalLog()
         let node = try HeldHost { workflow, _ in
             _ = try await workflow.next("wait", from: \.jobs)

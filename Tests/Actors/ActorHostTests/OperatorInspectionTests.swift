@@ -7,14 +7,14 @@ import WorkflowTrials
 
 @Suite("Retry now, queued messages, streams and links")
 struct OperatorInspectionTests {
-    private static let hourly = RetryPolicy(retries: 2, initial: .hours(1), cap: .hours(1))
+    private static let hourlyRetry = RetryPolicy(retries: 2, initial: .hours(1), cap: .hours(1))
 
     // MARK: Retry now
 
     @Test("Retry now starts the next attempt with the same key, and uses a retry", arguments: [false, true])
-    func retryNow(crashes: Bool) async throws {
-        let effects = try await live { workflow, log in
-            try await workflow.step("charge", retry: Self.hourly) { () async throws -> Int in
+    func retryNowStartsNextAttempt(crashes: Bool) async throws {
+        let effects = try await runLive { workflow, log in
+            try await workflow.step("charge", retry: Self.hourlyRetry) { () async throws -> Int in
                 log.note("charge")
                 throw Oops("declined")
             }
@@ -37,12 +37,12 @@ struct OperatorInspectionTests {
     }
 
     @Test("Retry now neither interrupts another branch nor retries a branch that has lost")
-    func retryNowInRace() async throws {
-        let names = try await live { workflow, log in
+    func retryNowSparesOtherBranches() async throws {
+        let names = try await runLive { workflow, log in
             _ = try await workflow.race(
                 "race",
                 Branch("failing") { branch -> Int in
-                    try await branch.step("fail", retry: Self.hourly) { () async throws -> Int in
+                    try await branch.step("fail", retry: Self.hourlyRetry) { () async throws -> Int in
                         log.note("fail")
                         throw Oops("down")
                     }
@@ -75,9 +75,9 @@ struct OperatorInspectionTests {
     // MARK: Messages
 
     @Test("A cancelled message is not delivered, and the others are listed in pages")
-    func cancelMessage() async throws {
+    func cancelledMessageIsNotDelivered() async throws {
         let expected = ["a b", "c", "done", "nothing to do", "nothing to do", "a c", #"["a","c"]"#]
-        try await inAllModes(expecting: expected, QueueTests.later) { node in
+        try await inAllModes(expecting: expected, QueueTests.delayedConsumer) { node in
             for body in ["a", "b", "c"] { try await node.send("lab", "a", "jobs", "\"\(body)\"") }
             let first = try await node.messages(in: "jobs", limit: 2)
             let id = try #require(first.last).id
@@ -87,14 +87,14 @@ struct OperatorInspectionTests {
             seen.append(try await node.steer("lab", "a", .cancelMessage(first[0].id, queue: "numbers")))
             node.crash()
             seen.append(try await node.messages(in: "jobs").bodies)
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             return seen + [try await node.notes()]
         }
     }
 
     @Test("The sender of a cancelled message receives an error")
     func cancelledMessageFailsSender() async throws {
-        let code = try await live(QueueTests.later) { node in
+        let code = try await runLive(QueueTests.delayedConsumer) { node in
             try await node.create()
             let ask = ActorRequest.Operation.request(
                 queue: "asks", body: Payload("\"a\""), timeoutMillis: nil)
@@ -110,11 +110,11 @@ struct OperatorInspectionTests {
     }
 
     @Test("Dead letters return to their queue once, also when the actor is parked", arguments: [false, true])
-    func redeliver(isParked: Bool) async throws {
+    func deadLettersAreRedeliveredOnce(isParked: Bool) async throws {
         let expected = ["done", "nothing to do", "b", "done", "nothing to do", #"["a","b"]"#]
-        try await inAllModes(expecting: expected, QueueTests.catching) { node in
+        try await inAllModes(expecting: expected, QueueTests.catchingWorker) { node in
             for body in ["a", "b"] { try await node.send("lab", "a", "failures", "\"\(body)\"") }
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             if isParked { _ = try await node.steer("lab", "a", .park(reason: "")) }
             let id = try await node.messages(in: "failures")[0].id
             let (one, all) = (Steering.Command.redeliver(queue: "failures", message: id), "failures")
@@ -129,7 +129,7 @@ struct OperatorInspectionTests {
 
     @Test("A redelivery that cannot succeed is rejected and keeps the dead letter")
     func rejectedRedeliveryKeepsDeadLetter() async throws {
-        let seen = try await live(QueueTests.later) { node in
+        let seen = try await runLive(QueueTests.delayedConsumer) { node in
             try await node.send("lab", "a", "failures", "\"a\"")
             var seen: [String] = []
             for command in [
@@ -165,7 +165,7 @@ struct OperatorInspectionTests {
     }
 
     @Test("Streams and the parent of a child are the same in memory and in storage")
-    func streamsAndParent() async throws {
+    func streamsAndParentMatchStorage() async throws {
         let seen = try await WorkflowHarness { _ in Desk() }.runWithoutCrashes { node in
             try await node.create("writer", "w")
             try await node.until("it sleeps") { try await node.describe("writer", "w").status == "sleeping" }
@@ -177,8 +177,8 @@ struct OperatorInspectionTests {
     }
 
     @Test("An actor keeps its first 16 callers, each once")
-    func callers() async throws {
-        let callers = try await live(QueueTests.later) { node in
+    func actorKeepsFirstCallers() async throws {
+        let callers = try await runLive(QueueTests.delayedConsumer) { node in
             for (count, number) in ([0] + Array(0..<18)).enumerated() {
                 _ = try await node.call("lab", "s\(number)", "tell", "1")
                 try await node.until("the message arrives") {

@@ -15,7 +15,7 @@ struct TakeoverTests {
         node.store.holdServing()
         #expect(try await node.perform(.add()) == "node.not_owner")
         #expect(try await node.perform(.describe) == "node.not_owner")
-        node.store.lead(node.partition)
+        node.store.becomeOwner(node.partition)
         try node.submit("made", .getOrCreate(input: nil))
         for number in 1...3 { try node.submit("\(number)", .add()) }
         try node.submit("count", .count)
@@ -35,7 +35,7 @@ struct TakeoverTests {
     func waitQueueIsBounded() async throws {
         let node = try MovingNode(settings: HostSettings(shards: 1, arrivalsMax: 3))
         node.store.holdServing()
-        node.store.lead(node.partition)
+        node.store.becomeOwner(node.partition)
         try node.submit("short", .add(), timeLeftMillis: 1_000)
         let gone = try node.submit("gone", .add())
         try node.submit("patient", .add())
@@ -54,12 +54,12 @@ struct TakeoverTests {
     @Test("Turns wait until the state store has applied all earlier epochs")
     func turnsWaitForEarlierEpochs() async throws {
         let node = try MovingNode()
-        await node.own()
+        await node.acquirePartition()
         #expect(try await node.perform(.add(5)) == "5")
         node.store.holdApplying()
         #expect(try await node.perform(.add(2)) == "7")
         node.store.standDown(node.partition)
-        node.store.lead(node.partition)
+        node.store.becomeOwner(node.partition)
         try node.submit("count", .count)
         await node.settle()
         #expect(node.replies.all == [])
@@ -70,14 +70,14 @@ struct TakeoverTests {
     }
 
     @Test("An epoch begins with its start record, and partition time continues from the log's end")
-    func time() async throws {
+    func partitionTimeContinuesFromLog() async throws {
         let node = try MovingNode()
         let hour: UInt64 = 3_600_000_000
         let later = node.clock.reading().wall.rawValue + hour
         node.store.holdCommits()
-        node.store.lead(node.partition, time: later)
+        node.store.becomeOwner(node.partition, time: later)
         await node.settle()
-        #expect(node.store.uncommitted(node.partition) == 1)
+        #expect(node.store.uncommittedCount(node.partition) == 1)
         node.store.resumeCommits()
         try node.submit("made", .getOrCreate(input: nil))
         #expect(await node.replies(1) == ["made: created"])
@@ -90,11 +90,11 @@ struct TakeoverTests {
     }
 
     @Test("R17 W3: replies, events and step effects wait for the partition's commit")
-    func gate() async throws {
+    func outputWaitsForCommit() async throws {
         let node = try MovingNode { workflow, log in
             try await workflow.step("first") { log.note("first") }
         }
-        await node.own()
+        await node.acquirePartition()
         _ = try node.host.subscribe(to: "changed", of: MovingNode.address("a")) { [replies = node.replies] in
             replies.note("event \($0.payload.text)")
         }
@@ -103,12 +103,12 @@ struct TakeoverTests {
         try node.submit("one", .add())
         await node.settle()
         #expect(node.replies.all == [])
-        #expect(node.noted("first") == 0)
+        #expect(node.effectCount("first") == 0)
         node.store.commit(node.partition, 1)
         #expect(await node.replies(1) == ["made: created"])
         node.store.commit(node.partition, 1)
         #expect(await node.replies(3).dropFirst() == ["event 1", "one: 1"])
-        await node.until { node.noted("first") == 1 }
+        await node.waitUntil { node.effectCount("first") == 1 }
         node.store.resumeCommits()
         try await node.host.stop()
     }
@@ -116,11 +116,11 @@ struct TakeoverTests {
     @Test(
         "Reads require a confirmation of ownership, but writes do not"
     )
-    func reads() async throws {
+    func readsNeedOwnershipConfirmation() async throws {
         let node = try MovingNode()
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.add(4))
-        node.store.confirm(.no)
+        node.store.setConfirmation(.no)
         let reads: [ActorRequest.Operation] = [
             .count, .describe, .history, .getOrCreate(input: nil), .create(input: nil),
             .action("refuse", input: Payload("1")),
@@ -133,28 +133,28 @@ struct TakeoverTests {
         #expect(try await node.perform(.describe, key: absent) == "node.moved")
         await #expect(throws: ActorError.moved) { try await node.host.list(kind: nil, after: nil, limit: 5) }
         #expect(try await node.perform(.add()) == "5")
-        node.store.confirm(.held)
+        node.store.setConfirmation(.held)
         try node.submit("count", .count)
         await node.settle()
         #expect(node.replies.all == [])
-        #expect(node.store.confirming == 1)
+        #expect(node.store.pendingConfirmationCount == 1)
         #expect(try await node.perform(.add()) == "6")
         // The value was read before the last addition.
-        node.store.answerConfirmations(true)
+        node.store.completeConfirmations(true)
         #expect(await node.replies(1) == ["count: 5"])
-        node.store.confirm(.yes)
+        node.store.setConfirmation(.yes)
         #expect(try await node.perform(.count) == "6")
         try await node.host.stop()
     }
 
     @Test("A12: a read waits for both its commit and its ownership confirmation")
-    func readsBehindTheGate() async throws {
+    func readWaitsForCommitAndConfirmation() async throws {
         let node = try MovingNode()
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.add(4))
         for proofFirst in [true, false] {
             let before = node.replies.all.count
-            node.store.confirm(.held)
+            node.store.setConfirmation(.held)
             node.store.holdCommits()
             try node.submit("add", .add())
             try node.submit("count", .count)
@@ -162,7 +162,7 @@ struct TakeoverTests {
             try node.submit("later", .add())
             await node.settle()
             if proofFirst {
-                node.store.answerConfirmations(true)
+                node.store.completeConfirmations(true)
             } else {
                 node.store.commit(node.partition, 1)
             }
@@ -171,7 +171,7 @@ struct TakeoverTests {
             if proofFirst {
                 node.store.commit(node.partition, 1)
             } else {
-                node.store.answerConfirmations(true)
+                node.store.completeConfirmations(true)
             }
             await node.settle()
             let count = proofFirst ? 5 : 7
@@ -179,18 +179,18 @@ struct TakeoverTests {
             node.store.resumeCommits()
             await node.settle()
         }
-        node.store.confirm(.yes)
+        node.store.setConfirmation(.yes)
         try await node.host.stop()
     }
 
     @Test("Only owned partitions are listed, and a stop fails requests to unserved partitions")
-    func listAndStop() async throws {
+    func listsOnlyOwnedPartitions() async throws {
         let node = try MovingNode()
         let other = try node.otherKey()
         let others = node.store.identity.ring.partition(of: try MovingNode.address(other))
-        await node.own()
-        node.store.lead(others)
-        await node.until { await node.host.servedPartitions().count == 2 }
+        await node.acquirePartition()
+        node.store.becomeOwner(others)
+        await node.waitUntil { await node.host.servedPartitions().count == 2 }
         _ = try await node.perform(.add())
         _ = try await node.perform(.add(), key: other)
         func listed() async throws -> [Bool] {
@@ -201,7 +201,7 @@ struct TakeoverTests {
         node.store.standDown(others)
         #expect(try await listed() == [true, false])
         node.store.holdCommits()
-        node.store.lead(others)
+        node.store.becomeOwner(others)
         try node.submit("waits", .add(), key: other)
         await node.settle()
         #expect(node.replies.all == [])

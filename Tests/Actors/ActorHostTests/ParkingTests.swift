@@ -25,7 +25,7 @@ private struct OtherAccount: DurableActor {
 @Suite("Parked actors")
 struct ParkingTests {
     /// Returns a key in the same partition as account "a".
-    private static func neighbour(in ring: HashRing) throws -> String {
+    private static func colocatedKey(in ring: HashRing) throws -> String {
         let home = ring.partition(of: try MovingNode.address("a", kind: "account"))
         for number in 0..<1_000
         where ring.partition(of: try MovingNode.address("n\(number)", kind: "account")) == home {
@@ -61,9 +61,9 @@ struct ParkingTests {
     }
 
     @Test("W60: messages and calls to a parked actor wait without blocking other actors")
-    func waiting() async throws {
+    func messagesToParkedActorWait() async throws {
         let (seen, _) = try await WorkflowHarness<Banking> { _ in Banking() }.run { node in
-            let neighbour = try Self.neighbour(in: node.store.identity.ring)
+            let neighbour = try Self.colocatedKey(in: node.store.identity.ring)
             for key in ["a", "b"] { _ = try await node.call("account", key, "open", "100") }
             var seen = [
                 try await node.steer("account", "a", .park(reason: "an audit")),
@@ -75,7 +75,7 @@ struct ParkingTests {
             try await Self.pay(node, neighbour)
             node.crash()
             let parked = try await node.describe("account", "a")
-            seen += [parked.status, parked.reason, parked.state, try await node.queued("account", "a")]
+            seen += [parked.status, parked.reason, parked.state, try await node.queuedCount("account", "a")]
             seen.append(try await node.steer("account", "a", .release))
             seen += try await Self.settle(node)
             return seen + [try await node.steer("account", "a", .release)]
@@ -90,7 +90,7 @@ struct ParkingTests {
     @Test("An actor with undecodable state is parked until compatible code is deployed")
     func undecodableStateParksActor() async throws {
         let seen = try await WorkflowHarness<Banking> { _ in Banking() }.run(.hibernatedAtEveryWait) { node in
-            let neighbour = try Self.neighbour(in: node.store.identity.ring)
+            let neighbour = try Self.colocatedKey(in: node.store.identity.ring)
             for key in ["a", "b", neighbour] { _ = try await node.call("account", key, "open", "100") }
             // Only the account created below has the new state format.
             try node.deploy(OtherBanking())
@@ -100,7 +100,7 @@ struct ParkingTests {
             try await node.send("teller", "u", "orders", #"{"from":"x","to":"a","amount":9,"isSent":true}"#)
             try await node.until("the deposit is there") {
                 node.clock.advance(by: .milliseconds(50))
-                return try await node.queued("account", "a") == "1"
+                return try await node.queuedCount("account", "a") == "1"
             }
             let parked = try await node.describe("account", "a")
             seen += [parked.status, parked.state, try await node.steer("account", "a", .release)]
@@ -124,7 +124,7 @@ struct ParkingTests {
     }
 
     @Test("W13 W81: a quarantined actor rejects requests until it is recovered")
-    func quarantine() async throws {
+    func quarantinedActorRejectsRequests() async throws {
         let (seen, effects, _) = try await WorkflowHarness {
             Lab($0) { workflow, log in
                 try await workflow.step("work") { log.note("work") }
@@ -133,7 +133,7 @@ struct ParkingTests {
             }
         }.run(.live) { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             await node.host.quarantine(try MovingNode.address("a"), "turn \"add\" trapped")
             var seen = [try await node.refusal("lab", "a", .action("add", input: Payload("1"))) ?? ""]
             try await node.restart()
@@ -141,7 +141,7 @@ struct ParkingTests {
             seen += [parked.status, parked.reason, "\(parked.isAwake)"]
             seen.append(try await node.steer("lab", "a", .recover))
             try await node.send("lab", "a", "jobs", #""go""#)
-            seen += [try await node.end(), try await node.notes()]
+            seen += [try await node.settledStatus(), try await node.notes()]
             return seen
         }
         #expect(
@@ -187,7 +187,7 @@ struct ParkingTests {
         }
         #expect(try await steer(.release) == true)
         nodes.move(partition)
-        try await nodes.until("all deposits have come") {
+        try await nodes.runUntil("all deposits have come") {
             try await nodes.call("account", "a", "balance") == "140"
         }
     }

@@ -15,7 +15,7 @@ struct PausingTests {
     }
 
     @Test("W81: a run stays paused across crashes until it is resumed, and its actor serves actions")
-    func pauses() async throws {
+    func pauseSurvivesCrashes() async throws {
         let effects = try await inAllModes(
             expecting: [
                 "waiting", "done", "nothing to do", "5", "paused true", "done", "waiting", "before: []",
@@ -23,7 +23,7 @@ struct PausingTests {
             ], Self.worker
         ) { node in
             try await node.create()
-            var seen = [try await node.end()]
+            var seen = [try await node.settledStatus()]
             seen.append(try await node.steer("lab", "a", .pause(reason: "a new price list")))
             seen.append(try await node.steer("lab", "a", .pause(reason: "")))
             try await node.send("lab", "a", "jobs", #""one""#)
@@ -34,14 +34,14 @@ struct PausingTests {
             seen.append("\(told.status) \(told.reason.contains("a new price list"))")
             let before = node.effects.distinctNames
             seen.append(try await node.steer("lab", "a", .resume))
-            seen.append(try await node.end())
+            seen.append(try await node.settledStatus())
             return seen + ["before: \(before)", try await node.steer("lab", "a", .resume)]
         }
         #expect(Set(effects.map(\.name)) == ["one"])
     }
 
     @Test("W81: a node started with --pause pauses both existing and new runs of that kind")
-    func pausedAtStart() async throws {
+    func pauseFlagPausesAllRuns() async throws {
         try await withoutCrashes(
             expecting: [
                 "waiting", "paused", "paused", "5", "done", "waiting", "paused", "before: []", "waiting",
@@ -49,18 +49,18 @@ struct PausingTests {
             ], Self.worker
         ) { node in
             try await node.create()
-            var seen = [try await node.end()]
+            var seen = [try await node.settledStatus()]
             try node.deploy(Lab(node.effects, Self.worker), pausing: ["lab"])
             try await node.send("lab", "a", "jobs", #""one""#)
             try await node.create("b")
             seen += [
-                try await node.end(), try await node.end("b"), try await node.call("lab", "a", "add", "5"),
+                try await node.settledStatus(), try await node.settledStatus("b"), try await node.call("lab", "a", "add", "5"),
             ]
             let before = node.effects.distinctNames
             seen.append(try await node.steer("lab", "a", .resume))
-            seen += [try await node.end(), try await node.end("b"), "before: \(before)"]
+            seen += [try await node.settledStatus(), try await node.settledStatus("b"), "before: \(before)"]
             try node.deploy(Lab(node.effects, Self.worker))
-            seen += [try await node.end(), try await node.end("b")]
+            seen += [try await node.settledStatus(), try await node.settledStatus("b")]
             return seen + ["after: \(node.effects.distinctNames)"]
         }
     }
@@ -75,17 +75,17 @@ struct PausingTests {
             try await node.create()
             var seen = [try await node.steer("lab", "a", .pause(reason: ""))]
             node.clock.advance(by: .hours(23))
-            seen.append(try await node.end())
+            seen.append(try await node.settledStatus())
             node.clock.advance(by: .hours(2))
-            seen.append(try await node.end())
+            seen.append(try await node.settledStatus())
             seen.append(try await node.steer("lab", "a", .resume))
-            return seen + [try await node.end()]
+            return seen + [try await node.settledStatus()]
         }
         #expect(Set(effects.map(\.name)) == ["after"])
     }
 
     @Test("W81: cancelling a run keeps its actor's state", arguments: [false, true])
-    func cancels(isPaused: Bool) async throws {
+    func cancellationKeepsState(isPaused: Bool) async throws {
         let effects = try await inAllModes(expecting: [
             "waiting", "done", "nothing to do", "cancelled", "7", "nothing to do",
         ]) { workflow, log in
@@ -99,11 +99,11 @@ struct PausingTests {
             log.note("beyond")
         } _: { node in
             try await node.create()
-            var seen = [try await node.end()]
+            var seen = [try await node.settledStatus()]
             if isPaused { _ = try await node.steer("lab", "a", .pause(reason: "")) }
             seen.append(try await node.steer("lab", "a", .cancel(rollback: false)))
             seen.append(try await node.steer("lab", "a", .cancel(rollback: true)))
-            seen.append(try await node.end())
+            seen.append(try await node.settledStatus())
             seen.append(try await node.call("lab", "a", "count"))
             return seen + [try await node.steer("lab", "a", .recover)]
         }
@@ -125,10 +125,10 @@ struct PausingTests {
             _ = try await workflow.next("wait", from: \.jobs)
         } _: { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             if isPaused { _ = try await node.steer("lab", "a", .pause(reason: "")) }
             let done = try await node.steer("lab", "a", .cancel(rollback: true))
-            return [done, try await node.end()]
+            return [done, try await node.settledStatus()]
         }
         var names: [String] = []
         for entry in effects where !names.contains(entry.name) { names.append(entry.name) }
@@ -137,7 +137,7 @@ struct PausingTests {
 
     @Test("W45 W81: a cancellation immediately throws from the run's current wait")
     func cancellationThrowsFromWait() async throws {
-        let names = try await live { workflow, log in
+        let names = try await runLive { workflow, log in
             do {
                 try await workflow.sleep("a-day", for: .hours(24))
             } catch {
@@ -148,14 +148,14 @@ struct PausingTests {
             try await node.create()
             _ = try await node.steer("lab", "a", .cancel(rollback: false))
             try await node.until("the code has heard") { !node.effects.entries.isEmpty }
-            return node.effects.entries.map(\.name) + [try await node.end()]
+            return node.effects.entries.map(\.name) + [try await node.settledStatus()]
         }
         #expect(names == ["heard", "cancelled"])
     }
 
     @Test("W45 W81: a run that catches the pause error and retries can still be resumed")
     func runThatCatchesPauseCanResume() async throws {
-        let seen = try await live { workflow, _ in
+        let seen = try await runLive { workflow, _ in
             try await workflow.loop("for-ever") { loop in
                 while true {
                     do {
@@ -194,13 +194,13 @@ struct PausingTests {
                 try await node.describe("lab", "a").status == "sleeping"
             }
             let done = try await node.steer("lab", "a", .cancel(rollback: false))
-            return [done, try await node.queued("lab", "a")]
+            return [done, try await node.queuedCount("lab", "a")]
         }
     }
 
     @Test("W81: a pause is rejected while a step that forbids retries is running")
     func pauseIsRejectedDuringUnretryableStep() async throws {
-        let seen = try await live { workflow, log in
+        let seen = try await runLive { workflow, log in
             try await workflow.step("charge", retry: .never, timeout: nil) {
                 log.note("charging")
                 try await Task.sleep(for: .milliseconds(300))
@@ -210,7 +210,7 @@ struct PausingTests {
             try await node.create()
             try await node.until("the step has begun") { !node.effects.entries.isEmpty }
             let refused = try await node.refusal("lab", "a", .steer(Steering(.pause(reason: ""))))
-            let end = try await node.end()
+            let end = try await node.settledStatus()
             return [refused ?? "", end, try await node.steer("lab", "a", .pause(reason: ""))]
         }
         #expect(seen == ["actor.not_pausable", "waiting", "done"])

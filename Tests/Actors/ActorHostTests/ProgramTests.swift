@@ -58,7 +58,7 @@ private struct World: Registry {
 @Suite("Workflows across hibernation and crashes")
 struct ProgramTests {
     @Test("W1 W2 W3 W10 W18 W30 W35: steps and a sleep each complete once despite interruptions")
-    func stepsAndSleep() async throws {
+    func stepsAndSleepCompleteOnce() async throws {
         let (end, effects) = try await WorkflowHarness { World(log: $0) }.run { node in
             try await node.create("signup", "a")
             let end = try await node.settle("signup", "a")

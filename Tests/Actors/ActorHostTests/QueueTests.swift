@@ -7,7 +7,7 @@ import WorkflowTrials
 @Suite("Queue guarantees")
 struct QueueTests {
     /// A workflow that sleeps for a day, and then records every job that it receives.
-    static let later: LabActor.Script = { workflow, _ in
+    static let delayedConsumer: LabActor.Script = { workflow, _ in
         try await workflow.sleep("until they are there", for: .days(1))
         try await workflow.loop("jobs") { loop in
             let job = try await loop.next("take", from: \.jobs)
@@ -20,26 +20,26 @@ struct QueueTests {
     }
 
     @Test("A31: messages are delivered by priority and then in order of arrival, even across crashes")
-    func priority() async throws {
-        try await inAllModes(expecting: [#"["b","d","c","a","e"]"#], Self.later) { node in
+    func deliversByPriorityThenArrival() async throws {
+        try await inAllModes(expecting: [#"["b","d","c","a","e"]"#], Self.delayedConsumer) { node in
             for (body, priority) in [("a", 0), ("b", 9), ("c", 3)] {
                 _ = try await node.perform("lab", "a", Self.send(body, .init(priority: UInt8(priority))))
             }
             _ = try await node.call("lab", "a", "postWith", #"{"body":"d","delay":0,"priority":9}"#)
             _ = try await node.call("lab", "a", "post", #""e""#)
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             return [try await node.notes()]
         }
     }
 
     @Test("A31: a delayed message from an action to its own actor is delivered on time")
     func delayedMessageToSelfArrivesOnTime() async throws {
-        let isTaken = try await live { workflow, log in
+        let isTaken = try await runLive { workflow, log in
             let message = try await workflow.next("wait", from: \.jobs)
             log.note(message.body)
         } _: { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             _ = try await node.call("lab", "a", "postWith", #"{"body":"minute","delay":60,"priority":0}"#)
             node.clock.advance(by: .seconds(61))
             for _ in 0..<500 where node.effects.entries.isEmpty {
@@ -63,12 +63,12 @@ struct QueueTests {
             _ = try await node.perform("lab", "a", Self.send("hour", .init(delayMillis: 3_600_000)))
             _ = try await node.call("lab", "a", "postWith", #"{"body":"minute","delay":60,"priority":0}"#)
             _ = try await node.perform("lab", "a", Self.send("now", .init()))
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             var seen = [try await node.notes()]
             for (seconds, count) in [(59, 1), (2, 2), (3_500, 2), (3_700, 3)] {
                 node.clock.advance(by: .seconds(seconds))
                 try await node.until("\(count) are taken") {
-                    _ = try await node.end()
+                    _ = try await node.settledStatus()
                     return try await node.notes().split(separator: ",").count == count
                 }
                 seen.append(try await node.notes())
@@ -79,7 +79,7 @@ struct QueueTests {
 
     @Test("A31 A13: a deduplication key drops duplicates from any sender for 24 hours")
     func duplicatesAreDropped() async throws {
-        let (seen, _) = try await labHarness(Self.later).run { node in
+        let (seen, _) = try await labHarness(Self.delayedConsumer).run { node in
             var replies: [ActorReply] = []
             for (body, key) in [("a", "one"), ("b", "one"), ("c", "two"), ("d", "one")] {
                 replies.append(
@@ -89,13 +89,13 @@ struct QueueTests {
                 node.crash()
             }
             _ = try await node.call("lab", "a", "postWith", #"{"body":"e","delay":0,"priority":0,"key":"x"}"#)
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             let same = [replies[0] == replies[1], replies[0] == replies[3], replies[0] == replies[2]]
             var seen = ["\(same)", try await node.notes()]
             node.clock.advance(by: .seconds(26 * 3_600))
             _ = try await node.perform("lab", "a", Self.send("sweep", .init()))
             _ = try await node.perform("lab", "a", Self.send("again", .init(deduplicationKey: "one")))
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             seen.append(try await node.notes())
             return seen
         }
@@ -130,7 +130,7 @@ struct QueueTests {
     }
 
     @Test("A30: an expired message is dropped, and its sender and any retry get an error")
-    func retention() async throws {
+    func expiredMessageIsDropped() async throws {
         try await inAllModes(expecting: ["queue.message_expired", #""re: young""#, "queue.message_expired"]) {
             workflow, _ in
             try await workflow.sleep("too long", for: .seconds(90))
@@ -161,7 +161,7 @@ struct QueueTests {
 
     @Test("A15 A31: an out-of-range option is rejected with an error that names it")
     func outOfRangeOptionIsRejected() async throws {
-        let seen = try await live(Self.later) { node in
+        let seen = try await runLive(Self.delayedConsumer) { node in
             var seen: [String] = []
             for options in [
                 MessageOptions(priority: 10), MessageOptions(deduplicationKey: ""),
@@ -180,7 +180,7 @@ struct QueueTests {
     }
 
     /// Processes tasks one at a time. A task that begins with "bad" throws, and the loop catches the error.
-    static let catching: LabActor.Script = { workflow, _ in
+    static let catchingWorker: LabActor.Script = { workflow, _ in
         try await workflow.loop("all") { all in
             do {
                 _ = try await all.loop("one", state: 0) { one, _ in
@@ -204,19 +204,19 @@ struct QueueTests {
     @Test(
         "W34 A30: a failed message is redelivered after a delay, and finally dead-lettered"
     )
-    func redelivery() async throws {
+    func failedMessageIsRedelivered() async throws {
         try await inAllModes(
             expecting: [
                 #""done good""#, #"["bad","good"]"#, #"["bad","good","bad"]"#, #"["bad","good","bad","bad"]"#,
                 "user.bad", "user.bad", #"["bad","good","bad","bad","chore","chore"]"#, "true", "5",
-            ] as [String?], Self.catching
+            ] as [String?], Self.catchingWorker
         ) { node in
             func ask(_ body: String, _ timeout: UInt64?) -> ActorRequest.Operation {
                 .request(queue: "tasks", body: Payload("\"\(body)\""), timeoutMillis: timeout)
             }
             func noted(_ count: Int) async throws -> String {
                 try await node.until("\(count) notes") {
-                    _ = try await node.end()
+                    _ = try await node.settledStatus()
                     return try await node.notes().split(separator: ",").count == count
                 }
                 return try await node.notes()
@@ -246,7 +246,7 @@ struct QueueTests {
     }
 
     @Test("W34: a failed run returns its error to the senders of its uncompleted messages")
-    func endOfRun() async throws {
+    func failedRunFailsItsSenders() async throws {
         try await inAllModes(expecting: ["user.broken", "user.broken", "true", "failed"] as [String?]) {
             workflow, _ in
             try await workflow.loop("all") { loop in
@@ -264,21 +264,21 @@ struct QueueTests {
             guard case .document(let found) = try await node.perform("lab", "a", .describe) else {
                 return [] as [String?]
             }
-            return seen + ["\(found.text.contains(#""queues":{"failures":1}"#))", try await node.end()]
+            return seen + ["\(found.text.contains(#""queues":{"failures":1}"#))", try await node.settledStatus()]
         }
     }
 
     @Test("A30: a missing or wrongly typed dead-letter queue is rejected at startup")
     func invalidDeadLetterQueueIsRejected() {
-        #expect(throws: (any Error).self) { try RegistryReader.kinds(of: Unfit<MissingLetters>()) }
-        #expect(throws: (any Error).self) { try RegistryReader.kinds(of: Unfit<OtherLetters>()) }
+        #expect(throws: (any Error).self) { try RegistryReader.kinds(of: InvalidQueueRegistry<MissingDeadLetterQueue>()) }
+        #expect(throws: (any Error).self) { try RegistryReader.kinds(of: InvalidQueueRegistry<MistypedDeadLetterQueue>()) }
     }
 }
 
-private struct MissingLetters: Declarations { let jobs = Queue<String>(deadLetter: "letters") }
-private struct OtherLetters: Declarations {
+private struct MissingDeadLetterQueue: Declarations { let jobs = Queue<String>(deadLetter: "letters") }
+private struct MistypedDeadLetterQueue: Declarations {
     let jobs = Queue<String>(deadLetter: "letters")
     let letters = Queue<Int>()
 }
-private struct UnfitActor<Group: Declarations>: DurableActor { typealias Queues = Group }
-private struct Unfit<Group: Declarations>: Registry { let unfit = UnfitActor<Group>() }
+private struct InvalidQueueActor<Group: Declarations>: DurableActor { typealias Queues = Group }
+private struct InvalidQueueRegistry<Group: Declarations>: Registry { let unfit = InvalidQueueActor<Group>() }

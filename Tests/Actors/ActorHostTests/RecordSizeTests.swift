@@ -30,7 +30,7 @@ import WorkflowTrials
         let script: Depot.Script = { workflow, log in
             let ask = try await workflow.next("ask", from: \.asks)
             try await workflow.step("before") { log.note("before") }
-            let text = letters(size.withLock { $0 })
+            let text = fillerText(size.withLock { $0 })
             switch place {
             case "loop result":
                 let _: String = try await workflow.loop("loop") {
@@ -45,7 +45,7 @@ import WorkflowTrials
                 }
             case "turn":
                 try await workflow.turn("announce") { turn in
-                    for _ in 0..<text.utf8.count >> 15 { turn.broadcast(\.stored, letters(1 << 15)) }
+                    for _ in 0..<text.utf8.count >> 15 { turn.broadcast(\.stored, fillerText(1 << 15)) }
                 }
             default: break
             }
@@ -55,11 +55,11 @@ import WorkflowTrials
         try await inWarehouse(script: script) { node in
             let ask = ActorRequest.Operation.request(queue: "asks", body: Payload("1"), timeoutMillis: 0)
             #expect(try await node.perform("depot", "a", ask, as: .key("ask")) == .timedOut)
-            #expect(try await node.reach("stalled").reason.contains("exceeds the limit"))
+            #expect(try await node.pollUntilStatus("stalled").reason.contains("exceeds the limit"))
             #expect(try await node.call("depot", "a", "add", "5") == "5")
             size.withLock { $0 = 1 }
             #expect(try await node.steer("depot", "a", .recover) == "done")
-            try await node.reach("completed")
+            try await node.pollUntilStatus("completed")
             #expect(
                 try await node.perform("depot", "a", ask, as: .key("ask")) == .completed(Payload("\"a\"")))
             #expect(node.effects.entries.count == 1)
@@ -71,14 +71,14 @@ import WorkflowTrials
         let script: Depot.Script = { workflow, _ in
             for page in 0..<5 {
                 let _: String = try await workflow.step("\(page)", timeout: nil, ephemeral: true) {
-                    letters(3_500_000)
+                    fillerText(3_500_000)
                 }
             }
             return nil
         }
         try await inWarehouse(at: version, script: script) { node in
             try await node.create("depot", "a")
-            #expect(try await node.reach("completed").failure == "")
+            #expect(try await node.pollUntilStatus("completed").failure == "")
         }
     }
 
@@ -95,7 +95,7 @@ import WorkflowTrials
     }
 
     private static func fill(_ node: HarnessNode<Warehouse>) async throws {
-        let send = ActorRequest.Operation.send(queue: "crates", body: Payload("\"\(letters(3_500_000))\""))
+        let send = ActorRequest.Operation.send(queue: "crates", body: Payload("\"\(fillerText(3_500_000))\""))
         for number in 0..<5 { _ = try await node.perform("depot", "a", send, as: .key("\(number)")) }
         try await node.poll(until: { $0.waitingFor.contains("asks") })
     }
@@ -134,7 +134,7 @@ import WorkflowTrials
             try await Self.fill(node)
             #expect(try await node.steer("depot", "a", .rewind(step: "begin")) == "cluster.upgrade_pending")
             #expect(try await node.count() == "5")
-            #expect(try await node.reach("waiting").waitingFor.contains("asks"))
+            #expect(try await node.pollUntilStatus("waiting").waitingFor.contains("asks"))
             #expect(node.effects.entries.count == 1)
             node.store.formatVersion = .v3
             #expect(try await node.steer("depot", "a", .rewind(step: "begin")) == "done")

@@ -21,18 +21,18 @@ struct RecoveryTests {
     /// Lets the run fail, recovers it, and then repeats the recovery command.
     private func recover(_ node: HarnessNode<Lab>) async throws -> [String] {
         try await node.create()
-        let before = try await node.end()
+        let before = try await node.settledStatus()
         let done = try await node.recover()
-        let after = try await node.end()
+        let after = try await node.settledStatus()
         let again = try await node.recover()
         return [before, done, after, again] + node.effects.distinctNames.filter { $0 != "fixed" }
     }
 
-    private static let recovered = ["failed", "done", "completed", "nothing to do"]
+    private static let expectedOutcomes = ["failed", "done", "completed", "nothing to do"]
 
     @Test("W81: a recovered run continues at the failed step without repeating completed ones")
-    func atTheStep() async throws {
-        let effects = try await inAllModes(expecting: Self.recovered + ["pack", "charge", "ship"]) {
+    func recoveryResumesAtFailedStep() async throws {
+        let effects = try await inAllModes(expecting: Self.expectedOutcomes + ["pack", "charge", "ship"]) {
             workflow, log in
             try await workflow.step("pack") { log.note("pack") }
             try await Self.charge("charge", log, &workflow)
@@ -44,9 +44,9 @@ struct RecoveryTests {
     }
 
     @Test("W81: recovery retries a step that failed with a Codable error")
-    func afterACodableError() async throws {
+    func recoveryRetriesAfterCodableError() async throws {
         struct Declined: Error, Codable {}
-        try await inAllModes(expecting: Self.recovered + ["charge"]) { workflow, log in
+        try await inAllModes(expecting: Self.expectedOutcomes + ["charge"]) { workflow, log in
             try await workflow.step("charge", retry: .upTo(1)) {
                 log.note("charge")
                 do { try log.requireFixed() } catch { throw Declined() }
@@ -58,7 +58,7 @@ struct RecoveryTests {
 
     @Test("W81: recovery continues both the failed and the cancelled branches of a join")
     func recoveryContinuesBranches() async throws {
-        try await inAllModes(expecting: Self.recovered + ["bill", "charge", "open", "pack", "ship"]) {
+        try await inAllModes(expecting: Self.expectedOutcomes + ["bill", "charge", "open", "pack", "ship"]) {
             workflow, log in
             try await workflow.join(
                 "all", failFast: true,
@@ -79,7 +79,7 @@ struct RecoveryTests {
     }
 
     @Test("W81 W42: a recovered branch takes back the message that it returned when it was cancelled")
-    func messagesOfBranches() async throws {
+    func recoveredBranchRetakesMessage() async throws {
         try await inAllModes(expecting: ["failed", "1", "completed", #"["pen","pen shipped"]"#, "0"]) {
             workflow, log in
             try await workflow.join(
@@ -96,17 +96,17 @@ struct RecoveryTests {
                 })
         } _: { node in
             try await node.send("lab", "a", "jobs", #""pen""#)
-            let before = try await node.end()
-            let queued = try await node.queued("lab", "a")
+            let before = try await node.settledStatus()
+            let queued = try await node.queuedCount("lab", "a")
             _ = try await node.recover()
-            let after = try await node.end()
-            return [before, queued, after, try await node.notes(), try await node.queued("lab", "a")]
+            let after = try await node.settledStatus()
+            return [before, queued, after, try await node.notes(), try await node.queuedCount("lab", "a")]
         }
     }
 
     @Test("W81 W40: recovery retries a step inside a loop iteration and a rethrown attempt")
     func recoveryRetriesStepInLoop() async throws {
-        try await inAllModes(expecting: Self.recovered + ["count 0", "count 1", "charge", "count 2"]) {
+        try await inAllModes(expecting: Self.expectedOutcomes + ["count 0", "count 1", "charge", "count 2"]) {
             workflow, log in
             _ = try await workflow.loop("rounds", state: 0) { scope, round -> LoopStep<Int> in
                 let number = round
@@ -130,7 +130,7 @@ struct RecoveryTests {
             throw Oops("given up")
         } _: { node in
             try await node.create()
-            let before = try await node.end()
+            let before = try await node.settledStatus()
             let done = try await node.recover()
             return [before, done, try await node.settle("lab", "a").failure]
         }
@@ -154,9 +154,9 @@ struct RecoveryTests {
                 try await Self.charge("charge", log, &workflow)
             } _: { node in
                 try await node.create()
-                let before = try await node.end()
+                let before = try await node.settledStatus()
                 let done = try await node.recover()
-                let after = try await node.end()
+                let after = try await node.settledStatus()
                 return [before, done, after, try await node.recover()]
             }
             #expect(effects.count { $0.name == "undo" } == (isFixed ? 1 : 2))
@@ -165,7 +165,7 @@ struct RecoveryTests {
 
     @Test("W13 W81: recovery resets the crash count of a quarantined run")
     func recoveryResetsCrashCount() async throws {
-        let seen = try await live(CrashLoopTests.crashingWorkflow(.forever)) { node in
+        let seen = try await runLive(CrashLoopTests.crashingWorkflow(.forever)) { node in
             node.effects.when("deadly") { [weak node] in
                 guard let node, node.effects.entries.count <= 14 else { return }
                 node.crash()
@@ -181,16 +181,16 @@ struct RecoveryTests {
     }
 
     @Test("W81: a description lists the last sixteen commands with their authors")
-    func notes() async throws {
-        let text = try await live { _, _ in
+    func descriptionListsRecentCommands() async throws {
+        let text = try await runLive { _, _ in
             throw Oops("no")
         } _: { node in
             try await node.create()
             for _ in 0..<20 {
-                _ = try await node.end()
+                _ = try await node.settledStatus()
                 _ = try await node.recover()
             }
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             guard case .document(let text) = try await node.perform("lab", "a", .describe) else { return "" }
             return text.text
         }
@@ -219,7 +219,7 @@ extension HarnessNode {
     }
 
     /// Returns the total number of messages in the actor's queues.
-    func queued(_ kind: String, _ key: String) async throws -> String {
+    func queuedCount(_ kind: String, _ key: String) async throws -> String {
         guard case .document(let text) = try await perform(kind, key, .describe) else { return "" }
         let queues = text.text.split(separator: #""queues":{"#).last?.split(separator: "}").first ?? ""
         let count = queues.split(separator: ",").compactMap { $0.split(separator: ":").last }

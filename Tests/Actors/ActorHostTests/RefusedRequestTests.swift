@@ -6,7 +6,7 @@ import WorkflowTrials
 
 @Suite("Rejected requests")
 struct RefusedRequestTests {
-    static let invalid: [(String, ActorRequest.Operation)] = [
+    static let invalidRequests: [(String, ActorRequest.Operation)] = [
         ("actor.validation_error", .send(queue: "jobs", body: Payload("{}"))),
         ("actor.validation_error", .request(queue: "asks", body: Payload("1"), timeoutMillis: 1)),
         (
@@ -30,12 +30,12 @@ struct RefusedRequestTests {
     ]
 
     @Test("A15: an invalid request creates no actor and starts no run")
-    func createNothing() async throws {
+    func invalidRequestCreatesNothing() async throws {
         let (seen, effects) = try await labHarness { workflow, log in
             try await workflow.step("call") { log.note("outside") }
         }.run { node in
             var seen: [String] = []
-            for (code, operation) in Self.invalid {
+            for (code, operation) in Self.invalidRequests {
                 let found = try await node.refusal("lab", "a", operation)
                 if found != code { seen.append("\(operation): \(found ?? "accepted"), not \(code)") }
                 let there = try await node.refusal("lab", "a", .describe)
@@ -57,8 +57,8 @@ struct RefusedRequestTests {
             try node.deploy(
                 Later.Program { workflow in
                     try await workflow.send(
-                        "tell", String(repeating: "x", count: 70_000), to: \Wrong.Order.Queues.marks,
-                        of: \Wrong.order, "b")
+                        "tell", String(repeating: "x", count: 70_000), to: \IncompatibleRegistry.Order.Queues.marks,
+                        of: \IncompatibleRegistry.order, "b")
                 })
             try await node.create("order", "a")
             try await node.until("it comes back") {
@@ -73,25 +73,25 @@ struct RefusedRequestTests {
     }
 
     /// An incompatible declaration of the same kind, as another program might have.
-    struct Wrong: Registry {
+    struct IncompatibleRegistry: Registry {
         let order = Order()
         struct Order: DurableActor {
             struct Queues: Declarations { let marks = Queue<String>() }
         }
     }
 
-    static let ends: [(String, LabActor.Script)] = [
+    static let endingScripts: [(String, LabActor.Script)] = [
         ("completed", { workflow, _ in try await workflow.step("work") {} }),
         ("failed", { workflow, _ in throw Oops("at once") }),
     ]
 
-    @Test("A31: a finished run rejects messages from any sender", arguments: ends)
-    func afterTheEnd(status: String, script: @escaping LabActor.Script) async throws {
+    @Test("A31: a finished run rejects messages from any sender", arguments: endingScripts)
+    func finishedRunRejectsMessages(status: String, script: @escaping LabActor.Script) async throws {
         try await inAllModes(expecting: [status, status, "actor.run_ended", "actor.run_ended"], script) {
             node in
             try await node.create()
             try await node.create("e")
-            var seen = [try await node.end(), try await node.end("e")]
+            var seen = [try await node.settledStatus(), try await node.settledStatus("e")]
             for operation in [
                 ActorRequest.Operation.send(queue: "jobs", body: Payload(#""a""#)),
                 .request(queue: "asks", body: Payload(#""a""#), timeoutMillis: nil),
@@ -114,7 +114,7 @@ struct RefusedRequestTests {
         try await inAllModes(expecting: ["completed", "true"]) { _, _ in
         } _: { node in
             try await node.create()
-            var seen = [try await node.end()]
+            var seen = [try await node.settledStatus()]
             try await node.send("lab", "a", "jobs", #""a""#)
             _ = try await node.call("lab", "a", "post", #""b""#)
             node.crash()

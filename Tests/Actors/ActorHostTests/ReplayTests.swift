@@ -9,7 +9,7 @@ import WorkflowTrials
 @Suite("Records and replay")
 struct ReplayTests {
     @Test("W1: an operation name must be unique only within its scope")
-    func names() async throws {
+    func namesAreUniquePerScope() async throws {
         try await inAllModes(expecting: ["completed", #"["root","inner 1","outer","inner 1","outer"]"#]) {
             workflow, log in
             let first = try await workflow.step("same") { () -> String in
@@ -29,12 +29,12 @@ struct ReplayTests {
             try await workflow.turn("note") { $0.state.notes = all }
         } _: { node in
             try await node.create()
-            return [try await node.end(), try await node.notes()]
+            return [try await node.settledStatus(), try await node.notes()]
         }
     }
 
     @Test("W2 W3 W5: a replay returns recorded results, including nil, without running steps")
-    func values() async throws {
+    func replayReturnsRecordedResults() async throws {
         let (seen, effects) = try await labHarness { workflow, log in
             let number: Int? = try await workflow.step("number") {
                 log.note("number")
@@ -56,12 +56,12 @@ struct ReplayTests {
             }
         }.run { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             // Force three more replays.
             for _ in 0..<3 { node.crash() }
             try await node.send("lab", "a", "jobs", #""go""#)
-            _ = try await node.end()
-            return [try await node.end(), try await node.notes()]
+            _ = try await node.settledStatus()
+            return [try await node.settledStatus(), try await node.notes()]
         }
         #expect(seen[0] == "completed")
         let notes = try JSONDecoder().decode([String].self, from: Data(seen[1].utf8))
@@ -70,7 +70,7 @@ struct ReplayTests {
     }
 
     @Test("W4: an operation waits for the previous step's commit, unless that step is ephemeral")
-    func recordBeforeNext() async throws {
+    func operationWaitsForPreviousCommit() async throws {
         let script: LabActor.Script = { workflow, log in
             let ephemeral = workflow.key.parts[0] == "ephemeral"
             _ = try await workflow.step("one", ephemeral: ephemeral) {
@@ -86,7 +86,7 @@ struct ReplayTests {
             ) {
                 node in
                 try await node.create(key)
-                return try await node.end(key)
+                return try await node.settledStatus(key)
             }
             #expect(crashed)
             let attempts = Set(effects.filter { $0.name == "one" }.map(\.attempt))
@@ -94,24 +94,24 @@ struct ReplayTests {
         }
         try await inAllModes(expecting: ["completed", "one", "two"], script) { node in
             try await node.create("ephemeral")
-            return [try await node.end("ephemeral")] + node.effects.distinctNames
+            return [try await node.settledStatus("ephemeral")] + node.effects.distinctNames
         }
     }
 
     @Test("W3 W10: the first effect starts after the actor's creation is durable")
-    func creationBeforeEffect() async throws {
+    func effectWaitsForDurableCreation() async throws {
         let (_, effects, crashed) = try await WorkflowHarness { log in
             Lab(log) { workflow, log in try await workflow.step("effect") { log.note("effect") } }
         }.run(.crashedAfter(records: 0)) { node in
             try await node.create()
-            return try await node.end()
+            return try await node.settledStatus()
         }
         #expect(crashed)
         #expect(effects.map(\.incarnation) == [1])
     }
 
     @Test("W6: a run that has ended is never executed again, and its outcome stays readable")
-    func ended() async throws {
+    func endedRunNeverExecutesAgain() async throws {
         let script: LabActor.Script = { workflow, log in
             log.note("run")
             let fails = workflow.key.parts[0] == "fails"
@@ -126,7 +126,7 @@ struct ReplayTests {
             var seen: [String] = []
             for key in ["works", "fails"] {
                 try await node.create(key)
-                _ = try await node.end(key)
+                _ = try await node.settledStatus(key)
                 let runs = node.effects.entries.count
                 for _ in 0..<3 {
                     node.crash()
@@ -143,7 +143,7 @@ struct ReplayTests {
     }
 
     @Test("W8: now, uuid and random are the same on each replay")
-    func randomness() async throws {
+    func randomValuesReplayIdentically() async throws {
         let (seen, _) = try await labHarness { workflow, _ in
             func signs(_ workflow: inout Workflow<LabActor>) -> String {
                 "\(workflow.now.rawValue) \(workflow.uuid()) \(workflow.uuid()) "
@@ -163,13 +163,13 @@ struct ReplayTests {
         }.run { node in
             try await node.create()
             for number in 0..<4 {
-                if try await node.end() == "completed" { break }
+                if try await node.settledStatus() == "completed" { break }
                 let noted = try await node.history("lab", "a")
                 node.crash()
                 try await node.send("lab", "a", "jobs", #""\#(number)""#)
                 #expect(!noted.isEmpty)
             }
-            let status = try await node.end()
+            let status = try await node.settledStatus()
             let notes = try JSONDecoder().decode([String].self, from: Data(try await node.notes().utf8))
             // Timestamps differ between test modes, but random values do not.
             return [status]
@@ -180,7 +180,7 @@ struct ReplayTests {
     }
 
     @Test("W8: every execution sees the same time and random values at each point of the run")
-    func sameInEveryReplay() async throws {
+    func timeAndRandomnessAreDeterministic() async throws {
         let (_, effects) = try await labHarness { workflow, log in
             log.note("start \(workflow.now.rawValue) \(workflow.uuid()) \(workflow.random())")
             for round in 0..<3 {
@@ -191,15 +191,15 @@ struct ReplayTests {
         }.run { node in
             try await node.create()
             for round in 0..<3 {
-                _ = try await node.end()
+                _ = try await node.settledStatus()
                 if round > 0 { node.crash() }
                 node.clock.advance(by: .seconds(3))
                 try await node.send("lab", "a", "jobs", #""x""#)
-                _ = try await node.end()
+                _ = try await node.settledStatus()
             }
             // All executions must observe the same values at each point of the workflow.
             let places = Set(node.effects.distinctNames.map { $0.split(separator: " ")[0] })
-            return [try await node.end(), "\(places.count == node.effects.distinctNames.count)"]
+            return [try await node.settledStatus(), "\(places.count == node.effects.distinctNames.count)"]
         }
         #expect(Set(effects.map(\.name)).count == 4)
     }

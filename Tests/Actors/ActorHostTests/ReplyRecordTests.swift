@@ -18,7 +18,7 @@ struct ReplyRecordTests {
     ]
 
     @Test("The encoding matches the golden bytes")
-    func goldenBytes() throws {
+    func matchesGoldenBytes() throws {
         for (reply, bytes) in Self.replies {
             #expect(ReplyRecord.encode(reply) == bytes)
             #expect(try ReplyRecord.decode(bytes) == reply)
@@ -26,7 +26,7 @@ struct ReplyRecordTests {
                 #expect(throws: WireError.self) { try ReplyRecord.decode(Array(bytes[..<count])) }
             }
         }
-        #expect(try ReplyRecord.decode(ReplyRecord.creation) == .success(.created(true, .null)))
+        #expect(try ReplyRecord.decode(ReplyRecord.creationReply) == .success(.created(true, .null)))
         #expect(throws: WireError.self) { try ReplyRecord.decode([2, 3]) }
         #expect(throws: WireError.self) { try ReplyRecord.decode([1, 6]) }
     }

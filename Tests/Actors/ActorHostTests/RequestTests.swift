@@ -8,7 +8,7 @@ import WorkflowTrials
 
 @Suite("Requests, replies and events")
 struct RequestTests {
-    static let idle: LabActor.Script = { workflow, _ in
+    static let idleScript: LabActor.Script = { workflow, _ in
         try await workflow.loop("asks") { loop in
             let ask = try await loop.next("take", from: \.asks)
             try await ask.complete("re: \(ask.body)")
@@ -16,8 +16,8 @@ struct RequestTests {
     }
 
     @Test("A10: a query reads the latest state and writes no record")
-    func actionsAndQueries() async throws {
-        try await inAllModes(expecting: ["2", "2", "4", "4", "6", "6"], Self.idle) { node in
+    func queryWritesNoRecord() async throws {
+        try await inAllModes(expecting: ["2", "2", "4", "4", "6", "6"], Self.idleScript) { node in
             var seen: [String] = []
             for _ in 0..<3 {
                 seen.append(try await node.call("lab", "a", "add", "2"))
@@ -25,9 +25,9 @@ struct RequestTests {
             }
             return seen
         }
-        try await live(Self.idle) { node in
+        try await runLive(Self.idleScript) { node in
             _ = try await node.call("lab", "a", "add", "1")
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             let records = node.store.recordCount
             for _ in 0..<5 { _ = try await node.call("lab", "a", "count") }
             #expect(node.store.recordCount == records)
@@ -36,8 +36,8 @@ struct RequestTests {
     }
 
     @Test("A13: a request retried by session or by key takes effect once, despite crashes")
-    func repeated() async throws {
-        let (seen, _) = try await labHarness(Self.idle).run { node in
+    func retriedRequestAppliesOnce() async throws {
+        let (seen, _) = try await labHarness(Self.idleScript).run { node in
             let session = SessionID(high: 3, low: 4)
             var seen: [String] = []
             for identity in [
@@ -71,7 +71,7 @@ struct RequestTests {
             expecting: [
                 "user.overdrawn", "user.overdrawn", "9", "spent", "spent", "4", "actor.validation_error",
                 "spent",
-            ], Self.idle
+            ], Self.idleScript
         ) { node in
             let spend = ActorRequest.Operation.action("spend", input: Payload("5"))
             var seen = [try await node.refusal("lab", "a", spend, as: .key("s")) ?? "spent"]
@@ -116,7 +116,7 @@ struct RequestTests {
     @Test("A13: a request below the session's acknowledged sequence number is rejected")
     func acknowledgedSequenceIsRejected() async throws {
         let half = ["session.expired", "session.expired", nil]
-        try await withoutCrashes(expecting: half + half + ["200"], Self.idle) { node in
+        try await withoutCrashes(expecting: half + half + ["200"], Self.idleScript) { node in
             let session = SessionID(high: 3, low: 4)
             for sequence in UInt64(1)...200 {
                 _ = try await node.perform(
@@ -139,8 +139,8 @@ struct RequestTests {
 
     @Test(
         "A14 A20: callers see an ActorError in full but no other error, and state is rolled back")
-    func errors() async throws {
-        let (seen, _) = try await labHarness(Self.idle).run { node in
+    func callersSeeOnlyActorErrors() async throws {
+        let (seen, _) = try await labHarness(Self.idleScript).run { node in
             var seen: [String] = []
             for (action, input) in [("refuse", "1"), ("breakDown", "1"), ("flood", "6"), ("add", #""text""#)]
             {
@@ -162,8 +162,8 @@ struct RequestTests {
     }
 
     @Test("A20: a turn that makes the state larger than 1 MiB fails and changes nothing")
-    func largeState() async throws {
-        try await live(Self.idle) { node in
+    func oversizedStateFailsTurn() async throws {
+        try await runLive(Self.idleScript) { node in
             _ = try await node.call("lab", "a", "note", "1000000")
             let refusal = await #expect(throws: ActorError.self) {
                 try await node.call("lab", "a", "note", "100000")
@@ -175,8 +175,8 @@ struct RequestTests {
     }
 
     @Test("A31 W20: a turn can send 1,024 messages, and fails entirely if it sends more")
-    func messagesOfOneTurn() async throws {
-        try await inAllModes(expecting: ["message.too_many", "0", "1024", "2048"], Self.idle) { node in
+    func messagesPerTurnAreLimited() async throws {
+        try await inAllModes(expecting: ["message.too_many", "0", "1024", "2048"], Self.idleScript) { node in
             var seen: [String] = []
             for amount in ["1025", "1024", "1024"] {
                 do { _ = try await node.call("lab", "a", "pour", amount) } catch let error as ActorError {
@@ -189,13 +189,13 @@ struct RequestTests {
     }
 
     @Test("A15 A30: invalid, oversized, unknown and excess requests each get a specific error")
-    func refusals() async throws {
+    func rejectionsHaveSpecificErrors() async throws {
         try await inAllModes(
             expecting: [
                 "actor.validation_error", "message.too_large", nil, "queue.unknown", nil, nil, nil, nil,
                 "queue.full",
                 "actor.action_not_found", "request.malformed",
-            ], Self.idle
+            ], Self.idleScript
         ) { node in
             var seen: [String?] = []
             func send(_ queue: String, _ body: String) async throws {
@@ -217,7 +217,7 @@ struct RequestTests {
 
     @Test("A15: a validation error names the invalid field")
     func validationErrorNamesField() async throws {
-        try await live(Self.idle) { node in
+        try await runLive(Self.idleScript) { node in
             do {
                 try await node.create("lab", "z", input: #"{"start":"seven"}"#)
                 Issue.record("accepted")
@@ -230,9 +230,9 @@ struct RequestTests {
     }
 
     @Test("A31: send returns when the message is durable, and request when it is completed")
-    func sending() async throws {
+    func sendReturnsWhenDurable() async throws {
         try await inAllModes(
-            expecting: [#""re: 0""#, #""re: 1""#, #""re: 2""#, #""re: 3""#, "true"] as [String?], Self.idle
+            expecting: [#""re: 0""#, #""re: 1""#, #""re: 2""#, #""re: 3""#, "true"] as [String?], Self.idleScript
         ) { node in
             var seen: [String?] = []
             for number in 0..<4 { seen.append(try await node.request("lab", "a", "asks", #""\#(number)""#)) }
@@ -249,8 +249,8 @@ struct RequestTests {
     }
 
     @Test("A31 A12: each of many concurrent requests gets its own reply")
-    func manyAtOnce() async throws {
-        try await inAllModes(expecting: 8, Self.idle) { node in
+    func concurrentRequestsGetOwnReplies() async throws {
+        try await inAllModes(expecting: 8, Self.idleScript) { node in
             let replies = try await withThrowingTaskGroup(of: (Int, String?).self) { group in
                 for number in 0..<8 {
                     group.addTask { (number, try await node.request("lab", "a", "asks", #""\#(number)""#)) }
@@ -266,7 +266,7 @@ struct RequestTests {
 
     @Test("A40: committed events are delivered in order, and only to matching subscribers")
     func eventsArriveInOrder() async throws {
-        try await withoutCrashes(expecting: [1, 1, 2, 2, 3, 3].map { "changed a \($0)" }, Self.idle) { node in
+        try await withoutCrashes(expecting: [1, 1, 2, 2, 3, 3].map { "changed a \($0)" }, Self.idleScript) { node in
             let receivedEvents = Mutex<[String]>([])
             let host = node.host
             for (event, key) in [("changed", "a"), ("changed", "a"), ("other", "a"), ("changed", "b")] {
@@ -279,7 +279,7 @@ struct RequestTests {
                 _ = try await node.call("lab", "a", "add", "1")
                 _ = try await node.refusal("lab", "a", .action("refuse", input: Payload("1")))
             }
-            await node.host.ready()
+            await node.host.waitUntilReady()
             do {
                 let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
                 _ = try host.subscribe(to: "nothing", of: address) { _ in }
@@ -291,9 +291,9 @@ struct RequestTests {
 
     @Test(
         "A40: a new subscriber gets the retained events and then later ones, each exactly once")
-    func retainedEvents() async throws {
+    func subscriberGetsRetainedEvents() async throws {
         let last = ["3", "4", "5"]
-        try await inAllModes(expecting: [[], last, [], last, last + ["6"], [], ["9"]], Self.idle) { node in
+        try await inAllModes(expecting: [[], last, [], last, last + ["6"], [], ["9"]], Self.idleScript) { node in
             let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
             func collect(_ event: String, _ body: () async throws -> Void) async throws -> [String] {
                 let receivedEvents = Mutex<[String]>([])
@@ -302,7 +302,7 @@ struct RequestTests {
                     receivedEvents.withLock { $0.append(delivery.payload.text) }
                 }
                 try await body()
-                for _ in 0..<5 { await node.host.ready() }
+                for _ in 0..<5 { await node.host.waitUntilReady() }
                 host.unsubscribe(subscription)
                 return receivedEvents.withLock { $0 }
             }
@@ -337,7 +337,7 @@ struct RequestTests {
             try await workflow.step("only") {}
         } _: { node in
             try await node.create()
-            var seen = [try await node.end()]
+            var seen = [try await node.settledStatus()]
             for _ in 0..<2 {
                 seen.append("\(try await node.history("lab", "a").contains("only"))")
                 node.crash()
@@ -348,15 +348,15 @@ struct RequestTests {
     }
 
     @Test("W7 W33: a request to a stalled run gets its reply when the run resumes")
-    func requestsToAStalledRun() async throws {
-        let seen = try await live(Self.idle) { node in
+    func stalledRunRepliesAfterResuming() async throws {
+        let seen = try await runLive(Self.idleScript) { node in
             _ = try await node.request("lab", "a", "asks", #""1""#)
             try node.deploy(Lab(node.effects) { workflow, _ in try await workflow.step("other") {} })
             _ = try await node.call("lab", "a", "add", "1")
-            let stalled = try await node.end()
+            let stalled = try await node.settledStatus()
             let ask = ActorRequest.Operation.request(queue: "asks", body: Payload(#""2""#), timeoutMillis: 0)
             let early = try await node.perform("lab", "a", ask, as: .key("k"))
-            try node.deploy(Lab(node.effects, Self.idle))
+            try node.deploy(Lab(node.effects, Self.idleScript))
             let again = ActorRequest.Operation.request(
                 queue: "asks", body: Payload(#""2""#), timeoutMillis: nil)
             let reply = try await node.perform("lab", "a", again, as: .key("k"))

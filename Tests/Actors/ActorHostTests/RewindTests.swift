@@ -17,7 +17,7 @@ struct RewindTests {
     }
 
     @Test("W81: a rewind repeats the step and all later ones with new idempotency keys")
-    func toAStep() async throws {
+    func rewindRepeatsStepsWithNewKeys() async throws {
         let effects = try await inAllModes(
             expecting: [
                 "completed", "nothing to do", "done", "completed", "done", "completed",
@@ -25,12 +25,12 @@ struct RewindTests {
             ], Self.order
         ) { node in
             try await node.create()
-            var seen = [try await node.end()]
+            var seen = [try await node.settledStatus()]
             seen.append(try await node.steer("lab", "a", .rewind(step: "charge", isPreview: true)))
             seen.append(try await node.steer("lab", "a", .rewind(step: "paid")))
-            seen.append(try await node.end())
+            seen.append(try await node.settledStatus())
             seen.append(try await node.steer("lab", "a", .rewind(step: "charge")))
-            seen.append(try await node.end())
+            seen.append(try await node.settledStatus())
             seen.append(try await node.steer("lab", "a", .rewind(step: "refund")))
             return seen + [try await node.call("lab", "a", "count")]
         }
@@ -47,13 +47,13 @@ struct RewindTests {
                 try await node.describe("lab", "a").status == "sleeping"
             }
             let done = try await node.steer("lab", "a", .rewind(step: "charge"))
-            return [done, try await node.end(), try await node.call("lab", "a", "count")]
+            return [done, try await node.settledStatus(), try await node.call("lab", "a", "count")]
         }
         #expect(Set(effects.map(\.name)) == ["charge", "ship"])
     }
 
     @Test("W40 W81: a rewind in a loop resumes that iteration and redelivers later messages")
-    func inALoop() async throws {
+    func rewindResumesLoopIteration() async throws {
         let worker: LabActor.Script = { workflow, log in
             try await workflow.loop("jobs") { loop in
                 let job = try await loop.next("take", from: \.jobs)
@@ -69,14 +69,14 @@ struct RewindTests {
         ) { node in
             for job in ["one", "two"] {
                 try await node.send("lab", "a", "jobs", "\"\(job)\"")
-                _ = try await node.end()
+                _ = try await node.settledStatus()
             }
             var seen = [try await node.steer("lab", "a", .rewind(step: "work"))]
-            seen.append(try await node.end())
+            seen.append(try await node.settledStatus())
             seen.append(try await node.notes())
             seen.append(try await node.steer("lab", "a", .rewind(step: "jobs/#0/take")))
-            seen.append(try await node.end())
-            return seen + [try await node.notes(), try await node.queued("lab", "a")]
+            seen.append(try await node.settledStatus())
+            return seen + [try await node.notes(), try await node.queuedCount("lab", "a")]
         }
     }
 
@@ -104,12 +104,12 @@ struct RewindTests {
                 })
         } _: { node -> [String] in
             try await node.create()
-            var seen = [try await node.end()]
+            var seen = [try await node.settledStatus()]
             seen.append(try await node.steer("lab", "a", .rewind(step: "try")))
             seen.append(try await node.steer("lab", "a", .rewind(step: "first")))
-            seen.append(try await node.end())
+            seen.append(try await node.settledStatus())
             seen.append(try await node.steer("lab", "a", .rewind(step: "all/parcel/ship")))
-            return seen + [try await node.end()]
+            return seen + [try await node.settledStatus()]
         }
         let counts = ["charge", "pack", "ship", "try"].map { name -> Int in
             Set(effects.filter { $0.name == name }.map(\.idempotencyKey)).count
@@ -133,11 +133,11 @@ struct RewindTests {
             }
         } _: { node in
             try await node.create()
-            var seen = [try await node.end()]
+            var seen = [try await node.settledStatus()]
             node.effects.note("fixed")
             seen.append(try await node.steer("lab", "a", .rewind(step: "charge")))
             seen.append(try await node.steer("lab", "a", .rewind(step: "reserve")))
-            return seen + [try await node.end()]
+            return seen + [try await node.settledStatus()]
         }
     }
 
@@ -167,10 +167,10 @@ struct RewindTests {
             }
             var seen = [try await node.steer("lab", "a", .restart(input: Payload(#"{"start":"x"}"#)))]
             seen.append(try await node.steer("lab", "a", .restart(input: Payload(#"{"start":2}"#))))
-            seen.append(try await node.end())
+            seen.append(try await node.settledStatus())
             seen.append(try await node.notes())
             seen.append(try await node.steer("lab", "a", .restart()))
-            seen.append(try await node.end())
+            seen.append(try await node.settledStatus())
             let previous = try await node.previousHistory("lab", "a")
             seen.append(previous.contains(#""path":"long""#) ? "kept" : previous)
             return seen

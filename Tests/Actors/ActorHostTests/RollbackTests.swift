@@ -17,7 +17,7 @@ struct RollbackTests {
 
     @Test(
         "W50 W51 W53: a failing run compensates the steps since its checkpoint in reverse order")
-    func order() async throws {
+    func compensatesInReverseOrder() async throws {
         let effects = try await inAllModes(expecting: [
             "failed", "no stock", "failed", "before", "reserve", "charge r-1", "refund 42", "release r-1",
         ]) { workflow, log in
@@ -51,7 +51,7 @@ struct RollbackTests {
     }
 
     @Test("W51: steps in joins, races, finished loops and earlier iterations are all compensated")
-    func everywhere() async throws {
+    func compensatesStepsInAllScopes() async throws {
         let made = [
             "root", "a", "b", "loser", "winner", "ended x", "ended xx", "ended xxx", "open 7", "open 8",
         ]
@@ -98,7 +98,7 @@ struct RollbackTests {
     }
 
     @Test("W52 W53: a failed compensation is recorded, and the earlier ones still run")
-    func exhausted() async throws {
+    func rollbackContinuesAfterFailure() async throws {
         try await inAllModes(expecting: ["failed", "end", "failed", "try", "undo first", "true"]) {
             workflow, log in
             try await workflow.step("first") {
@@ -119,7 +119,7 @@ struct RollbackTests {
     }
 
     @Test("W54: a failed step is compensated only with rollbackOnFailure")
-    func failedSteps() async throws {
+    func failedStepNeedsRollbackOnFailure() async throws {
         try await inAllModes(expecting: ["failed", "undo partly"]) { workflow, log in
             do {
                 try await workflow.step("plain") {
@@ -167,7 +167,7 @@ struct RollbackTests {
             } _: { node in
                 try await node.create()
                 if isCaught {
-                    _ = try await node.end()
+                    _ = try await node.settledStatus()
                     try await node.send("lab", "a", "jobs", #""go""#)
                 }
                 let refunds = try await outcome(node).dropFirst(2)
@@ -177,7 +177,7 @@ struct RollbackTests {
     }
 
     @Test("W44: an attempt returns its failure as a value, and can roll back only its own steps")
-    func attempts() async throws {
+    func attemptRollsBackOnlyOwnSteps() async throws {
         let (seen, _) = try await labHarness { workflow, log in
             try await workflow.step("outer") {
             } rollback: {
@@ -258,15 +258,15 @@ struct RollbackTests {
                 throw Oops("end")
             }
         }
-        let seen = try await live(script(true)) { node in
+        let seen = try await runLive(script(true)) { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             try node.deploy(Lab(node.effects, script(false)))
             try await node.send("lab", "a", "jobs", #""go""#)
             let stalled = try await node.settle("lab", "a")
             try node.deploy(Lab(node.effects, script(true)))
             _ = try await node.call("lab", "a", "count")
-            return [stalled.status, stalled.reason, try await node.end()] + node.effects.names
+            return [stalled.status, stalled.reason, try await node.settledStatus()] + node.effects.names
         }
         #expect(
             seen == [
@@ -315,11 +315,11 @@ struct RollbackTests {
             try await workflow.turn("same") { [end] in $0.state.notes = ["\(end.rawValue > 0)"] }
         } _: { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             node.crash()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             try await node.send("lab", "a", "jobs", #""go""#)
-            return [try await node.end(), try await node.call("lab", "a", "count"), try await node.notes()]
+            return [try await node.settledStatus(), try await node.call("lab", "a", "count"), try await node.notes()]
         }
     }
 
@@ -327,7 +327,7 @@ struct RollbackTests {
         "W51 W13: ten crashes in a compensation quarantine the run, which can later finish its rollback"
     )
     func crashingCompensationIsQuarantined() async throws {
-        let seen = try await live { workflow, log in
+        let seen = try await runLive { workflow, log in
             try await workflow.join(
                 "j",
                 Branch("a") { branch in
@@ -346,12 +346,12 @@ struct RollbackTests {
         } _: { node in
             node.effects.when("deadly") { [weak node] in node?.crash() }
             try await node.create()
-            let end = try await node.end()
+            let end = try await node.settledStatus()
             let deaths = node.effects.entries.count
             node.effects.when("deadly") {}
             node.crash()
             _ = try await node.call("lab", "a", "count")
-            return [end, "\(deaths)", try await node.end()] + node.effects.distinctNames
+            return [end, "\(deaths)", try await node.settledStatus()] + node.effects.distinctNames
         }
         #expect(seen == ["stalled", "10", "failed", "deadly", "undo a"])
     }

@@ -117,7 +117,7 @@ struct ScheduleZoneTests {
         let rule = try ScheduleRule.cron("0 18 * * *", timeZone: "BST")
         let shard = earlier.shards[0]
         await shard.executor.run {
-            for actor in shard.live.values {
+            for actor in shard.liveActors.values {
                 guard var schedule = actor.parts.schedules.table["ring"] else { continue }
                 schedule.rule = rule
                 var (effects, turn) = (TurnEffects(), RecordableTurn())

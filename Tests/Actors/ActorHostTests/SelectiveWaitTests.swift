@@ -20,9 +20,9 @@ struct SelectiveWaitTests {
             try await workflow.turn("note") { $0.state.notes = (wanted + rest).map(String.init) }
         } _: { node in
             for number in ["1", "10", "2"] { try await node.send("lab", "a", "numbers", number) }
-            let first = try await node.end()
+            let first = try await node.settledStatus()
             try await node.send("lab", "a", "numbers", "20")
-            return [first, try await node.finish(), try await node.notes()]
+            return [first, try await node.waitForFinalStatus(), try await node.notes()]
         }
     }
 
@@ -40,10 +40,10 @@ struct SelectiveWaitTests {
             try await node.until("it hibernates") { try await !node.describe("lab", "a").isAwake }
             let executions = node.effects.entries.count
             node.clock.advance(by: .seconds(59))
-            let status = try await node.end()
+            let status = try await node.settledStatus()
             let isQuiet = node.effects.entries.count == executions
             node.clock.advance(by: .seconds(1))
-            return [status, "\(isQuiet)", try await node.finish(), try await node.notes()]
+            return [status, "\(isQuiet)", try await node.waitForFinalStatus(), try await node.notes()]
         }
         #expect(seen == ["waiting", "true", "completed", #"["-1"]"#])
     }
@@ -57,7 +57,7 @@ struct SelectiveWaitTests {
             try await node.send("lab", "a", "jobs", #""other""#)
             _ = try await node.call("lab", "a", "postWith", #"{"body":"wanted","delay":30,"priority":0}"#)
             try await node.restart(after: .seconds(45))
-            _ = try await node.finish()
+            _ = try await node.waitForFinalStatus()
             return try await node.notes()
         }
     }
@@ -85,7 +85,7 @@ struct SelectiveWaitTests {
                 if queue == "many" { try await node.until("it is noted") { try await node.notes() != "[]" } }
             }
             return [
-                try await node.finish(), try await node.notes(), try await node.call("lab", "a", "count"),
+                try await node.waitForFinalStatus(), try await node.notes(), try await node.call("lab", "a", "count"),
             ]
         }
     }
@@ -104,14 +104,14 @@ struct SelectiveWaitTests {
         } _: { node in
             try await node.send("lab", "a", "jobs", #""stop""#)
             try await node.send("lab", "a", "numbers", "1")
-            let status = try await node.finish()
+            let status = try await node.waitForFinalStatus()
             let other = try await node.refusal("lab", "b", .describe) ?? ""
             return [status, try await node.notes(), "\(node.effects.names)", other]
         }
     }
 
     @Test("No attempt starts after a stop was acknowledged, and the interrupted step is compensated")
-    func stopDuringStep() async throws {
+    func stopCompensatesRunningStep() async throws {
         try await inAllModes(expecting: ["completed", "acknowledged", "undo"]) { workflow, log in
             try await workflow.run("job", until: \.jobs) { work in
                 try await work.step("long", timeout: nil, rollbackOnFailure: true) {
@@ -128,7 +128,7 @@ struct SelectiveWaitTests {
             }
             try await node.send("lab", "a", "jobs", #""stop""#)
             node.effects.note("acknowledged")
-            let status = try await node.finish()
+            let status = try await node.waitForFinalStatus()
             let names = node.effects.entries.map(\.name)
             let last = names.last { $0 != "undo" } ?? ""
             return [status, last, names.contains("undo") ? "undo" : "no undo"]
@@ -136,7 +136,7 @@ struct SelectiveWaitTests {
     }
 
     @Test("A failure of the work is thrown with its details, also on replay")
-    func failure() async throws {
+    func workFailureIsRethrown() async throws {
         let expected = #"["step\/work\/charge Declined 402","own\/work Declined 1","user.closed"]"#
         try await inAllModes(expecting: expected) { workflow, _ in
             var notes: [String] = []
@@ -156,7 +156,7 @@ struct SelectiveWaitTests {
             try await workflow.turn("note") { [notes] in $0.state.notes = notes }
         } _: { node in
             try await node.create()
-            _ = try await node.finish()
+            _ = try await node.waitForFinalStatus()
             return try await node.notes()
         }
     }
@@ -174,7 +174,7 @@ struct SelectiveWaitTests {
     }
 
     @Test("A run receives the reply of another actor's queue once, even after days and a crash")
-    func request() async throws {
+    func runReceivesReplyOnce() async throws {
         try await inAllModes(expecting: [#"["abab","run_ended"]"#, "0"]) { workflow, _ in
             guard workflow.key.description == "a" else { return try await Self.serve(&workflow) }
             var notes = [try await workflow.request("ask", "ab", to: \.asks, of: \Lab.lab, "b")]
@@ -195,7 +195,7 @@ struct SelectiveWaitTests {
             try await node.send("lab", "b", "numbers", "1")
             try await node.until("b has replied") { try await node.history("lab", "b").contains("copies") }
             node.clock.advance(by: .seconds(5))
-            _ = try await node.finish()
+            _ = try await node.waitForFinalStatus()
             return [try await node.notes(), try await node.call("lab", "b", "count")]
         }
     }
@@ -217,7 +217,7 @@ struct SelectiveWaitTests {
             try await node.create()
             try await node.until("it has asked") { try await node.history("lab", "a").contains(#""ask""#) }
             node.clock.advance(by: .seconds(9))
-            _ = try await node.finish()
+            _ = try await node.waitForFinalStatus()
             return try await node.notes()
         }
     }
@@ -226,7 +226,7 @@ struct SelectiveWaitTests {
 extension HarnessNode where R == Lab {
     /// Waits until the run of actor `a` ends or stalls, and returns its status. Advances the clock only while
     /// the run sleeps.
-    fileprivate func finish() async throws -> String {
+    fileprivate func waitForFinalStatus() async throws -> String {
         var status = ""
         try await until("the run ends") {
             status = try await describe("lab", "a").status

@@ -27,7 +27,7 @@ struct ShorthandTests {
             try await workflow.turn("note") { $0.state.notes = ["\(key.count) \(tries)"] }
         } _: { node in
             try await node.create()
-            return [try await node.end(), try await node.notes()]
+            return [try await node.settledStatus(), try await node.notes()]
         }
         #expect(Set(effects.map(\.name)) == ["charge", "a", "b"])
     }

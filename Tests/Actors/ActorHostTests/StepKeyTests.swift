@@ -31,7 +31,7 @@ struct StepKeyTests {
                 _ = try await node.perform(
                     "lab", "a", .send(queue: "jobs", body: Payload("\"\(order)\"")), as: key.map { .key($0) })
                 try await node.until("the charge") {
-                    try await node.end() == "waiting" && node.effects.distinctNames.count == index + 2
+                    try await node.settledStatus() == "waiting" && node.effects.distinctNames.count == index + 2
                 }
             }
             let history = try await node.history("lab", "a")
@@ -68,7 +68,7 @@ struct StepKeyTests {
             try await node.until("the charge") { node.effects.entries.count == 1 }
             node.store.formatVersion = .v3
             node.crash()
-            #expect(try await node.end() == "completed")
+            #expect(try await node.settledStatus() == "completed")
             return node.effects.entries.map(\.idempotencyKey)
         }.observation
         #expect(keys.count == 2 && keys[0] == keys[1])

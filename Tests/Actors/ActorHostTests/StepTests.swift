@@ -11,7 +11,7 @@ struct StepTests {
     @Test(
         "W10 W11: a key is stable across attempts and restarts, and unique per step, iteration and actor"
     )
-    func idempotencyKeys() async throws {
+    func keysAreStableAndUnique() async throws {
         let script: LabActor.Script = { workflow, log in
             try await workflow.step("flaky") {
                 log.note("flaky")
@@ -27,7 +27,7 @@ struct StepTests {
             var seen: [String] = []
             for key in ["a", "b"] {
                 try await node.create(key)
-                seen.append(try await node.end(key))
+                seen.append(try await node.settledStatus(key))
             }
             let keys = node.effects.entries.reduce(into: [String: Set<String>]()) {
                 $0[$1.idempotencyKey, default: []].insert($1.step)
@@ -42,13 +42,13 @@ struct StepTests {
     }
 
     @Test("W11: a recreated actor gets a different key for the same step")
-    func keysOfTheNextActor() async throws {
-        try await live { workflow, log in
+    func recreatedActorGetsNewKeys() async throws {
+        try await runLive { workflow, log in
             try await workflow.step("s") { log.note("s") }
         } _: { node in
             for _ in 0..<2 {
                 try await node.create()
-                _ = try await node.end()
+                _ = try await node.settledStatus()
                 _ = try await node.perform("lab", "a", .destroy)
             }
             #expect(Set(node.effects.entries.map(\.idempotencyKey)).count == 2)
@@ -80,7 +80,7 @@ struct StepTests {
                     node.clock.advance(by: .milliseconds(1))
                     elapsed += 1
                     // Let a due retry start before the next request.
-                    await node.host.ready()
+                    await node.host.waitUntilReady()
                 }
             }
             while node.effects.entries.count > times.count { times.append(elapsed) }
@@ -89,7 +89,7 @@ struct StepTests {
     }
 
     @Test("W12: the default retry delay starts at 200 ms and doubles each time")
-    func defaultPolicy() async throws {
+    func defaultRetryDelayDoubles() async throws {
         var policy = RetryPolicy.default
         policy.jitter = 0
         let times = try await attemptTimes(policy) { number in if number < 6 { throw Oops("no") } }
@@ -159,13 +159,13 @@ struct StepTests {
             }
         } _: { node in
             try await node.create()
-            return [try await node.end(), try await node.notes()]
+            return [try await node.settledStatus(), try await node.notes()]
         }
         #expect(effects.map(\.attempt) == [1, 2, 3, 4, 5])
     }
 
     @Test("W16 W17: a permanent failure is recorded with its history, and each replay throws it again")
-    func terminalFailure() async throws {
+    func permanentFailureIsReplayed() async throws {
         try await withoutCrashes(expecting: [
             "completed",
             #"["card","Oops","declined 3","3","Oops: declined 1","Oops: declined 2","Oops: declined 3","#
@@ -194,11 +194,11 @@ struct StepTests {
             try await workflow.turn("note") { [seen] in $0.state.notes = seen }
         } _: { node in
             try await node.create()
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             node.crash()
             try await node.send("lab", "a", "jobs", #""go""#)
-            _ = try await node.end()
-            let status = try await node.end()
+            _ = try await node.settledStatus()
+            let status = try await node.settledStatus()
             #expect(Set(node.effects.entries.map(\.name)).count == 3)
             #expect(node.effects.entries.filter { $0.name == "hopeless" }.count == 1)
             return [status, try await node.notes()]
@@ -222,14 +222,14 @@ struct StepTests {
             }
         } _: { node in
             try await node.create()
-            return [try await node.end(), try await node.call("lab", "a", "count")]
+            return [try await node.settledStatus(), try await node.call("lab", "a", "count")]
                 + node.effects.distinctNames
         }
         #expect(effects.count == 3)
     }
 
     @Test("W18: a commit turn runs once with the step's record, and fails the step if it throws")
-    func commitTurns() async throws {
+    func commitTurnRunsOnce() async throws {
         try await inAllModes(expecting: [
             "completed", "6", #"["Oops","commit refused","paid 1","paid 2","paid 3"]"#,
         ]) { workflow, log in
@@ -259,12 +259,12 @@ struct StepTests {
             try await workflow.turn("note jobs") { $0.state.notes += bodies }
         } _: { node in
             try await node.create()
-            return [try await node.end(), try await node.call("lab", "a", "count"), try await node.notes()]
+            return [try await node.settledStatus(), try await node.call("lab", "a", "count"), try await node.notes()]
         }
     }
 
     @Test("W14 W15 W80: an attempt is reported as running until its timeout cancels it")
-    func timeouts() async throws {
+    func timeoutCancelsAttempt() async throws {
         let running = ["running", "still"]
         try await withoutCrashes(
             expecting: running + running + running + [
@@ -299,7 +299,7 @@ struct StepTests {
                 try await node.until(detail) { try await node.describe("lab", "a").waitingFor == detail }
                 seen.append(try await node.describe("lab", "a").status)
                 node.clock.advance(by: .milliseconds(4_999))
-                await node.host.ready()
+                await node.host.waitUntilReady()
                 seen.append(try await node.describe("lab", "a").waitingFor == detail ? "still" : "early")
                 node.clock.advance(by: .milliseconds(2))
                 try await node.until("cancellation") {
@@ -315,7 +315,7 @@ struct StepTests {
             let detail = "step \"patient\", attempt 1"
             try await node.until(detail) { try await node.describe("lab", "a").waitingFor == detail }
             node.clock.advance(by: .days(300))
-            await node.host.ready()
+            await node.host.waitUntilReady()
             seen.append(try await node.describe("lab", "a").status)
             node.effects.note("release")
             try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
@@ -324,7 +324,7 @@ struct StepTests {
     }
 
     @Test("W15: a step that ignores cancellation does not block its run, and its result is dropped")
-    func deafBody() async throws {
+    func uncancellableStepDoesNotBlockRun() async throws {
         try await withoutCrashes(expecting: [#"["true"]"#, "completed", "0"]) { workflow, log in
             do {
                 try await workflow.step("deaf", retry: .upTo(3), timeout: .seconds(5)) {
@@ -343,9 +343,9 @@ struct StepTests {
             try await node.until("waiting") { try await node.describe("lab", "a").status == "waiting" }
             node.effects.note("release")
             try await node.until("late") { node.effects.names.contains("late") }
-            await node.host.ready()
+            await node.host.waitUntilReady()
             try await node.send("lab", "a", "jobs", #""go""#)
-            return [try await node.notes(), try await node.end(), try await node.call("lab", "a", "count")]
+            return [try await node.notes(), try await node.settledStatus(), try await node.call("lab", "a", "count")]
         }
     }
 }

@@ -16,15 +16,15 @@ import Darwin
 @Suite("A host without threads") struct SteppedHostTests {
     /// Records the actions of user code and the threads that ran it.
     private final class ExecutionLog: Sendable {
-        private let live = Mutex<(lines: [String], threads: Set<String>)>(([], []))
+        private let storage = Mutex<(lines: [String], threads: Set<String>)>(([], []))
         func note(_ line: String) {
-            live.withLock {
+            storage.withLock {
                 $0.lines.append(line)
                 $0.threads.insert("\(pthread_self())")
             }
         }
-        var lines: [String] { live.withLock { $0.lines } }
-        var threadCount: Int { live.withLock { $0.threads.count } }
+        var lines: [String] { storage.withLock { $0.lines } }
+        var threadCount: Int { storage.withLock { $0.threads.count } }
     }
 
     private actor LogWriterActor {
@@ -32,7 +32,7 @@ import Darwin
     }
 
     /// Runs a workflow whose steps await tasks and actors of their own.
-    private func diary(seed: UInt64) throws -> ExecutionLog {
+    private func runWorkflow(seed: UInt64) throws -> ExecutionLog {
         let diary = ExecutionLog()
         let script: LabActor.Script = { workflow, _ in
             try await workflow.step("crowd") {
@@ -81,18 +81,18 @@ import Darwin
             repeat {} while host.step()
         }
         diary.note("\(due)")
-        host.dissolve()
+        host.crashAndTearDown()
         return diary
     }
 
     @Test("User code runs only inside step(), and the seed determines its order")
     func seedDeterminesOrder() throws {
-        let first = try diary(seed: 3)
+        let first = try runWorkflow(seed: 3)
         #expect(first.lines.contains("done"))
         #expect(first.threadCount == 1)
-        #expect(try diary(seed: 3).lines == first.lines)
+        #expect(try runWorkflow(seed: 3).lines == first.lines)
         // Other seeds must change both the task order and the retry jitter.
-        let others = try (4..<10).map { try diary(seed: $0).lines }
+        let others = try (4..<10).map { try runWorkflow(seed: $0).lines }
         #expect(Set(others.map { $0.prefix(9).joined() }).count > 1)
         #expect(Set(others.compactMap(\.last)).count > 1)
     }

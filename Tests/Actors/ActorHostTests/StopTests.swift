@@ -32,10 +32,10 @@ import WorkflowTrials
             let host = node.host
             async let restart: Void = node.restart()
             // Give a faulty implementation time to cancel the step early.
-            for _ in 0..<100 { await host.ready() }
+            for _ in 0..<100 { await host.waitUntilReady() }
             isOpen.store(true, ordering: .relaxed)
             try await restart
-            return [try await node.end()]
+            return [try await node.settledStatus()]
                 + node.effects.entries.map { "\($0.name) \($0.attempt) \($0.incarnation)" }
         }
         #expect(seen == ["completed", "one 1 0", "two 1 1"])
@@ -61,7 +61,7 @@ import WorkflowTrials
             try await node.until("the usual limit") { host.stopDelay == .seconds(120) }
             isOpen.store(true, ordering: .relaxed)
             try await restart
-            return [try await node.end()] + node.effects.entries.map { "\($0.name) \($0.attempt)" }
+            return [try await node.settledStatus()] + node.effects.entries.map { "\($0.name) \($0.attempt)" }
         }
         #expect(seen == ["completed", "long 1"])
     }
@@ -69,7 +69,7 @@ import WorkflowTrials
     @Test(
         "W13: a crashed attempt is counted even if the next process stops before reaching the step",
         arguments: [false, true])
-    func crashThenStop(isPaused: Bool) async throws {
+    func crashIsCountedDespiteEarlyStop(isPaused: Bool) async throws {
         let harness = WorkflowHarness<Lab> {
             Lab($0) { workflow, log in
                 log.note("start")
@@ -94,7 +94,7 @@ import WorkflowTrials
             } else {
                 try await node.restart()
             }
-            return [try await node.end()]
+            return [try await node.settledStatus()]
                 + node.effects.entries.filter { $0.name == "work" }.map { "\($0.attempt)" }
         }
         #expect(seen == ["completed", "1", "2"])
@@ -116,16 +116,16 @@ import WorkflowTrials
         }
         let store = HeldStore()
         let first = try host(store)
-        await first.ready()
+        await first.waitUntilReady()
         _ = try await first.perform(ActorRequest(target: address, operation: .getOrCreate(input: nil)))
-        for _ in 0..<20 { await first.ready() }
+        for _ in 0..<20 { await first.waitUntilReady() }
         store.holdDurable()
         first.submit(
             ActorRequest(target: address, operation: .send(queue: "jobs", body: Payload(#""go""#)))
         ) { _ in }
         // Release commits one at a time until the step's start record is pending.
         for _ in 0..<1_000 where !Self.hasStarted(address, in: store) {
-            await first.ready()
+            await first.waitUntilReady()
             if !Self.hasStarted(address, in: store) { store.releaseDurable(1) }
         }
         #expect(Self.hasStarted(address, in: store) && log.entries.isEmpty)
@@ -140,7 +140,7 @@ import WorkflowTrials
         try await second.stop()
     }
 
-    private static func once(_ address: ActorAddress, in store: HeldStore) -> StepState? {
+    private static func storedStepState(_ address: ActorAddress, in store: HeldStore) -> StepState? {
         let partition = store.identity.ring.partition(of: address)
         guard let actor = store.base.actor(at: address, in: partition) else { return nil }
         for item in store.base.items(of: actor.id, in: partition, space: .history) {
@@ -154,11 +154,11 @@ import WorkflowTrials
     }
 
     private static func hasStarted(_ address: ActorAddress, in store: HeldStore) -> Bool {
-        once(address, in: store) == .started
+        storedStepState(address, in: store) == .started
     }
 
     private static func isRolledBack(_ address: ActorAddress, in store: HeldStore) -> Bool {
-        if case .retrying = once(address, in: store) { true } else { false }
+        if case .retrying = storedStepState(address, in: store) { true } else { false }
     }
 
     private static func hasCompleted(_ address: ActorAddress, _ host: ActorHost) async throws -> Bool {

@@ -8,7 +8,7 @@ struct TimerCoreTests {
     @Test("W30: timers fire by deadline and then in scheduling order, and rescheduling replaces one")
     func timersFireInOrder() {
         var timers = TimerCore<String>()
-        #expect(timers.next() == nil && timers.popAll(.max) == [])
+        #expect(timers.nextDeadline() == nil && timers.popAll(.max) == [])
         timers.schedule("late", at: 30)
         timers.schedule("a", at: 10)
         timers.schedule("b", at: 10)
@@ -17,18 +17,18 @@ struct TimerCoreTests {
         timers.schedule("gone", at: 1)
         timers.cancel("gone")
         timers.cancel("never")
-        #expect(timers.count == 4 && timers.next() == 10)
+        #expect(timers.count == 4 && timers.nextDeadline() == 10)
         #expect(timers.popAll(9) == [])
         #expect(timers.popAll(10, limit: 1) == ["a"])
         #expect(timers.popAll(29) == ["b", "moved"])
         #expect(timers.popAll(.max) == ["late"])
-        #expect(timers.count == 0 && timers.next() == nil)
+        #expect(timers.count == 0 && timers.nextDeadline() == nil)
         timers.schedule("end", at: .max)
         #expect(timers.popAll(.max - 1) == [] && timers.popAll(.max) == ["end"])
     }
 
     @Test("W30: the timers match a sorted list under random operations")
-    func model() {
+    func matchesReferenceModel() {
         var random = SplitMix64(seed: 3)
         for _ in 0..<50 {
             var timers = TimerCore<Int>()
@@ -54,7 +54,7 @@ struct TimerCoreTests {
                     model.removeAll { due.contains($0.key) }
                 }
                 #expect(timers.count == model.count)
-                #expect(timers.next() == model.map(\.due).min())
+                #expect(timers.nextDeadline() == model.map(\.due).min())
             }
         }
     }

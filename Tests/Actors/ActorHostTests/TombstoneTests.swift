@@ -8,7 +8,7 @@ import WorkflowTrials
 
 @Suite("Tombstones of destroyed actors")
 struct TombstoneTests {
-    static let idle: LabActor.Script = { workflow, _ in _ = try await workflow.next("wait", from: \.jobs) }
+    static let idleScript: LabActor.Script = { workflow, _ in _ = try await workflow.next("wait", from: \.jobs) }
     private static let session = SessionID(high: 5, low: 6)
 
     @Test("A13 A2: a retried destroy gets its original reply and does not affect a new actor")
@@ -38,10 +38,10 @@ struct TombstoneTests {
         let one = [
             "destroyed", "destroyed", "actor.not_found", "actor.not_found", "destroyed", "destroyed", "7",
         ]
-        try await inAllModes(expecting: one + one, Self.idle) { node in
+        try await inAllModes(expecting: one + one, Self.idleScript) { node in
             try await script(node) { node.crash() }
         }
-        try await withoutCrashes(expecting: one + one, Self.idle) { node in
+        try await withoutCrashes(expecting: one + one, Self.idleScript) { node in
             try await script(node) { try await node.restart() }
         }
     }
@@ -50,7 +50,7 @@ struct TombstoneTests {
     func retriedActionDoesNotRecreateActor() async throws {
         try await inAllModes(
             expecting: ["4", "null", "4", "null", "4", "null", "null", "7", "actor.not_found"] as [String?],
-            Self.idle
+            Self.idleScript
         ) { node in
             let add = ActorRequest.Operation.action("add", input: Payload("4"))
             let end = ActorRequest.Operation.action("end", input: .null)
@@ -74,8 +74,8 @@ struct TombstoneTests {
     }
 
     @Test("A13: an asynchronous action that has committed a turn and failed does not run in a new actor")
-    func unfinishedActionAgain() async throws {
-        try await inAllModes(expecting: ["actor.destroyed", "actor.destroyed", "0"] as [String?], Self.idle) {
+    func failedActionDoesNotRunInNewActor() async throws {
+        try await inAllModes(expecting: ["actor.destroyed", "actor.destroyed", "0"] as [String?], Self.idleScript) {
             node in
             let slow = ActorRequest.Operation.action("slow", input: Payload("13"))
             #expect(try await node.refusal("lab", "a", slow, as: .key("slow")) == "user.unlucky")
@@ -90,7 +90,7 @@ struct TombstoneTests {
     @Test("A13: a retried creation or waiting request of a destroyed actor gets actor.destroyed")
     func retriedCreationReportsDestruction() async throws {
         let gone: [String?] = Array(repeating: "actor.destroyed", count: 4)
-        try await inAllModes(expecting: gone + [nil], Self.idle) { node in
+        try await inAllModes(expecting: gone + [nil], Self.idleScript) { node in
             let ask = ActorRequest.Operation.request(
                 queue: "asks", body: Payload(#""x""#), timeoutMillis: 0)
             _ = try await node.perform("lab", "a", .create(input: nil), as: .key("made"))
@@ -108,14 +108,14 @@ struct TombstoneTests {
 
     @Test("A13 A2: a tombstone exists only if needed, is never listed, and expires after 24 hours")
     func tombstoneExpiresAfterOneDay() async throws {
-        try await withoutCrashes(expecting: "actor.not_found" as String?, Self.idle) { node in
+        try await withoutCrashes(expecting: "actor.not_found" as String?, Self.idleScript) { node in
             let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
             func isStored() -> Bool {
                 let partition = node.store.identity.ring.partition(of: address)
                 return node.store.actor(at: address, in: partition) != nil
             }
             func rest() async throws {
-                for _ in 0..<20 { await node.host.ready() }
+                for _ in 0..<20 { await node.host.waitUntilReady() }
             }
             // Bypass the harness, which would give these requests a session identity.
             _ = try await node.host.perform(ActorRequest(target: address, operation: .create(input: nil)))
@@ -134,7 +134,7 @@ struct TombstoneTests {
             node.crash()
             node.clock.advance(by: .seconds(2 * 3_600))
             try await node.until("forgotten") {
-                await node.host.ready()
+                await node.host.waitUntilReady()
                 return !isStored()
             }
             return try await node.refusal("lab", "a", .destroy, as: .key("end"))

@@ -25,8 +25,8 @@ struct TrapContainmentTests {
     final class Node: Sendable {
         let bugFix = Rogue.BugFix()
         let host: ActorHost
-        let rogue: ActorAddress
-        let calm: ActorAddress
+        let faultyActor: ActorAddress
+        let healthyActor: ActorAddress
 
         init(_ bug: Rogue.Bug) throws {
             let registry = Rogues(bugFix)
@@ -40,11 +40,11 @@ struct TrapContainmentTests {
                 kinds: try RegistryReader.kinds(of: registry), store: MemoryStore(),
                 settings: HostSettings(shards: 1), logger: logger
             ) { _ in }
-            rogue = ActorAddress(kind: try ActorKind("rogue"), key: try ActorKey(["r"]))
-            calm = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["c"]))
+            faultyActor = ActorAddress(kind: try ActorKind("rogue"), key: try ActorKey(["r"]))
+            healthyActor = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["c"]))
         }
 
-        func ask(
+        func send(
             _ address: ActorAddress, _ operation: ActorRequest.Operation
         ) async -> Result<ActorReply, ActorError> {
             do throws(ActorError) {
@@ -54,8 +54,8 @@ struct TrapContainmentTests {
 
         /// Returns the faulty actor's status, and checks that the shard's other actor still responds.
         func status() async throws -> String {
-            #expect(try await ask(calm, .action("add", input: Payload("1"))).get() != .output(.null))
-            guard case .success(.document(let text)) = await ask(rogue, .describe) else { return "absent" }
+            #expect(try await send(healthyActor, .action("add", input: Payload("1"))).get() != .output(.null))
+            guard case .success(.document(let text)) = await send(faultyActor, .describe) else { return "absent" }
             struct Reported: Decodable {
                 struct Run: Decodable { var status: String }
                 var run: Run
@@ -63,7 +63,7 @@ struct TrapContainmentTests {
             return try JSONDecoder().decode(Reported.self, from: Data(text.bytes)).run.status
         }
 
-        func settles(_ wanted: Set<String>) async throws -> String {
+        func waitForStatus(_ wanted: Set<String>) async throws -> String {
             let clock = ContinuousClock()
             let end = clock.now + .seconds(20)
             while clock.now < end {
@@ -75,20 +75,20 @@ struct TrapContainmentTests {
         }
     }
 
-    static let cells = Entrance.allCases.flatMap { place in
+    static let faultCases = Entrance.allCases.flatMap { place in
         Misdeed.survived.map { Rogue.Bug(place: place, deed: $0) }
     }
 
-    @Test("A fault at any entry point affects only the faulting actor", arguments: cells)
+    @Test("A fault at any entry point affects only the faulting actor", arguments: faultCases)
     func faultAffectsOnlyFaultingActor(_ bug: Rogue.Bug) async throws {
         let node = try Node(bug)
         let input = Payload(Array(try JSONEncoder().encode(bug)))
-        let created = await node.ask(node.rogue, .create(input: input))
+        let created = await node.send(node.faultyActor, .create(input: input))
         if bug.place == .onCreate {
             #expect(throws: ActorError.self) { try created.get() }
-            _ = await node.ask(node.rogue, .create(input: input))
-            _ = await node.ask(node.rogue, .create(input: input))
-            let last = await node.ask(node.rogue, .create(input: input))
+            _ = await node.send(node.faultyActor, .create(input: input))
+            _ = await node.send(node.faultyActor, .create(input: input))
+            let last = await node.send(node.faultyActor, .create(input: input))
             #expect(throws: ActorError.self) { try last.get() }
             #expect(try await node.status() == "absent")
             node.bugFix.isDone.store(true, ordering: .relaxed)
@@ -99,14 +99,14 @@ struct TrapContainmentTests {
         case .action, .query, .asyncAction, .asyncActionTurn, .onDestroy, .decodedMessage:
             // One hang or three traps quarantine the actor. Stop there, because another destroy would
             // succeed.
-            for _ in 0..<(bug.deed.isHold ? 1 : 3) { _ = await node.ask(node.rogue, request(bug)) }
+            for _ in 0..<(bug.deed.isHold ? 1 : 3) { _ = await node.send(node.faultyActor, request(bug)) }
         case .onWake:
-            _ = try await node.ask(node.rogue, .action("act", input: Payload("1"))).get()
+            _ = try await node.send(node.faultyActor, .action("act", input: Payload("1"))).get()
             // After its first hibernation, every wake fails.
-            while case .success = await node.ask(node.rogue, .action("act", input: Payload("1"))) {
+            while case .success = await node.send(node.faultyActor, .action("act", input: Payload("1"))) {
                 try await Task.sleep(for: .milliseconds(100))
             }
-        default: _ = try await node.ask(node.rogue, .send(queue: "goes", body: Payload("1"))).get()
+        default: _ = try await node.send(node.faultyActor, .send(queue: "goes", body: Payload("1"))).get()
         }
         // A hung step or asynchronous action times out normally, without a quarantine.
         let ends: Set<String> =
@@ -115,7 +115,7 @@ struct TrapContainmentTests {
             : bug.deed.isHold && bug.place == .rollback
                 ? ["rollingBack"]
                 : bug.deed.isHold && bug.place == .asyncAction ? ["waiting"] : ["quarantined"]
-        #expect(ends.contains(try await node.settles(ends)), "\(bug)")
+        #expect(ends.contains(try await node.waitForStatus(ends)), "\(bug)")
         node.bugFix.isDone.store(true, ordering: .relaxed)
         node.host.abandon()
     }

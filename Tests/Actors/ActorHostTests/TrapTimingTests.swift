@@ -18,45 +18,45 @@ private struct FaultInjectingActor: DurableActor {
             return turn.state.count
         }
         let addSlowly = Action<Int, Int> { turn, amount in
-            FaultInjectingActor.hold("addSlowly")
+            FaultInjectingActor.blockIfRequested("addSlowly")
             turn.state.count += amount
             return turn.state.count
         }
     }
 
     /// The points at which the actor currently traps.
-    static let traps = Mutex<Set<String>>([])
-    static let holds = Mutex<Set<String>>([])
+    static let trapPoints = Mutex<Set<String>>([])
+    static let blockingPoints = Mutex<Set<String>>([])
     /// The blocking points that the code has reached.
-    static let held = Mutex<Set<String>>([])
+    static let reachedPoints = Mutex<Set<String>>([])
 
     static func set(traps: Set<String> = [], holds: Set<String> = []) {
-        held.withLock { $0 = [] }
-        Self.traps.withLock { $0 = traps }
-        Self.holds.withLock { $0 = holds }
+        reachedPoints.withLock { $0 = [] }
+        Self.trapPoints.withLock { $0 = traps }
+        Self.blockingPoints.withLock { $0 = holds }
     }
 
-    static func hold(_ place: String) {
-        while holds.withLock({ $0.contains(place) }) {
-            held.withLock { _ = $0.insert(place) }
+    static func blockIfRequested(_ place: String) {
+        while blockingPoints.withLock({ $0.contains(place) }) {
+            reachedPoints.withLock { _ = $0.insert(place) }
             Thread.sleep(forTimeInterval: 0.001)
         }
     }
 
-    static func pass(_ place: String) {
-        hold(place)
-        if traps.withLock({ $0.contains(place) }) { _ = [Int]()[held.withLock { $0.count }] }
+    static func injectFault(_ place: String) {
+        blockIfRequested(place)
+        if trapPoints.withLock({ $0.contains(place) }) { _ = [Int]()[reachedPoints.withLock { $0.count }] }
     }
 
-    func onCreate(_ turn: inout Turn<Self>, input: NoInput?) throws { Self.pass("onCreate") }
-    func onWake(_ turn: inout Turn<Self>) throws { Self.pass("onWake") }
-    func onSleep(_ turn: inout Turn<Self>) throws { Self.pass("onSleep") }
+    func onCreate(_ turn: inout Turn<Self>, input: NoInput?) throws { Self.injectFault("onCreate") }
+    func onWake(_ turn: inout Turn<Self>) throws { Self.injectFault("onWake") }
+    func onSleep(_ turn: inout Turn<Self>) throws { Self.injectFault("onSleep") }
 
     func run(_ workflow: inout Workflow<Self>) async throws {
-        while Self.traps.withLock({ $0.contains("run") }) {
+        while Self.trapPoints.withLock({ $0.contains("run") }) {
             // Wait outside a turn, without blocking the shard.
             try await Task.sleep(for: .milliseconds(1))
-            if Self.held.withLock({ $0.contains("addSlowly") }) { Self.pass("run") }
+            if Self.reachedPoints.withLock({ $0.contains("addSlowly") }) { Self.injectFault("run") }
         }
     }
 }
@@ -78,11 +78,11 @@ struct TrapTimingTests {
     func activationTrapFailsRequests() async throws {
         FaultInjectingActor.set()
         let node = try node()
-        await node.own()
+        await node.acquirePartition()
         #expect(try await perform(node, .add()) == "1")
         node.store.standDown(node.partition)
         FaultInjectingActor.set(traps: ["onWake"])
-        await node.own()
+        await node.acquirePartition()
         for number in 0..<8 { try node.submit("\(number)", .add(), kind: "troubled") }
         try await waitUntil("eight answers", every: .milliseconds(1)) { node.replies.all.count == 8 }
         #expect(node.replies.all.allSatisfy { $0.contains("actor.") }, "\(node.replies.all)")
@@ -95,7 +95,7 @@ struct TrapTimingTests {
     func handoverSurvivesFaultyHook(isTrap: Bool) async throws {
         FaultInjectingActor.set()
         let node = try node()
-        await node.own()
+        await node.acquirePartition()
         #expect(try await perform(node, .add()) == "1")
         FaultInjectingActor.set(traps: isTrap ? ["onSleep"] : [], holds: isTrap ? [] : ["onSleep"])
         let isDone = Atomic<Bool>(false)
@@ -106,7 +106,7 @@ struct TrapTimingTests {
         }
         node.store.standDown(node.partition)
         FaultInjectingActor.set()
-        await node.own()
+        await node.acquirePartition()
         #expect(try await perform(node, .add()) == "2")
         node.host.abandon()
     }
@@ -115,13 +115,13 @@ struct TrapTimingTests {
     func lateCreationIsDiscarded() async throws {
         FaultInjectingActor.set(holds: ["onCreate"])
         let node = try node()
-        await node.own()
+        await node.acquirePartition()
         try node.submit("first", .add(), kind: "troubled")
         try await waitUntil("the creation", every: .milliseconds(1)) {
-            FaultInjectingActor.held.withLock { $0.contains("onCreate") }
+            FaultInjectingActor.reachedPoints.withLock { $0.contains("onCreate") }
         }
         node.store.standDown(node.partition)
-        await node.own()
+        await node.acquirePartition()
         FaultInjectingActor.set()
         #expect(try await perform(node, .add()) == "1")
         #expect(try await perform(node, .add()) == "2")
@@ -130,15 +130,15 @@ struct TrapTimingTests {
     }
 
     @Test("A turn in progress when the run traps is kept after the actor reloads")
-    func turnBesideTrap() async throws {
+    func turnSurvivesTrapInRun() async throws {
         FaultInjectingActor.set(traps: ["run"], holds: ["addSlowly"])
         let node = try node()
-        await node.own()
+        await node.acquirePartition()
         #expect(try await perform(node, .getOrCreate(input: nil)) == "created")
         try node.submit("slow", .action("addSlowly", input: Payload("1")), kind: "troubled")
         // Give the run time to trap while the turn is blocked.
         try await waitUntil("the turn", every: .milliseconds(1)) {
-            FaultInjectingActor.held.withLock { $0.contains("addSlowly") }
+            FaultInjectingActor.reachedPoints.withLock { $0.contains("addSlowly") }
         }
         try await Task.sleep(for: .milliseconds(100))
         FaultInjectingActor.set()

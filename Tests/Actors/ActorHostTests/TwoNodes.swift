@@ -43,7 +43,7 @@ final class TwoNodes: Sendable {
         }
         carrier.connect { [weak self] partition in self.map { $0.hosts[$0.owner(of: partition)] } }
         clock.onAdvance { [weak self] in for host in self?.hosts ?? [] { host.clockDidAdvance() } }
-        for partition in 0..<count { stores[partition % 2].take(PartitionID(partition), Epoch(rawValue: 1)) }
+        for partition in 0..<count { stores[partition % 2].grantOwnership(PartitionID(partition), Epoch(rawValue: 1)) }
     }
 
     deinit { for host in hosts { host.abandon() } }
@@ -57,20 +57,20 @@ final class TwoNodes: Sendable {
         owners.withLock { owners in
             let index = Int(partition.rawValue)
             let old = owners.node[index]
-            stores[old].lose(partition)
+            stores[old].revokeOwnership(partition)
             owners.node[index] = 1 - old
             owners.epoch[index] += 1
-            stores[1 - old].take(partition, Epoch(rawValue: owners.epoch[index]))
+            stores[1 - old].grantOwnership(partition, Epoch(rawValue: owners.epoch[index]))
         }
         for host in hosts { host.retryMessages(to: partition) }
     }
 
     /// Advances time by 50 ms, and releases pending commits and some delayed messages.
     func advanceSimulation() async {
-        for store in stores { store.release() }
+        for store in stores { store.commitPending() }
         clock.advance(by: .milliseconds(50))
-        carrier.release()
-        for host in hosts { await host.ready() }
+        carrier.deliverDelayed()
+        for host in hosts { await host.waitUntilReady() }
     }
 
     /// Performs a request at the owner, and retries it with the same identity after node errors.
@@ -106,7 +106,7 @@ final class TwoNodes: Sendable {
     }
 
     /// Advances the simulation until the condition holds. Throws after 20,000 rounds.
-    func until(_ what: String, _ condition: () async throws -> Bool) async throws {
+    func runUntil(_ what: String, _ condition: () async throws -> Bool) async throws {
         for _ in 0..<20_000 {
             if try await condition() { return }
             await advanceSimulation()
@@ -117,25 +117,25 @@ final class TwoNodes: Sendable {
 
 /// An unreliable network that randomly drops, duplicates and delays encoded batches.
 final class UnreliableCarrier: PartitionCarrier {
-    private struct Live {
+    private struct MutableState {
         var random: SplitMix64
-        var late: [@Sendable () -> Void] = []
+        var delayedDeliveries: [@Sendable () -> Void] = []
         var host: (@Sendable (PartitionID) -> ActorHost?)?
-        var carried = 0
+        var deliveredCount = 0
     }
 
-    private let live: Mutex<Live>
+    private let lockedState: Mutex<MutableState>
 
-    init(seed: UInt64) { live = Mutex(Live(random: SplitMix64(seed: seed))) }
+    init(seed: UInt64) { lockedState = Mutex(MutableState(random: SplitMix64(seed: seed))) }
 
-    func connect(_ host: @escaping @Sendable (PartitionID) -> ActorHost?) { live.withLock { $0.host = host } }
+    func connect(_ host: @escaping @Sendable (PartitionID) -> ActorHost?) { lockedState.withLock { $0.host = host } }
 
     /// The number of delivered batches.
-    var carried: Int { live.withLock { $0.carried } }
+    var deliveredCount: Int { lockedState.withLock { $0.deliveredCount } }
 
-    func carry(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
+    func sendBatch(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
         let bytes = batch.encoded()
-        switch live.withLock({ $0.random.next() % 8 }) {
+        switch lockedState.withLock({ $0.random.next() % 8 }) {
         case 0: done(.unavailable)
         case 1:
             // Deliver the batch, but lose its acknowledgement.
@@ -145,20 +145,20 @@ final class UnreliableCarrier: PartitionCarrier {
             deliver(bytes, done)
         case 3:
             // Deliver a duplicate later.
-            live.withLock { $0.late.append { [self] in deliver(bytes) { _ in } } }
+            lockedState.withLock { $0.delayedDeliveries.append { [self] in deliver(bytes) { _ in } } }
             deliver(bytes, done)
-        case 4: live.withLock { $0.late.append { [self] in deliver(bytes, done) } }
-        case 5: deliver(bytes) { result in self.live.withLock { $0.late.append { done(result) } } }
+        case 4: lockedState.withLock { $0.delayedDeliveries.append { [self] in deliver(bytes, done) } }
+        case 5: deliver(bytes) { result in self.lockedState.withLock { $0.delayedDeliveries.append { done(result) } } }
         default: deliver(bytes, done)
         }
     }
 
     /// Delivers a random selection of the delayed batches and acknowledgements, in random order.
-    func release() {
-        let due = live.withLock { live in
+    func deliverDelayed() {
+        let due = lockedState.withLock { live in
             var due: [@Sendable () -> Void] = []
-            while !live.late.isEmpty, live.random.next() % 3 != 0 {
-                due.append(live.late.remove(at: Int(live.random.next() % UInt64(live.late.count))))
+            while !live.delayedDeliveries.isEmpty, live.random.next() % 3 != 0 {
+                due.append(live.delayedDeliveries.remove(at: Int(live.random.next() % UInt64(live.delayedDeliveries.count))))
             }
             return due
         }
@@ -166,8 +166,8 @@ final class UnreliableCarrier: PartitionCarrier {
     }
 
     private func deliver(_ bytes: [UInt8], _ done: @escaping @Sendable (BatchResult) -> Void) {
-        let find = live.withLock { live in
-            live.carried += 1
+        let find = lockedState.withLock { live in
+            live.deliveredCount += 1
             return live.host
         }
         guard let batch = try? MessageBatch.decode(bytes), let host = find?(batch.destination) else {

@@ -34,7 +34,7 @@ struct UnreadableStoreTests {
         return node.arrivals.all
     }
 
-    private func storedItems(_ space: ItemSpace, _ node: HeldHost) throws -> Int {
+    private func storedItemCount(_ space: ItemSpace, _ node: HeldHost) throws -> Int {
         let partition = node.store.identity.ring.partition(of: node.address)
         let actor = try #require(node.store.base.actor(at: node.address, in: partition))
         return node.store.base.items(of: actor.id, in: partition, space: space).count
@@ -84,7 +84,7 @@ struct UnreadableStoreTests {
         node.store.failReads(of: nil)
         try node.submit("send", send)
         _ = await node.arrivals(4)
-        #expect(try storedItems(.message, node) == 1)
+        #expect(try storedItemCount(.message, node) == 1)
     }
 
     @Test("Undelivered messages are not overwritten")
@@ -104,7 +104,7 @@ struct UnreadableStoreTests {
         node.store.failReads(of: nil)
         try node.submit("post", post)
         _ = await node.arrivals(5)
-        #expect(try [storedItems(.undelivered, node), storedItems(.message, node)] == [2, 1])
+        #expect(try [storedItemCount(.undelivered, node), storedItemCount(.message, node)] == [2, 1])
     }
 
     @Test("An image waits for the latest command")

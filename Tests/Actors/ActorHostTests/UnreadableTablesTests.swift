@@ -13,23 +13,23 @@ struct UnreadableTablesTests {
             try await workflow.sleep("nap", for: .seconds(60))
             try await workflow.step("ring") { log.note("rung") }
         }
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil))
         node.clock.advance(by: .seconds(5))
-        #expect(await node.until { await node.host.status().text.contains(#""actorsAwake":0"#) })
+        #expect(await node.waitUntil { await node.host.status().text.contains(#""actorsAwake":0"#) })
         node.store.setReadable(false)
         if isTakenOver {
             node.store.standDown(node.partition)
-            node.store.lead(node.partition)
+            node.store.becomeOwner(node.partition)
         }
         for _ in 0..<3 {
             node.clock.advance(by: .seconds(60))
             await node.settle()
         }
-        #expect(node.noted("rung") == 0)
+        #expect(node.effectCount("rung") == 0)
         node.store.setReadable(true)
         node.clock.advance(by: .seconds(5))
-        #expect(await node.until { node.noted("rung") == 1 })
+        #expect(await node.waitUntil { node.effectCount("rung") == 1 })
         try await node.host.stop()
     }
 
@@ -40,7 +40,7 @@ struct UnreadableTablesTests {
             try await workflow.turn("note") { _ = try $0.db.execute("CREATE TABLE notes (text)") }
             try await workflow.step("ring") { log.note("rung") }
         }
-        await node.own()
+        await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil))
         node.store.setReadable(false)
         node.clock.advance(by: .seconds(60))
@@ -48,7 +48,7 @@ struct UnreadableTablesTests {
         node.store.setReadable(true)
         #expect(try await node.perform(.describe).contains(#""status":"stalled""#))
         _ = try await node.perform(.steer(Steering(.recover)))
-        #expect(await node.until { node.noted("rung") == 1 })
+        #expect(await node.waitUntil { node.effectCount("rung") == 1 })
         try await node.host.stop()
     }
 }

@@ -61,7 +61,7 @@ struct ValueTests {
     }
 
     @Test("A14: a step fails if its result cannot be encoded as JSON")
-    func step() async throws {
+    func unencodableResultFailsStep() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Program() }.run { node in
             try await node.create("till", "a")
             try await node.send("till", "a", "runs", "0")

@@ -8,7 +8,7 @@ import WorkflowTrials
 @Suite("Changing the code of active runs")
 struct VersionTests {
     /// The first release of the workflow.
-    static let original: LabActor.Script = { workflow, log in
+    static let originalScript: LabActor.Script = { workflow, log in
         try await workflow.step("first") { log.note("first") }
         try await workflow.step("second") { log.note("second") }
         _ = try await workflow.next("wait", from: \.jobs)
@@ -16,7 +16,7 @@ struct VersionTests {
     }
 
     /// A release that adds two versioned steps: before the second step, and after the wait.
-    static let gated: LabActor.Script = { workflow, log in
+    static let scriptWithAddedSteps: LabActor.Script = { workflow, log in
         try await workflow.step("first") { log.note("first") }
         if try await workflow.version("checks", latest: 2) > 1 {
             try await workflow.step("check") { log.note("check") }
@@ -30,7 +30,7 @@ struct VersionTests {
     }
 
     /// A release that removes the second step.
-    static let shorter: LabActor.Script = { workflow, log in
+    static let scriptWithRemovedStep: LabActor.Script = { workflow, log in
         try await workflow.step("first") { log.note("first") }
         try await workflow.removed("second", was: .step)
         _ = try await workflow.next("wait", from: \.jobs)
@@ -54,17 +54,17 @@ struct VersionTests {
     }
 
     @Test("W70: a run skips new versioned steps behind its position, and runs those ahead of it")
-    func gates() async throws {
+    func skipsVersionedStepsAlreadyPassed() async throws {
         #expect(
-            try await effects(of: Self.gated, after: Self.original) == [
+            try await effects(of: Self.scriptWithAddedSteps, after: Self.originalScript) == [
                 "completed", "first", "second", "report", "last",
             ])
-        let fresh = try await effects(of: Self.gated, after: Self.gated)
+        let fresh = try await effects(of: Self.scriptWithAddedSteps, after: Self.scriptWithAddedSteps)
         #expect(fresh == ["completed", "first", "check", "second", "report", "last"])
     }
 
     @Test("W70: a finished scope skips all new versioned steps inside it")
-    func gatesInScopes() async throws {
+    func finishedScopeSkipsVersionedSteps() async throws {
         let script = { @Sendable (isNew: Bool) -> LabActor.Script in
             { workflow, log in
                 _ = try await workflow.attempt("part") { part in
@@ -110,15 +110,15 @@ struct VersionTests {
     @Test("W70: a run continues past an operation that is marked as removed")
     func runSkipsRemovedOperation() async throws {
         #expect(
-            try await effects(of: Self.shorter, after: Self.original) == [
+            try await effects(of: Self.scriptWithRemovedStep, after: Self.originalScript) == [
                 "completed", "first", "second", "last",
             ])
-        #expect(try await effects(of: Self.shorter, after: Self.shorter) == ["completed", "first", "last"])
+        #expect(try await effects(of: Self.scriptWithRemovedStep, after: Self.scriptWithRemovedStep) == ["completed", "first", "last"])
     }
 
     @Test("W70: code that is older than a run's recorded version stalls the run")
     func olderCodeStallsRun() async throws {
-        let (end, _, _) = try await WorkflowHarness { Lab($0, Self.gated) }.run(.live) { node in
+        let (end, _, _) = try await WorkflowHarness { Lab($0, Self.scriptWithAddedSteps) }.run(.live) { node in
             try await node.create("lab", "a", input: #"{"start":0}"#)
             _ = try await node.settle("lab", "a")
             try node.deploy(
@@ -141,9 +141,9 @@ struct VersionTests {
     }
 
     static let releases = [
-        Release(testDescription: "the same", code: original),
-        Release(testDescription: "with gates", code: gated),
-        Release(testDescription: "shorter", code: shorter),
+        Release(testDescription: "the same", code: originalScript),
+        Release(testDescription: "with gates", code: scriptWithAddedSteps),
+        Release(testDescription: "shorter", code: scriptWithRemovedStep),
         Release(testDescription: "with errors of its own") { workflow, log in
             try await workflow.step("first") { log.note("first") }
             try await workflow.step("second") { log.note("second") }
@@ -163,8 +163,8 @@ struct VersionTests {
     @Test(
         "W72: a replay check reports incompatible code without running any step",
         arguments: releases)
-    func replayChecks(release: Release) async throws {
-        let (saved, _, _) = try await WorkflowHarness { Lab($0, Self.original) }.run(.live) { node in
+    func replayCheckFindsMismatches(release: Release) async throws {
+        let (saved, _, _) = try await WorkflowHarness { Lab($0, Self.originalScript) }.run(.live) { node in
             try await node.create("lab", "a", input: #"{"start":0}"#)
             _ = try await node.settle("lab", "a")
             guard case .document(let saved) = try await node.perform("lab", "a", .read(ReadSavedRun())) else {

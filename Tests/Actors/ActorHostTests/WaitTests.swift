@@ -10,7 +10,7 @@ import WorkflowTrials
 @Suite("Turns and waiting")
 struct WaitTests {
     @Test("W20: a turn that throws changes nothing, and each replay throws its recorded error")
-    func throwingTurn() async throws {
+    func throwingTurnChangesNothing() async throws {
         try await inAllModes(expecting: ["waiting", "completed", #"["Oops: half way","1"]"#, "true"]) {
             workflow, log in
             var failure = ""
@@ -31,18 +31,18 @@ struct WaitTests {
             try await workflow.turn("note") { [failure] in $0.state.notes = [failure, "\(value)"] }
         } _: { node in
             try await node.create()
-            let first = try await node.end()
+            let first = try await node.settledStatus()
             node.crash()
             try await node.send("lab", "a", "jobs", #""go""#)
             let history = try await node.history("lab", "a").contains("half way")
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             #expect(Set(node.effects.entries.map(\.name)) == ["Oops: half way"])
-            return [first, try await node.end(), try await node.notes(), "\(history)"]
+            return [first, try await node.settledStatus(), try await node.notes(), "\(history)"]
         }
     }
 
     @Test("W21: the turns of a run and of actions are serialized, so no update is lost")
-    func serialTurns() async throws {
+    func turnsAreSerialized() async throws {
         try await inAllModes(expecting: ["completed", "55"]) { workflow, _ in
             for number in 0..<5 {
                 try await workflow.turn("add \(number)") { turn in
@@ -56,13 +56,13 @@ struct WaitTests {
                 for _ in 0..<5 { group.addTask { _ = try await node.call("lab", "a", "add", "10") } }
                 try await group.waitForAll()
             }
-            return [try await node.end(), try await node.call("lab", "a", "count")]
+            return [try await node.settledStatus(), try await node.call("lab", "a", "count")]
         }
     }
 
     @Test(
         "W30: a sleep never ends early, a past deadline ends it at once, and any duration works")
-    func sleeping() async throws {
+    func sleepNeverEndsEarly() async throws {
         try await inAllModes(expecting: ["[]", #"["true","false"]"#, "true"]) { workflow, _ in
             let start = workflow.now
             try await workflow.sleep("past", until: Timestamp(rawValue: 1))
@@ -79,7 +79,7 @@ struct WaitTests {
             // Wait until the run has reached its sleep before advancing the clock.
             try await node.until("sleeping") { try await node.describe("lab", "a").status == "sleeping" }
             node.clock.advance(by: .days(364))
-            await node.host.ready()
+            await node.host.waitUntilReady()
             let before = try await node.notes()
             for _ in 0..<8 where try await node.notes() == "[]" { node.clock.advance(by: .days(1)) }
             try await node.until("notes") { try await node.notes() != "[]" }
@@ -90,8 +90,8 @@ struct WaitTests {
     }
 
     @Test("W30: a sleep keeps its original deadline across restarts")
-    func deadlineOfTheFirstVisit() async throws {
-        let seen = try await live { workflow, _ in
+    func sleepKeepsOriginalDeadline() async throws {
+        let seen = try await runLive { workflow, _ in
             try await workflow.sleep("hour", for: .hours(1))
         } _: { node in
             try await node.create()
@@ -109,7 +109,7 @@ struct WaitTests {
     }
 
     @Test("W31 W32: waits take messages from several queues in order, in batches, or time out")
-    func queues() async throws {
+    func waitsTakeMessagesInOrder() async throws {
         try await inAllModes(expecting: [
             "queue.full", "completed", #"["job a","job b","number 1","job c","d+e","f","nil 0","g"]"#,
         ]) { workflow, _ in
@@ -146,11 +146,11 @@ struct WaitTests {
             for _ in 0..<4 where try await node.notes() == "[]" {
                 try await node.until("wait") { try await node.describe("lab", "a").status == "waiting" }
                 node.clock.advance(by: .seconds(11))
-                await node.host.ready()
+                await node.host.waitUntilReady()
             }
             try await node.until("notes") { try await node.notes() != "[]" }
             try await node.send("lab", "a", "jobs", #""g""#)
-            return [full, try await node.end(), try await node.notes()]
+            return [full, try await node.settledStatus(), try await node.notes()]
         }
     }
 
@@ -194,7 +194,7 @@ struct WaitTests {
             var seen: [String?] = []
             try await node.create()
             for number in 1...3 { seen.append(try await node.request("lab", "a", "asks", #""\#(number)""#)) }
-            _ = try await node.end()
+            _ = try await node.settledStatus()
             node.crash()
             seen.append(try await node.call("lab", "a", "count"))
             try await node.send("lab", "a", "jobs", #""go""#)
@@ -209,7 +209,7 @@ struct WaitTests {
     @Test(
         "W33: a retried request gets the same reply after a crash or hibernation"
     )
-    func askingAgain() async throws {
+    func retriedRequestGetsSameReply() async throws {
         let (one, two) = (#""x is 1""#, #""x is 2""#)
         try await inAllModes(expecting: [one, one, one, two, two, two, "2"]) { workflow, log in
             try await workflow.loop("asks") { loop in
@@ -243,7 +243,7 @@ struct WaitTests {
 
     @Test("W33: a request that timed out gets its reply when it is retried")
     func retryAfterTimeoutGetsReply() async throws {
-        let seen = try await live { workflow, _ in
+        let seen = try await runLive { workflow, _ in
             _ = try await workflow.next("gate", from: \.jobs)
             let ask = try await workflow.next("take", from: \.asks)
             try await ask.complete("late")
@@ -266,7 +266,7 @@ struct WaitTests {
     }
 
     @Test("W35 A5: a waiting actor hibernates, and a message or a timer wakes it")
-    func hibernation() async throws {
+    func waitingActorHibernates() async throws {
         let (seen, _, _) = try await WorkflowHarness { log in
             Lab(log) { workflow, _ in
                 _ = try await workflow.next("wait", from: \.jobs)
@@ -298,7 +298,7 @@ struct WaitTests {
     @Test(
         "W34: the sender of a message that a failing run took gets an error, also on retry"
     )
-    func takenAndFailed() async throws {
+    func failingRunFailsSender() async throws {
         try await inAllModes(
             expecting: [
                 "internal.internal_error", "internal.internal_error", "internal.internal_error",
@@ -316,7 +316,7 @@ struct WaitTests {
                 node.crash()
             }
             seen.append(try await node.refusal("lab", "a", ask, as: .key("other")))
-            return seen + [try await node.end()]
+            return seen + [try await node.settledStatus()]
         }
     }
 }

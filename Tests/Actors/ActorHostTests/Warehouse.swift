@@ -36,12 +36,12 @@ struct Depot: DurableActor {
         let ignore = Action<String, NoOutput> { (_, _) -> Void in }
         let announce = Action<Int, NoOutput> { (turn, megabytes) -> Void in
             turn.state.count += 1
-            for _ in 0..<megabytes * 16 { turn.broadcast(\.stored, letters(63 << 10)) }
+            for _ in 0..<megabytes * 16 { turn.broadcast(\.stored, fillerText(63 << 10)) }
         }
         let planMany = Action<Int, NoOutput> { (turn, megabytes) -> Void in
             turn.state.count += 1
             for number in 0..<megabytes * 16 {
-                turn.schedule(after: .days(1), named: "\(number)") { $0.ignore(letters(63 << 10)) }
+                turn.schedule(after: .days(1), named: "\(number)") { $0.ignore(fillerText(63 << 10)) }
             }
         }
         let plan = Action<String, NoOutput> { (turn, name) -> Void in
@@ -92,7 +92,7 @@ struct StockLedger: DurableActor {
     }
 }
 
-func letters(_ count: Int) -> String { String(repeating: "a", count: count) }
+func fillerText(_ count: Int) -> String { String(repeating: "a", count: count) }
 
 /// Runs `body` on a single node whose store uses the given format version.
 func inWarehouse(
@@ -116,7 +116,7 @@ extension HarnessNode where R == Warehouse {
 
     /// Advances the clock one second at a time until the run has the given status.
     @discardableResult
-    func reach(_ status: String, _ kind: String = "depot", _ key: String = "a") async throws -> Description {
+    func pollUntilStatus(_ status: String, _ kind: String = "depot", _ key: String = "a") async throws -> Description {
         try await poll(kind, key) { $0.status == status }
     }
 

@@ -11,13 +11,13 @@ import WorkflowTrials
 /// A log handler that unblocks the waiting code when the expected message is logged.
 private struct ReleasingLog: LogHandler {
     let lines: Lines
-    var wanted = "the effect of step"
+    var expectedText = "the effect of step"
     var logLevel = Logger.Level.warning
     var metadata: Logger.Metadata = [:]
 
     final class Lines: Sendable {
         let all = Mutex<[String]>([])
-        let written = DispatchSemaphore(value: 0)
+        let writeSignal = DispatchSemaphore(value: 0)
     }
 
     subscript(metadataKey key: String) -> Logger.MetadataValue? {
@@ -27,9 +27,9 @@ private struct ReleasingLog: LogHandler {
 
     func log(event: LogEvent) {
         // Ignore other warnings: on a busy machine, any code may appear to block.
-        guard "\(event.message)".hasPrefix(wanted) else { return }
+        guard "\(event.message)".hasPrefix(expectedText) else { return }
         lines.all.withLock { $0.append("\(event.message)") }
-        lines.written.signal()
+        lines.writeSignal.signal()
     }
 }
 
@@ -71,7 +71,7 @@ extension WatchTests {
         for _ in 0..<5 {
             let host = ActorHost(
                 kinds: [], store: MemoryStore(), settings: HostSettings(blockedLimit: .seconds(60)),
-                logger: Logger(label: "watch") { _ in ReleasingLog(lines: lines, wanted: "apus-shard") }
+                logger: Logger(label: "watch") { _ in ReleasingLog(lines: lines, expectedText: "apus-shard") }
             ) { _ in }
             try await Task.sleep(for: .milliseconds(40))
             try await host.stop()
@@ -82,24 +82,24 @@ extension WatchTests {
 
 extension ReleasingLog.Lines {
     /// Wraps the blocking `wait`, which Swift does not allow directly in asynchronous code.
-    fileprivate func waitUntilWritten() { written.wait() }
+    fileprivate func waitUntilWritten() { writeSignal.wait() }
 }
 
 /// A resource whose deinitializer blocks until the test releases it.
 private final class SlowToClose: Sendable {
-    static let isClosing = DispatchSemaphore(value: 0)
-    static let mayClose = DispatchSemaphore(value: 0)
+    static let closeStarted = DispatchSemaphore(value: 0)
+    static let closePermit = DispatchSemaphore(value: 0)
     let uses = Atomic<Int>(0)
 
     deinit {
-        Self.isClosing.signal()
-        Self.mayClose.wait()
+        Self.closeStarted.signal()
+        Self.closePermit.wait()
     }
 }
 
 extension WatchTests {
     @Test("A slow deinitializer after a timed-out step does not block the shard", .timeLimit(.minutes(1)))
-    func slowToClose() async throws {
+    func slowDeinitDoesNotBlockShard() async throws {
         let (lines, mayEnd) = (ReleasingLog.Lines(), DispatchSemaphore(value: 0))
         let lab = Lab(EffectLog()) { workflow, _ in
             _ = try? await workflow.step("late", retry: .never, timeout: .milliseconds(5)) {
@@ -121,10 +121,10 @@ extension WatchTests {
         }
         while try await count() != .output(Payload("1")) { try await Task.sleep(for: .milliseconds(1)) }
         mayEnd.signal()
-        while SlowToClose.isClosing.wait(timeout: .now()) == .timedOut { await Task.yield() }
+        while SlowToClose.closeStarted.wait(timeout: .now()) == .timedOut { await Task.yield() }
         // The shard must still respond while the deinitializer blocks.
         #expect(try await count() == .output(Payload("1")))
-        SlowToClose.mayClose.signal()
+        SlowToClose.closePermit.signal()
         // Give the watchdog time to detect a trap.
         try await Task.sleep(for: .milliseconds(100))
         #expect(lines.all.withLock { $0 } == [])

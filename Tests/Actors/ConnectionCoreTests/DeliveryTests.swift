@@ -19,17 +19,17 @@ struct DeliveryTests {
             case 0: guests.append((RoomClient(try room.join(name), in: room), "", "0", step, []))
             case 1:
                 let record = guests.remove(at: index).client.record
-                room.turn { $0.end(record.id, .left) }
-                room.turn { $0.remove(record) }
+                room.runTurn { $0.end(record.id, .left) }
+                room.runTurn { $0.remove(record) }
             case 2:
                 var record = try #require(room.table[guests[index].client.record.key])
                 (record.tags, record.presence) = ([name], Array("\(step)".utf8))
-                try room.turn { try $0.update(record) }
+                try room.runTurn { try $0.update(record) }
                 (guests[index].tag, guests[index].mood, guests[index].setAt) = (name, "\(step)", step)
             case 3, 4, 5:
                 let choice = pick(3)
                 let audience: ConnectionAudience = [.all, .user(name), .tag(name)][choice]
-                try room.turn { try $0.send(event: "e", Array("\(step)".utf8), to: audience) }
+                try room.runTurn { try $0.send(event: "e", Array("\(step)".utf8), to: audience) }
                 for (index, guest) in guests.enumerated()
                 where [name, guest.client.record.user, guest.tag][choice] == name {
                     guests[index].expected.append("\(step)")
@@ -48,7 +48,7 @@ struct DeliveryTests {
         }
         for var guest in guests {
             try guest.client.read(&room)
-            #expect(guest.client.events == guest.expected && guest.client.gaps == 0)
+            #expect(guest.client.events == guest.expected && guest.client.gapCount == 0)
             #expect(guest.client.presence == moods)
         }
     }
@@ -71,21 +71,21 @@ struct DeliveryTests {
         var room = Room()
         let record = try room.join("a")
         let large = Array("\"\(String(repeating: "x", count: 500 << 10))\"".utf8)
-        for _ in 0..<10 { try room.turn { try $0.send(event: "e", large, to: .all) } }
+        for _ in 0..<10 { try room.runTurn { try $0.send(event: "e", large, to: .all) } }
         #expect(room.table.events.map(\.number) == Array(3...10))
-        room.turn { $0.end(record.id, .left) }
+        room.runTurn { $0.end(record.id, .left) }
         try room.reload()
-        #expect(room.table.events.isEmpty && room.table.ended.map(\.ending) == [.left])
+        #expect(room.table.events.isEmpty && room.table.endedRecords.map(\.disconnectReason) == [.left])
     }
 
     @Test("An unknown or invalid position is reported as a gap", arguments: ["7", "-1", "x", "+0"])
     func aForeignPositionIsAGap(position: String) throws {
         var room = Room()
         let record = try room.join("a")
-        try room.turn { try $0.send(event: "e", [0x31], to: .all) }
+        try room.runTurn { try $0.send(event: "e", [0x31], to: .all) }
         var client = RoomClient(record, in: room, after: position)
         try client.read(&room)
-        #expect(client.gaps == 1 && client.events.isEmpty)
+        #expect(client.gapCount == 1 && client.events.isEmpty)
     }
 
     @Test("A position from before a restore is a gap although its number exists again")
@@ -93,19 +93,19 @@ struct DeliveryTests {
         var room = Room()
         var client = RoomClient(try room.join("a"), in: room)
         var restored = room
-        try room.turn { try $0.send(event: "e", [0x31], to: .all) }
+        try room.runTurn { try $0.send(event: "e", [0x31], to: .all) }
         try client.read(&room)
-        for value: UInt8 in [0x32, 0x33] { try restored.turn { try $0.send(event: "e", [value], to: .all) } }
+        for value: UInt8 in [0x32, 0x33] { try restored.runTurn { try $0.send(event: "e", [value], to: .all) } }
         client.resume(in: restored)
         try client.read(&restored)
-        #expect(client.gaps == 1 && client.events == ["1"])
+        #expect(client.gapCount == 1 && client.events == ["1"])
     }
 
     @Test("A position reveals nothing about an event for others")
     func aPositionRevealsNothingAboutAnEventForOthers() throws {
         var room = Room()
         let (reader, other) = (try room.join("a"), try room.join("b"))
-        try room.turn { try $0.send(event: "e", [0x31], to: .user(other.user)) }
+        try room.runTurn { try $0.send(event: "e", [0x31], to: .user(other.user)) }
         var cursor = ConnectionCursor(reader, after: nil, in: room.table, presence: nil)
         while cursor.nextEvent(in: room.table) != nil {}
         #expect(cursor.takePosition(in: room.table) == "1")
@@ -126,7 +126,7 @@ struct DeliveryTests {
         }
         try slow.read(&room)
         #expect(slow.presence == quick.presence && slow.presence.count == 1_302)
-        #expect(slow.snapshots == 2 && quick.snapshots == 1 && slow.largestValue < 130 << 10)
+        #expect(slow.snapshotCount == 2 && quick.snapshotCount == 1 && slow.largestValue < 130 << 10)
     }
 
     @Test("A session that changes its subject loses its connection")
@@ -147,9 +147,9 @@ struct DeliveryTests {
             periods.cancel(second)
             periods.start(second, until: Timestamp(rawValue: time))
         }
-        #expect(periods.expired(at: Timestamp(rawValue: 199), limit: 9) == [first])
+        #expect(periods.expiredIDs(at: Timestamp(rawValue: 199), limit: 9) == [first])
         periods.cancel(first)
-        #expect(periods.next == Timestamp(rawValue: 200))
+        #expect(periods.nextDeadline == Timestamp(rawValue: 200))
     }
 
     @Test("Users, tags and subjects are compared by bytes")
@@ -159,9 +159,9 @@ struct DeliveryTests {
         for (index, name) in names.enumerated() {
             var record = try room.join(names[0], presence: "\(index)")
             record.tags = [names[0]]
-            try room.turn { try $0.update(record) }
+            try room.runTurn { try $0.update(record) }
             (record.user, record.tags) = (name, [name])
-            try room.turn { try $0.update(record) }
+            try room.runTurn { try $0.update(record) }
         }
         let draft = ConnectionDraft(room.table)
         #expect(names.map { draft.records(in: .user($0)).map(\.ordinal) } == [[1], [2]])

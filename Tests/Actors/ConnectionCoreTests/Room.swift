@@ -10,11 +10,11 @@ struct Room {
     private var items: [[UInt8]: [UInt8]] = [:]
     private var lastID: UInt64 = 0
 
-    mutating func turn(_ body: (inout ConnectionDraft) throws -> Void) rethrows {
+    mutating func runTurn(_ body: (inout ConnectionDraft) throws -> Void) rethrows {
         var draft = ConnectionDraft(table)
         try body(&draft)
         for change in draft.changes { apply(change) }
-        if let trim = table.trimming(to: eventsMax) { apply(trim) }
+        if let trim = table.trimChange(keeping: eventsMax) { apply(trim) }
     }
 
     @discardableResult
@@ -23,8 +23,8 @@ struct Room {
         let key = ConnectionKey(id: ConnectionID(rawValue: lastID), number: 1)
         var record = ConnectionRecord(key, user: user, since: Timestamp(rawValue: 0))
         record.presence = Array(presence.utf8)
-        try turn { draft in
-            record = draft.begin(record)
+        try runTurn { draft in
+            record = draft.beginAccepting(record)
             try draft.accept(record)
         }
         return record
@@ -38,7 +38,7 @@ struct Room {
     }
 
     private mutating func apply(_ change: ConnectionChange) {
-        if case .put(let record) = change { feed.note(record, replacing: table.open[record.id]) }
+        if case .put(let record) = change { feed.markChanged(record, replacing: table.openRecords[record.id]) }
         table.apply(change)
         switch change.operation {
         case .put(_, let id, let value): items[id] = value
@@ -59,7 +59,7 @@ struct RoomClient {
     private var position: String?
     private(set) var events: [String] = []
     private(set) var presence: [String: String] = [:]
-    private(set) var (gaps, snapshots, largestValue) = (0, 0, 0)
+    private(set) var (gapCount, snapshotCount, largestValue) = (0, 0, 0)
 
     init(_ record: ConnectionRecord, in room: Room, after position: String? = nil) {
         self.record = record
@@ -75,9 +75,9 @@ struct RoomClient {
             guard let bytes = cursor.next(in: room.table, &room.feed)?.bytes else { return }
             (position, largestValue) = (cursor.takePosition(in: room.table), max(largestValue, bytes.count))
             let members = try JSONSlice.members(of: bytes.span)
-            if members["type"]?.string(in: bytes.span) == "gap" { gaps += 1 }
+            if members["type"]?.string(in: bytes.span) == "gap" { gapCount += 1 }
             if let payload = members["payload"] { events.append(payload.payload(in: bytes.span).text) }
-            if members["reset"] != nil { (presence, snapshots) = ([:], snapshots + 1) }
+            if members["reset"] != nil { (presence, snapshotCount) = ([:], snapshotCount + 1) }
             guard let users = members["users"]?.payload(in: bytes.span).bytes else { continue }
             for (user, value) in try JSONSlice.members(of: users.span) {
                 presence[user] = value.payload(in: users.span).text

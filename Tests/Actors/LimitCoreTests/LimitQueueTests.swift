@@ -7,7 +7,7 @@ import Testing
 /// numbers.
 private struct Harness {
     var queue = LimitQueue(key: "api")
-    var stored: [[UInt8]: [UInt8]] = [:]
+    var storedItems: [[UInt8]: [UInt8]] = [:]
     var now: UInt64 = 1_000_000_000
     var deadline: UInt64?
     var isCongested = false
@@ -47,8 +47,8 @@ private struct Harness {
         now += seconds * 1_000_000
         let progress = queue.advance(at: now) { [isCongested] _ in !isCongested }
         for case .ofPartition(let operation) in progress.operations {
-            if case .put(.limit, let id, let value) = operation { stored[id] = value }
-            if case .delete(.limit, let id) = operation { stored[id] = nil }
+            if case .put(.limit, let id, let value) = operation { storedItems[id] = value }
+            if case .delete(.limit, let id) = operation { storedItems[id] = nil }
         }
         deadline = progress.deadline
         return progress.grants.map(\.id.number)
@@ -56,7 +56,7 @@ private struct Harness {
 
     mutating func reload() throws {
         queue =
-            try LimitQueue.restore(stored.map { ($0.key, $0.value) }).values.first ?? LimitQueue(key: "api")
+            try LimitQueue.restore(storedItems.map { ($0.key, $0.value) }).values.first ?? LimitQueue(key: "api")
     }
 }
 
@@ -78,35 +78,35 @@ private func demand(
 /// the buckets of `LimitQueue` are exact.
 private struct Model {
     typealias Step = (number: UInt64, demand: LimitDemand)
-    var declared: LimitRule = LimitRule()
+    var declaredRule: LimitRule = LimitRule()
     var override: LimitRule = LimitRule()
-    var waiting: [Step] = []
+    var waitingSteps: [Step] = []
     var holders: [Step] = []
     var grants: [(time: UInt64, costs: [UInt64])] = []
     /// The groups with waiting steps, in round-robin order.
     var rotation: [LimitDemand.Group] = []
 
     private mutating func nextStep() -> Step? {
-        let present = waiting.map(\.demand.group)
+        let present = waitingSteps.map(\.demand.group)
         rotation.removeAll { !present.contains($0) }
         for group in present where !rotation.contains(group) { rotation.append(group) }
         let ranks = rotation.map { $0.priority + ($0.isCompensation ? 100 : 0) }
         let group = ranks.firstIndex { $0 == ranks.max() }.map { rotation[$0] }
-        return waiting.first { $0.demand.group == group }
+        return waitingSteps.first { $0.demand.group == group }
     }
 
     mutating func advance(at now: UInt64) -> [UInt64] {
-        var (granted, rates) = ([UInt64](), declared.rates)
+        var (granted, rates) = ([UInt64](), declaredRule.rates)
         if let rate = override.rate { rates[rate.periodMicros == rates[1].periodMicros ? 1 : 0] = rate }
-        let isDeclared = (waiting + holders).contains { $0.demand.rule.concurrency != nil }
-        let slots = override.concurrency ?? (isDeclared ? declared.concurrency : nil) ?? .max
+        let isDeclared = (waitingSteps + holders).contains { $0.demand.rule.concurrency != nil }
+        let slots = override.concurrency ?? (isDeclared ? declaredRule.concurrency : nil) ?? .max
         while let step = nextStep(), holders.count < slots {
             for (index, rate) in rates.enumerated() {
                 let used = grants.filter { $0.time + rate.periodMicros > now }.map { $0.costs[index] }
                 let reserved = holders.filter(\.demand.isReserving).map { $0.demand.costs[index] }
                 if (used + reserved).reduce(step.demand.costs[index], +) > rate.count { return granted }
             }
-            waiting.removeAll { $0.number == step.number }
+            waitingSteps.removeAll { $0.number == step.number }
             holders.append(step)
             rotation.removeAll { $0 == step.demand.group }
             if !step.demand.isReserving { grants.append((now, step.demand.costs)) }
@@ -127,7 +127,7 @@ private struct Model {
         #expect(limit.release(4) == [])
         #expect(limit.release(9) == [5])
         for number: UInt64 in [7, 5] { limit.release(number) }
-        #expect(limit.queue.isIdle && limit.stored.isEmpty && limit.deadline == nil)
+        #expect(limit.queue.isIdle && limit.storedItems.isEmpty && limit.deadline == nil)
     }
 
     @Test("A cheap step does not overtake an expensive one")
@@ -251,11 +251,11 @@ private struct Model {
             }
         }
         #expect(starts.map(\.number) == Array(1...60))
-        #expect(limit.stored.isEmpty)
+        #expect(limit.storedItems.isEmpty)
     }
 
     @Test("The encoding matches the golden bytes")
-    func goldenBytes() throws {
+    func matchesGoldenBytes() throws {
         let rule = LimitRule(concurrency: 3, rate: .init(count: 10, periodMicros: 1_000))
         let messages: [(LimitMessage, [UInt8])] = [
             (.acquire(step: "a", rule: rule, cost: 2), [1, 1, 1, 97, 1, 3, 1, 10, 0xE8, 7, 2]),
@@ -276,9 +276,9 @@ private struct Model {
         limit.now = 5
         try limit.acquire(4, rule)
         let key: [UInt8] = [3, 97, 112, 105]
-        #expect(limit.stored[key] == [1, 1, 3, 1, 10, 0xE8, 7, 0, 0, 0, 1, 5, 0, 1])
+        #expect(limit.storedItems[key] == [1, 1, 3, 1, 10, 0xE8, 7, 0, 0, 0, 1, 5, 0, 1])
         let holder: [UInt8] = [[1, 1, 0, 1, 4, 7], address, [3, 97, 115, 107, 1, 5]].flatMap { $0 }
-        #expect(limit.stored[key + [0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4]] == holder)
+        #expect(limit.storedItems[key + [0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4]] == holder)
     }
 
     @Test(
@@ -308,30 +308,30 @@ private struct Model {
             var grants: [UInt64] = []
             switch number == 1 ? 0 : random.next() % 15 {
             case 0...2, 12:
-                model.declared = next.rule.falling(backTo: model.declared)
-                model.waiting.append((number, next))
+                model.declaredRule = next.rule.fallingBack(to: model.declaredRule)
+                model.waitingSteps.append((number, next))
                 grants = try limit.acquire(number, next)
             case 3...5:
-                guard let step = model.holders.popLast() ?? model.waiting.randomElement(using: &random) else {
+                guard let step = model.holders.popLast() ?? model.waitingSteps.randomElement(using: &random) else {
                     break
                 }
-                model.waiting.removeAll { $0.number == step.number }
+                model.waitingSteps.removeAll { $0.number == step.number }
                 grants = limit.release(step.number)
             case 6:
                 let rule =
                     pick(0, 1) == 0
                     ? LimitRule(concurrency: pick(0, 6)) : rate(pick(0, 5, 50), perSeconds: pick(2, 10, 40))
-                model.override = rule.falling(backTo: model.override)
+                model.override = rule.fallingBack(to: model.override)
                 limit.queue.override(with: rule, at: limit.now)
             case 7:
                 model.override = LimitRule()
                 limit.queue.reset(at: limit.now)
             case 8:
-                guard let step = model.waiting.first else { break }
+                guard let step = model.waitingSteps.first else { break }
                 if pick(0, 1) == 0 { next.group = step.demand.group }
-                if next != step.demand { model.declared = next.rule.falling(backTo: model.declared) }
-                model.waiting[0].demand = next
-                if next.group != step.demand.group { model.waiting.append(model.waiting.removeFirst()) }
+                if next != step.demand { model.declaredRule = next.rule.fallingBack(to: model.declaredRule) }
+                model.waitingSteps[0].demand = next
+                if next.group != step.demand.group { model.waitingSteps.append(model.waitingSteps.removeFirst()) }
                 limit.queue.redeclare(Harness.id(step.number), next, at: limit.now)
             case 9: try limit.reload()
             case 13:
@@ -403,7 +403,7 @@ private struct Model {
         try limit.acquire(4, demand)
         let header: [[UInt8]] = [[2], rule, [0, 0, 0, 1, 5, 0, 2, 1, 5, 0, 3, 0]]
         let holder: [UInt8] = [2, 1, 0, 1, 4, 7, 3, 106, 111, 98, 1, 1, 52, 3, 97, 115, 107, 1, 5] + tail
-        #expect(Set(limit.stored.values) == [Array(header.joined()), holder + [0]])
+        #expect(Set(limit.storedItems.values) == [Array(header.joined()), holder + [0]])
         #expect(try LimitMessage.decode([1, 6, 9]) == .start(number: 9))
         let head: [UInt8] = [2, 1, 7, 3, 106, 111, 98, 1, 1, 52, 1, 97, 1, 1, 98, 4, 1, 1, 97, 3, 1, 1, 99]
         let claim = try ClaimRecord.decode(head + tail)

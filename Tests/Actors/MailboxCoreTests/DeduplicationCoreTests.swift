@@ -160,7 +160,7 @@ struct DeduplicationCoreTests {
     }
 
     @Test("The encoding matches the golden bytes")
-    func goldenBytes() throws {
+    func matchesGoldenBytes() throws {
         let head: [UInt8] = [1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]
         let sequence: [UInt8] = [0, 0, 0, 0, 0, 0, 1, 2]
         #expect(Self.request(258).encoded == head + sequence)
@@ -208,7 +208,7 @@ struct DeduplicationCoreTests {
     }
 
     @Test("A13: a new actor inherits the newest outcomes that fit, and rejects older requests")
-    func inheritedEntries() throws {
+    func newActorInheritsNewestOutcomes() throws {
         var core = DeduplicationCore()
         for sequence in UInt64(1)...10 {
             _ = core.record(Self.request(sequence), .reply([UInt8(sequence)]), at: sequence)
@@ -231,7 +231,7 @@ struct DeduplicationCoreTests {
             #expect(heir.check(.key("new")) == .known(.message(9)))
             #expect(heir.check(.key("old")) == .known(.destroyed))
             for sequence in UInt64(1)...10 {
-                let kept = DeduplicationCore.Verdict.known(.reply([UInt8(sequence)]))
+                let kept = DeduplicationCore.CheckResult.known(.reply([UInt8(sequence)]))
                 #expect(heir.check(Self.request(sequence)) == (sequence > 7 ? kept : .expired))
             }
             #expect(heir.check(Self.request(11)) == .new)
@@ -239,7 +239,7 @@ struct DeduplicationCoreTests {
     }
 
     @Test("A13: one large response does not keep a new actor from taking over older ones")
-    func inheritanceAfterALargeResponse() {
+    func largeResponseDoesNotBlockInheritance() {
         var core = DeduplicationCore()
         _ = core.record(.key("small"), .reply([1]), at: 1)
         _ = core.record(.key("large"), .reply([UInt8](repeating: 0, count: 200)), at: 2)

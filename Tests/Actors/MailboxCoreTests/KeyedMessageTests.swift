@@ -4,7 +4,7 @@ import Testing
 @Suite("Queued messages with a key")
 struct KeyedMessageTests {
     @Test("The encoding matches the golden bytes")
-    func goldenBytes() throws {
+    func matchesGoldenBytes() throws {
         let message = QueuedMessage(
             number: 1, queue: "q", body: [0x31], enqueuedAt: 2, requester: nil, keyHash: 5)
         let bytes: [UInt8] = [3, 1, 1, 0x71, 1, 0x31, 2, 0, 0, 0, 1, 5, 0, 0, 0, 0, 0, 0, 0]

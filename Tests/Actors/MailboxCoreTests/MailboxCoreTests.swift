@@ -29,7 +29,7 @@ struct MailboxCoreTests {
     }
 
     @Test("W31: the mailbox matches a single-list model, also after it is restored")
-    func model() {
+    func matchesReferenceModel() {
         var random = SplitMix64(seed: 11)
         for _ in 0..<200 {
             var mailbox = MailboxCore()
@@ -73,7 +73,7 @@ struct MailboxCoreTests {
     }
 
     @Test("The encoding matches the golden bytes")
-    func goldenBytes() throws {
+    func matchesGoldenBytes() throws {
         let golden: [(QueuedMessage, [UInt8])] = [
             (
                 QueuedMessage(number: 300, queue: "q", body: [7, 8], enqueuedAt: 5, requester: nil),

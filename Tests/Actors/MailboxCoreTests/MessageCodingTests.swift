@@ -9,7 +9,7 @@ struct MessageCodingTests {
     static let sender = address("k", "s")
     static let target = address("k", "t", "")
     /// The version, sender, target and actor identifier.
-    static let head: [UInt8] = [1, 1, 0x6B, 1, 1, 0x73, 1, 0x6B, 2, 1, 0x74, 0, 0xAC, 2]
+    static let headerBytes: [UInt8] = [1, 1, 0x6B, 1, 1, 0x73, 1, 0x6B, 2, 1, 0x74, 0, 0xAC, 2]
 
     static func address(_ kind: String, _ key: String...) -> ActorAddress {
         do { return ActorAddress(kind: try ActorKind(kind), key: try ActorKey(key)) } catch {
@@ -34,10 +34,10 @@ struct MessageCodingTests {
         (.returned(queue: "q", body: [7], error: [6]), [4, 1, 0x71, 1, 7, 1, 6]),
     ]
 
-    @Test("W60: messages have a stable encoding") func messages() throws {
+    @Test("W60: messages have a stable encoding") func messageEncodingIsStable() throws {
         for (content, bytes) in Self.golden {
             let message = Self.message(content)
-            let whole = Self.head + bytes
+            let whole = Self.headerBytes + bytes
             #expect(message.encoded() == whole, "\(content)")
             #expect(try ActorMessage.decode(whole) == message)
             let marked = try ActorMessage.decode([5] + whole)
@@ -51,7 +51,7 @@ struct MessageCodingTests {
             try ActorMessage.decode([6])
         }
         #expect(throws: WireError.unknown(what: "message content", value: 5)) {
-            try ActorMessage.decode(Self.head + [5])
+            try ActorMessage.decode(Self.headerBytes + [5])
         }
     }
 
@@ -59,7 +59,7 @@ struct MessageCodingTests {
     func aTracedMessageHasVersionTwo() throws {
         var message = Self.message(.call(action: "a", input: [8, 9]))
         message.encodedTrace = [6, 7]
-        let bytes: [UInt8] = [2] + Self.head.dropFirst() + [2, 1, 0x61, 2, 8, 9, 2, 6, 7]
+        let bytes: [UInt8] = [2] + Self.headerBytes.dropFirst() + [2, 1, 0x61, 2, 8, 9, 2, 6, 7]
         #expect(message.encoded() == bytes)
         #expect(try ActorMessage.decode(bytes) == message)
     }
@@ -68,7 +68,7 @@ struct MessageCodingTests {
     func aCallWithAWorkHashHasVersionThree() throws {
         var message = Self.message(.call(action: "a", input: [8, 9]))
         message.workHash = 5
-        let head: [UInt8] = [3] + Self.head.dropFirst() + [2, 1, 0x61, 2, 8, 9, 5, 0, 0, 0, 0, 0, 0, 0]
+        let head: [UInt8] = [3] + Self.headerBytes.dropFirst() + [2, 1, 0x61, 2, 8, 9, 5, 0, 0, 0, 0, 0, 0, 0]
         for (trace, tail) in [(nil, [0]), ([6, 7], [1, 2, 6, 7])] as [([UInt8]?, [UInt8])] {
             message.encodedTrace = trace
             #expect(message.encoded() == head + tail)
@@ -143,20 +143,20 @@ struct MessageCodingTests {
         var messages = UndeliveredMessages()
         for number in 0..<250 as Range<UInt64> {
             var next = message
-            next.time = number
+            next.failedAt = number
             table.perform(messages.add(next))
             if number % 7 == 0 {
                 messages = UndeliveredMessages()
                 for item in table.items { try messages.restore(id: item.id, value: item.value) }
             }
         }
-        #expect(messages.count == 250)
-        #expect(messages.kept.map(\.time) == Array(150..<250))
+        #expect(messages.totalCount == 250)
+        #expect(messages.retainedMessages.map(\.failedAt) == Array(150..<250))
         #expect(table.items.count == 100)
         var large = message
         large.body = [UInt8](repeating: 0, count: 3 << 20)
         for _ in 0..<3 { table.perform(messages.add(large)) }
-        #expect(messages.kept.count == 1)
+        #expect(messages.retainedMessages.count == 1)
         #expect(table.items.count == 1)
     }
 
@@ -169,8 +169,8 @@ struct MessageCodingTests {
         let id: [UInt8] = [1, 0, 0, 1, 2]
         #expect(put == .ofPartition(.put(.outbox, id: id + TurnOperation.itemID(1), message.encoded())))
         let shipment = try #require(
-            outbox.ship(from: PartitionID(rawValue: 7), committed: LogPosition(rawValue: 1), now: 0).first)
-        let lost = outbox.noteResult(
+            outbox.takeBatches(from: PartitionID(rawValue: 7), committed: LogPosition(rawValue: 1), now: 0).first)
+        let lost = outbox.handleResult(
             .received(through: 1, isHeld: false), of: shipment.stream, attempt: shipment.attempt, now: 1)
         #expect(lost == 0)
         #expect(
@@ -182,7 +182,7 @@ struct MessageCodingTests {
             ])
         var inbox = InboxCore()
         #expect(
-            inbox.note(300, from: destination, .answer)
+            inbox.markApplied(300, from: destination, .answer)
                 == .ofPartition(.put(.inbox, id: [2, 0, 0, 1, 2], [1, 0xAC, 2])))
         #expect(throws: WireError.version(what: "outbox watermark", found: 2, newest: 1)) {
             try outbox.restore(id: id + TurnOperation.itemID(0), value: [2])

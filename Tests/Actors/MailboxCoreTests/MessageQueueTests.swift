@@ -68,7 +68,7 @@ import Testing
     }
 
     @Test("The queue agrees with an unordered list under priorities, delays, removals and expiry")
-    func model() {
+    func matchesReferenceModel() {
         var random = SplitMix64(seed: 5)
         func any(_ range: ClosedRange<UInt64>) -> UInt64 { .random(in: range, using: &random) }
         for _ in 0..<200 {
@@ -82,11 +82,11 @@ import Testing
                     #expect(expired == model.filter { $0.availableAt < time })
                     model.removeAll { $0.availableAt < time }
                 case 1:
-                    queue.show(at: now)
+                    queue.promoteDueMessages(at: now)
                     let due = model.indices.filter { 1...now ~= model[$0].visibleAt }
                     for index in due.sorted(by: { model[$0].visibleAt < model[$1].visibleAt }) {
                         let priority = Int(model[index].priority)
-                        model[index].reveal(after: &places[priority])
+                        model[index].makeAvailable(after: &places[priority])
                     }
                 case 2 where !model.isEmpty: queue.remove(model.remove(at: Int(any(0...99)) % model.count))
                 case 3: if let taken = queue.popFirst() { model.removeAll { $0 == taken } }
@@ -100,7 +100,7 @@ import Testing
                 let hidden = model.filter { $0.visibleAt > 0 }
                 #expect(Array(queue.ready) == model.filter { $0.visibleAt == 0 }.sorted { $0.isBefore($1) })
                 #expect(
-                    Array(queue.hidden)
+                    Array(queue.delayed)
                         == hidden.sorted { ($0.visibleAt, $0.number) < ($1.visibleAt, $1.number) })
             }
         }

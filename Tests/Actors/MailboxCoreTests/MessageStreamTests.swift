@@ -4,9 +4,9 @@ import Testing
 
 @Suite("Streams of messages between two partitions")
 struct MessageStreamTests {
-    static let here = PartitionID(rawValue: 1)
-    static let there = PartitionID(rawValue: 2)
-    static let requests = OutboxCore.Stream(destination: there, flow: .request)
+    static let localPartition = PartitionID(rawValue: 1)
+    static let remotePartition = PartitionID(rawValue: 2)
+    static let requestStream = OutboxCore.Stream(destination: remotePartition, flow: .request)
 
     static func message(_ number: UInt64, bytes: Int = 8) -> ActorMessage {
         MessageCodingTests.message(
@@ -15,7 +15,7 @@ struct MessageStreamTests {
 
     static func batch(_ numbers: ClosedRange<UInt64>, acknowledged: UInt64 = 0) -> MessageBatch {
         MessageBatch(
-            source: here, destination: there, flow: .request, acknowledged: acknowledged,
+            source: localPartition, destination: remotePartition, flow: .request, acknowledged: acknowledged,
             first: numbers.lowerBound, messages: numbers.map { message($0) })
     }
 
@@ -32,42 +32,42 @@ struct MessageStreamTests {
         performed: UInt64, numbers: ClosedRange<UInt64>, acknowledged: UInt64, from: Int?
     ) {
         var inbox = InboxCore()
-        _ = inbox.note(performed, from: Self.here, .request)
+        _ = inbox.markApplied(performed, from: Self.localPartition, .request)
         // Other directions and partitions are independent streams.
-        _ = inbox.note(100, from: Self.here, .answer)
-        _ = inbox.note(100, from: Self.there, .request)
-        let verdict = inbox.verdict(on: Self.batch(numbers, acknowledged: acknowledged))
+        _ = inbox.markApplied(100, from: Self.localPartition, .answer)
+        _ = inbox.markApplied(100, from: Self.remotePartition, .request)
+        let verdict = inbox.decision(for: Self.batch(numbers, acknowledged: acknowledged))
         #expect(verdict == from.map { .perform(from: $0) } ?? .nothing)
-        let lost = inbox.lost(before: Self.batch(numbers, acknowledged: acknowledged))
+        let lost = inbox.lostCount(before: Self.batch(numbers, acknowledged: acknowledged))
         #expect(lost == (acknowledged > performed ? acknowledged - performed : 0))
     }
 
     @Test("R17: only committed messages are sent, in order and one batch at a time")
-    func shipping() throws {
+    func sendsOnlyCommittedMessages() throws {
         var outbox = OutboxCore()
         for number in 1...600 as ClosedRange<UInt64> {
-            _ = outbox.post(Self.message(number), to: Self.there, at: LogPosition(rawValue: number))
+            _ = outbox.post(Self.message(number), to: Self.remotePartition, at: LogPosition(rawValue: number))
         }
-        #expect(outbox.ship(from: Self.here, committed: .zero, now: 0).isEmpty)
+        #expect(outbox.takeBatches(from: Self.localPartition, committed: .zero, now: 0).isEmpty)
         #expect(outbox.nextDue == nil)
         var arrived: [ActorMessage] = []
         for (committed, sizes) in [(1, [1]), (300, [256, 43]), (600, [256, 44])] as [(UInt64, [Int])] {
             for size in sizes {
                 let shipment = try #require(
-                    outbox.ship(from: Self.here, committed: LogPosition(rawValue: committed), now: 0).first)
+                    outbox.takeBatches(from: Self.localPartition, committed: LogPosition(rawValue: committed), now: 0).first)
                 #expect(shipment.batch.messages.count == size)
-                #expect(shipment.batch.first == UInt64(arrived.count) + 1)
+                #expect(shipment.batch.firstNumber == UInt64(arrived.count) + 1)
                 #expect(
-                    outbox.ship(from: Self.here, committed: LogPosition(rawValue: committed), now: 0).isEmpty)
+                    outbox.takeBatches(from: Self.localPartition, committed: LogPosition(rawValue: committed), now: 0).isEmpty)
                 arrived += shipment.batch.messages
-                _ = outbox.noteResult(
-                    .received(through: shipment.batch.last, isHeld: false), of: Self.requests,
+                _ = outbox.handleResult(
+                    .received(through: shipment.batch.lastNumber, isHeld: false), of: Self.requestStream,
                     attempt: shipment.attempt, now: 0)
             }
         }
         #expect(arrived == (1...600).map { Self.message($0) })
         #expect(outbox.isEmpty)
-        #expect(outbox.untrimmed == 600)
+        #expect(outbox.untrimmedCount == 600)
         #expect(outbox.trim().count == 2)
         #expect(outbox.trim().isEmpty)
     }
@@ -77,13 +77,13 @@ struct MessageStreamTests {
         var outbox = OutboxCore()
         for number in 1...3 as ClosedRange<UInt64> {
             _ = outbox.post(
-                Self.message(number, bytes: 900_000), to: Self.there, at: LogPosition(rawValue: 1))
+                Self.message(number, bytes: 900_000), to: Self.remotePartition, at: LogPosition(rawValue: 1))
         }
         _ = outbox.post(
-            MessageCodingTests.message(.answer(to: 1, reply: [])), to: Self.there,
+            MessageCodingTests.message(.answer(to: 1, reply: [])), to: Self.remotePartition,
             at: LogPosition(rawValue: 1))
         _ = outbox.post(Self.message(1), to: PartitionID(rawValue: 3), at: LogPosition(rawValue: 1))
-        let shipments = outbox.ship(from: Self.here, committed: LogPosition(rawValue: 1), now: 0)
+        let shipments = outbox.takeBatches(from: Self.localPartition, committed: LogPosition(rawValue: 1), now: 0)
         #expect(shipments.map(\.batch.messages.count) == [2, 1, 1])
         #expect(shipments.map(\.batch.destination.rawValue) == [2, 3, 2])
         #expect(shipments.map(\.batch.flow) == [.request, .request, .answer])
@@ -92,19 +92,19 @@ struct MessageStreamTests {
     @Test("Failed and held batches are resent with exponential backoff")
     func batchesAreResentWithBackoff() throws {
         var outbox = OutboxCore()
-        _ = outbox.post(Self.message(1), to: Self.there, at: .zero)
-        _ = outbox.post(Self.message(2), to: Self.there, at: .zero)
+        _ = outbox.post(Self.message(1), to: Self.remotePartition, at: .zero)
+        _ = outbox.post(Self.message(2), to: Self.remotePartition, at: .zero)
         var now: UInt64 = 0
         var waits: [UInt64] = []
-        func next() throws -> OutboxCore.Shipment {
-            try #require(outbox.ship(from: Self.here, committed: .zero, now: now).first)
+        func next() throws -> OutboxCore.OutgoingBatch {
+            try #require(outbox.takeBatches(from: Self.localPartition, committed: .zero, now: now).first)
         }
         for _ in 0..<11 {
             let shipment = try next()
-            #expect(outbox.nextDue == now + OutboxCore.attemptMicros)
-            _ = outbox.noteResult(.unavailable, of: Self.requests, attempt: shipment.attempt, now: now)
+            #expect(outbox.nextDue == now + OutboxCore.resendTimeoutMicros)
+            _ = outbox.handleResult(.unavailable, of: Self.requestStream, attempt: shipment.attempt, now: now)
             let due = try #require(outbox.nextDue)
-            #expect(outbox.ship(from: Self.here, committed: .zero, now: due - 1).isEmpty)
+            #expect(outbox.takeBatches(from: Self.localPartition, committed: .zero, now: due - 1).isEmpty)
             waits.append(due - now)
             now = due
         }
@@ -114,48 +114,48 @@ struct MessageStreamTests {
 
         // The attempt gets no response.
         let silent = try next()
-        now += OutboxCore.attemptMicros
+        now += OutboxCore.resendTimeoutMicros
         let again = try next()
         #expect(again.batch == silent.batch)
         // A late failure of the first attempt is ignored, but its acknowledgement counts.
-        _ = outbox.noteResult(.unavailable, of: Self.requests, attempt: silent.attempt, now: now)
-        #expect(outbox.ship(from: Self.here, committed: .zero, now: now + 1).isEmpty)
-        _ = outbox.noteResult(
-            .received(through: 1, isHeld: false), of: Self.requests, attempt: silent.attempt, now: now)
+        _ = outbox.handleResult(.unavailable, of: Self.requestStream, attempt: silent.attempt, now: now)
+        #expect(outbox.takeBatches(from: Self.localPartition, committed: .zero, now: now + 1).isEmpty)
+        _ = outbox.handleResult(
+            .received(through: 1, isHeld: false), of: Self.requestStream, attempt: silent.attempt, now: now)
         #expect(outbox.count == 1)
-        _ = outbox.noteResult(
-            .received(through: 1, isHeld: true), of: Self.requests, attempt: again.attempt, now: now)
+        _ = outbox.handleResult(
+            .received(through: 1, isHeld: true), of: Self.requestStream, attempt: again.attempt, now: now)
         #expect(outbox.nextDue == now + 20_000)
-        #expect(outbox.ship(from: Self.here, committed: .zero, now: now + 19_999).isEmpty)
-        outbox.retry(to: Self.there)
+        #expect(outbox.takeBatches(from: Self.localPartition, committed: .zero, now: now + 19_999).isEmpty)
+        outbox.retry(to: Self.remotePartition)
         let last = try next()
-        #expect(last.batch.first == 2)
-        #expect(last.batch.acknowledged == 1)
+        #expect(last.batch.firstNumber == 2)
+        #expect(last.batch.lastAcknowledged == 1)
         // The destination has received messages that this log has lost.
-        let lost = outbox.noteResult(
-            .received(through: 9, isHeld: false), of: Self.requests, attempt: last.attempt, now: now)
+        let lost = outbox.handleResult(
+            .received(through: 9, isHeld: false), of: Self.requestStream, attempt: last.attempt, now: now)
         #expect(lost == 7)
-        #expect(outbox.post(Self.message(3), to: Self.there, at: .zero).number == 10)
+        #expect(outbox.post(Self.message(3), to: Self.remotePartition, at: .zero).number == 10)
     }
 
     @Test("I18: the outbox limits requests per destination, and responses do not count against that")
-    func room() {
+    func limitsRequestsPerDestination() {
         var outbox = OutboxCore()
-        #expect(outbox.hasRoom(for: OutboxCore.countMax, 0, to: Self.there))
-        #expect(!outbox.hasRoom(for: OutboxCore.countMax + 1, 0, to: Self.there))
+        #expect(outbox.hasRoom(for: OutboxCore.countMax, 0, to: Self.remotePartition))
+        #expect(!outbox.hasRoom(for: OutboxCore.countMax + 1, 0, to: Self.remotePartition))
         for number in 1..<UInt64(OutboxCore.countMax) {
-            _ = outbox.post(Self.message(number), to: Self.there, at: .zero)
-            _ = outbox.post(MessageCodingTests.message(.answer(to: 1, reply: [])), to: Self.there, at: .zero)
+            _ = outbox.post(Self.message(number), to: Self.remotePartition, at: .zero)
+            _ = outbox.post(MessageCodingTests.message(.answer(to: 1, reply: [])), to: Self.remotePartition, at: .zero)
         }
-        #expect(outbox.hasRoom(for: 1, 600, to: Self.there))
-        #expect(!outbox.hasRoom(for: 2, 1_200, to: Self.there))
-        #expect(outbox.hasRoom(for: 2, 1_200, to: Self.here))
+        #expect(outbox.hasRoom(for: 1, 600, to: Self.remotePartition))
+        #expect(!outbox.hasRoom(for: 2, 1_200, to: Self.remotePartition))
+        #expect(outbox.hasRoom(for: 2, 1_200, to: Self.localPartition))
         var heavy = OutboxCore()
         for number in 1...8 as ClosedRange<UInt64> {
-            _ = heavy.post(Self.message(number, bytes: 1 << 20), to: Self.there, at: .zero)
+            _ = heavy.post(Self.message(number, bytes: 1 << 20), to: Self.remotePartition, at: .zero)
         }
-        #expect(!heavy.hasRoom(for: 1, 600, to: Self.there))
-        #expect(heavy.hasRoom(for: 1, 600, to: Self.here))
+        #expect(!heavy.hasRoom(for: 1, 600, to: Self.remotePartition))
+        #expect(heavy.hasRoom(for: 1, 600, to: Self.localPartition))
     }
 
     @Test("Loading fails if a stored message is missing or in the wrong stream")
@@ -163,7 +163,7 @@ struct MessageStreamTests {
         var table = ItemTable()
         var outbox = OutboxCore()
         for number in 1...3 as ClosedRange<UInt64> {
-            table.perform([outbox.post(Self.message(number), to: Self.there, at: .zero).operation])
+            table.perform([outbox.post(Self.message(number), to: Self.remotePartition, at: .zero).operation])
         }
         let items = table.items
         for left in [[1], [0, 2], [2]] {
@@ -183,12 +183,12 @@ struct MessageStreamTests {
     @Test(
         "W60, I13: delivery is exactly once and in order despite faults", arguments: 0..<60 as Range<UInt64>
     )
-    func walk(seed: UInt64) throws {
+    func deliversOnceInOrderDespiteFaults(seed: UInt64) throws {
         var world = StreamWorld(seed: seed)
         for _ in 0..<600 { try world.step() }
-        try world.end()
-        #expect(world.performed == Array(1...world.sent))
-        #expect(world.sent > 20)
+        try world.drain()
+        #expect(world.appliedNumbers == Array(1...world.sentCount))
+        #expect(world.sentCount > 20)
     }
 }
 
@@ -209,14 +209,14 @@ private struct StreamWorld {
     private var inbox = InboxCore()
     private var targetTable = ItemTable()
     private var targetLog: [Record] = []
-    private var batches: [OutboxCore.Shipment] = []
-    private var results: [(OutboxCore.Shipment, BatchResult)] = []
+    private var batches: [OutboxCore.OutgoingBatch] = []
+    private var results: [(OutboxCore.OutgoingBatch, BatchResult)] = []
     /// Acknowledgements that wait for the target's commit.
-    private var pending: [(OutboxCore.Shipment, BatchResult)] = []
+    private var pendingAcks: [(OutboxCore.OutgoingBatch, BatchResult)] = []
     /// The number of messages that the source has committed.
-    private(set) var sent: UInt64 = 0
+    private(set) var sentCount: UInt64 = 0
     /// The numbers of the messages that the destination has applied and committed.
-    private(set) var performed: [UInt64] = []
+    private(set) var appliedNumbers: [UInt64] = []
 
     init(seed: UInt64) { random = SplitMix64(seed: seed) }
 
@@ -228,7 +228,7 @@ private struct StreamWorld {
         case 5, 6: ship()
         case 7, 8, 9: receive(random.next() % 4 == 0)
         case 10, 11: commitTarget()
-        case 12, 13: noteResult(random.next() % 4 == 0)
+        case 12, 13: deliverResult(random.next() % 4 == 0)
         case 14 where random.next() % 3 == 0: try crashSource()
         case 15 where random.next() % 3 == 0: try crashTarget()
         default: break
@@ -239,14 +239,14 @@ private struct StreamWorld {
     }
 
     /// Stops the crashes and network losses, and drains the stream.
-    mutating func end() throws {
+    mutating func drain() throws {
         for _ in 0..<200 {
             now += 1_000_000
             commitSource()
             ship()
             while !batches.isEmpty { receive(false) }
             commitTarget()
-            while !results.isEmpty { noteResult(false) }
+            while !results.isEmpty { deliverResult(false) }
         }
         #expect(outbox.isEmpty)
         record(outbox.trim(), [])
@@ -263,9 +263,9 @@ private struct StreamWorld {
         var numbers: [UInt64] = []
         var operations = random.next() % 3 == 0 ? outbox.trim() : []
         for _ in 0..<(1 + random.next() % 3) {
-            let number = sent + UInt64(sourceLog.reduce(0) { $0 + $1.numbers.count } + numbers.count) + 1
+            let number = sentCount + UInt64(sourceLog.reduce(0) { $0 + $1.numbers.count } + numbers.count) + 1
             let posted = outbox.post(
-                MessageStreamTests.message(number), to: MessageStreamTests.there,
+                MessageStreamTests.message(number), to: MessageStreamTests.remotePartition,
                 at: LogPosition(rawValue: sourcePosition + 1))
             #expect(posted.number == number)
             numbers.append(number)
@@ -277,14 +277,14 @@ private struct StreamWorld {
     private mutating func commitSource() {
         for record in sourceLog {
             sourceTable.perform(record.operations)
-            sent += UInt64(record.numbers.count)
+            sentCount += UInt64(record.numbers.count)
         }
         sourceLog.removeAll()
     }
 
     private mutating func ship() {
         let committed = LogPosition(rawValue: sourcePosition - UInt64(sourceLog.count))
-        batches += outbox.ship(from: MessageStreamTests.here, committed: committed, now: now)
+        batches += outbox.takeBatches(from: MessageStreamTests.localPartition, committed: committed, now: now)
     }
 
     private mutating func receive(_ again: Bool) {
@@ -292,39 +292,39 @@ private struct StreamWorld {
         let shipment = batches[index]
         if !again { batches.remove(at: index) }
         var isHeld = false
-        if case .perform(let start) = inbox.verdict(on: shipment.batch) {
-            #expect(inbox.lost(before: shipment.batch) == 0)
+        if case .perform(let start) = inbox.decision(for: shipment.batch) {
+            #expect(inbox.lostCount(before: shipment.batch) == 0)
             for index in start..<shipment.batch.messages.count where !isHeld {
                 if random.next() % 12 == 0 {
                     isHeld = true
                     continue
                 }
-                let number = shipment.batch.first + UInt64(index)
+                let number = shipment.batch.firstNumber + UInt64(index)
                 #expect(shipment.batch.messages[index] == MessageStreamTests.message(number))
-                let note = inbox.note(number, from: MessageStreamTests.here, .request)
+                let note = inbox.markApplied(number, from: MessageStreamTests.localPartition, .request)
                 targetLog.append(Record(operations: [note], numbers: [number]))
             }
         }
-        let performed = inbox.performed(from: MessageStreamTests.here, .request)
-        pending.append((shipment, .received(through: performed, isHeld: isHeld)))
+        let performed = inbox.lastApplied(from: MessageStreamTests.localPartition, .request)
+        pendingAcks.append((shipment, .received(through: performed, isHeld: isHeld)))
     }
 
     private mutating func commitTarget() {
         for record in targetLog {
             targetTable.perform(record.operations)
-            performed += record.numbers
+            appliedNumbers += record.numbers
         }
         targetLog.removeAll()
-        results += pending
-        pending.removeAll()
+        results += pendingAcks
+        pendingAcks.removeAll()
     }
 
-    private mutating func noteResult(_ again: Bool) {
+    private mutating func deliverResult(_ again: Bool) {
         guard let index = results.indices.randomElement(using: &random) else { return }
         let (shipment, result) = results[index]
         if !again { results.remove(at: index) }
         let told = random.next() % 5 == 0 ? .unavailable : result
-        let lost = outbox.noteResult(told, of: shipment.stream, attempt: shipment.attempt, now: now)
+        let lost = outbox.handleResult(told, of: shipment.stream, attempt: shipment.attempt, now: now)
         #expect(lost == 0)
     }
 
@@ -337,7 +337,7 @@ private struct StreamWorld {
 
     private mutating func crashTarget() throws {
         targetLog.removeAll()
-        pending.removeAll()
+        pendingAcks.removeAll()
         inbox = InboxCore()
         for item in targetTable.items { try inbox.restore(id: item.id, value: item.value) }
     }

@@ -7,15 +7,15 @@ import Testing
 /// `APUS_PROGRAMS_FROM` sets the first seed.
 @Suite("Random workflows behave as written despite node failures")
 struct RandomWorkflowTests {
-    private static func number(_ name: String) -> UInt64? {
+    private static func environmentNumber(_ name: String) -> UInt64? {
         ProcessInfo.processInfo.environment[name].flatMap { UInt64($0) }
     }
 
     @Test("W1 W2 W5: results, effects, turns and histories match a model")
     func programsMatchModel() {
-        let first = Self.number("APUS_PROGRAMS_FROM") ?? 0
+        let first = Self.environmentNumber("APUS_PROGRAMS_FROM") ?? 0
         var failures = 0
-        for seed in first..<first + (Self.number("APUS_PROGRAMS") ?? 1_000) where failures < 3 {
+        for seed in first..<first + (Self.environmentNumber("APUS_PROGRAMS") ?? 1_000) where failures < 3 {
             let run = ProgramRun(seed: seed)
             do { try run.check() } catch {
                 failures += 1
@@ -40,7 +40,7 @@ struct RandomWorkflowTests {
 
     @Test(
         "The model detects a host that violates a rule",
-        arguments: [("recordedSteps", HostRules.recordedSteps), ("takenWithRecord", .takenWithRecord)])
+        arguments: [("recordedSteps", HostRules.recordedSteps), ("atomicDequeue", .atomicDequeue)])
     func modelDetectsViolations(name: String, rule: HostRules) {
         let isFound = (0..<3_000 as Range<UInt64>).contains { seed in
             var run = ProgramRun(seed: seed)

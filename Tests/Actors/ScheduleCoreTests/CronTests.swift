@@ -125,7 +125,7 @@ struct CronTests {
             "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Africa/Casablanca", "Asia/Kolkata",
             "Pacific/Apia", "America/Sao_Paulo",
         ])
-    func onceADay(_ zone: String) throws {
+    func firesOnceADay(_ zone: String) throws {
         let cron = try CronExpression("30 2 * * *")
         let clock = try #require(ZoneDatabase.system.rules(for: zone) as? ZoneFile)
         var time = try seconds("2027-01-01T12:00:00Z")
@@ -140,7 +140,7 @@ struct CronTests {
     }
 
     @Test("`last` returns the latest occurrence, consistently with `next`")
-    func last() throws {
+    func lastAgreesWithNext() throws {
         let clock = try #require(ZoneDatabase.system.rules(for: "Europe/Berlin") as? ZoneFile)
         for expression in ["30 2 * * *", "*/7 * * * *", "0 0 1 */3 *", "0 0 29 2 *"] {
             let cron = try CronExpression(expression)

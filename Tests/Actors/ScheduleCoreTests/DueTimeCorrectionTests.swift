@@ -38,7 +38,7 @@ struct DueTimeCorrectionTests {
     func dueTimeKeepsLocalTime(_ row: [String]) throws {
         var table = try table(row[0], due: row[1])
         let changes = table.applyTimeZoneChanges(at: try time(row[2]))
-        #expect(try table.timer == time(row[3]))
+        #expect(try table.timerDeadline == time(row[3]))
         #expect(changes.count == (row[1] == row[3] ? 0 : 1))
         #expect(table.applyTimeZoneChanges(at: try time(row[2])).isEmpty)
     }
@@ -46,16 +46,16 @@ struct DueTimeCorrectionTests {
     @Test("A correction never repeats a time that has fired")
     func correctionNeverRepeatsFiring() throws {
         var table = try table("0 9,11 * * *", due: "15T08:00")
-        guard case .fire(let firing, _) = table.next(at: try time("15T08:00")) else {
+        guard case .fire(let firing, _) = table.processNextDue(at: try time("15T08:00")) else {
             Issue.record("the schedule is due")
             return
         }
-        _ = table.end(firing, .completed(output: nil), at: firing.due)
+        _ = table.end(firing, .completed(output: nil), at: firing.dueTime)
         var schedule = try #require(table["s"])
-        schedule.next = try time("15T09:00")
+        schedule.nextDueTime = try time("15T09:00")
         _ = table.cancel("s")
         _ = table.set(schedule)
         _ = table.applyTimeZoneChanges(at: try time("15T08:10"))
-        #expect(try table.timer == time("15T10:00"))
+        #expect(try table.timerDeadline == time("15T10:00"))
     }
 }

@@ -19,7 +19,7 @@ struct ScheduleTableTests {
     }
 
     /// An in-memory store from which the schedules can be reloaded.
-    private struct Stored {
+    private struct ItemStore {
         private var items: [[UInt8]: [UInt8]] = [:]
 
         mutating func apply(_ changes: [ScheduleTable.Change]) {
@@ -42,13 +42,13 @@ struct ScheduleTableTests {
 
     /// Runs and completes all due firings.
     /// - Returns: their due times, in seconds from the start.
-    private func fire(_ table: inout ScheduleTable, at seconds: Int, _ stored: inout Stored) -> [Int] {
+    private func fire(_ table: inout ScheduleTable, at seconds: Int, _ stored: inout ItemStore) -> [Int] {
         var times: [Int] = []
-        while let due = table.next(at: Self.at(seconds)) {
+        while let due = table.processNextDue(at: Self.at(seconds)) {
             switch due {
             case .pass(let changes): stored.apply(changes)
             case .fire(let firing, let changes):
-                times.append(Int((firing.due.rawValue - Self.start.rawValue) / 1_000_000))
+                times.append(Int((firing.dueTime.rawValue - Self.start.rawValue) / 1_000_000))
                 stored.apply(changes + table.end(firing, .completed(output: nil), at: Self.at(seconds)))
             }
         }
@@ -56,20 +56,20 @@ struct ScheduleTableTests {
     }
 
     @Test("Missed times fire once, individually or never, according to the policy")
-    func missed() throws {
+    func missedTimesFollowPolicy() throws {
         let expected: [(MissedTimes, atOnce: [Int], late: [Int])] = [
             (.once, [10], [70]), (.all, [10], [20, 30, 40, 50, 60, 70]), (.none, [10], [70]),
         ]
         for (missed, atOnce, late) in expected {
-            var (table, stored) = (ScheduleTable(), Stored())
+            var (table, stored) = (ScheduleTable(), ItemStore())
             stored.apply(table.set(try schedule(missed: missed)))
             #expect(fire(&table, at: 9, &stored) == [])
             #expect(fire(&table, at: 11, &stored) == atOnce)
             #expect(fire(&table, at: 75, &stored) == late)
-            #expect(table.timer == Self.at(80))
-            #expect(try stored.read().timer == Self.at(80))
+            #expect(table.timerDeadline == Self.at(80))
+            #expect(try stored.read().timerDeadline == Self.at(80))
         }
-        var (table, stored) = (ScheduleTable(), Stored())
+        var (table, stored) = (ScheduleTable(), ItemStore())
         stored.apply(table.set(try schedule(every: 3600, missed: .none)))
         // A delay of two minutes counts as missed, but 30 seconds does not.
         #expect(fire(&table, at: 3720, &stored) == [])
@@ -78,46 +78,46 @@ struct ScheduleTableTests {
 
     @Test("A crash repeats only the firings whose outcome was not recorded")
     func crashRepeatsUnrecordedFirings() throws {
-        var (table, stored) = (ScheduleTable(), Stored())
+        var (table, stored) = (ScheduleTable(), ItemStore())
         stored.apply(table.set(try schedule()))
-        guard case .fire(let firing, let advance) = table.next(at: Self.at(10)) else {
+        guard case .fire(let firing, let advance) = table.processNextDue(at: Self.at(10)) else {
             Issue.record("it is due")
             return
         }
         // The wake time must stay due while the action is running.
-        #expect(try #require(table.wake) <= Self.at(10))
+        #expect(try #require(table.wakeTime) <= Self.at(10))
         var after = try stored.read()
-        #expect(after.timer == Self.at(10))
+        #expect(after.timerDeadline == Self.at(10))
         // An asynchronous action records its start.
-        stored.apply(advance + table.started(firing))
+        stored.apply(advance + table.markStarted(firing))
         after = try stored.read()
-        guard case .fire(let again, _) = after.next(at: Self.at(11)) else {
+        guard case .fire(let again, _) = after.processNextDue(at: Self.at(11)) else {
             Issue.record("it is begun again")
             return
         }
         #expect(again == firing)
         stored.apply(after.end(again, .failed("no"), at: Self.at(12)))
         after = try stored.read()
-        #expect(after.timer == Self.at(20))
+        #expect(after.timerDeadline == Self.at(20))
         #expect(after.firings.map(\.outcome) == [.failed("no")])
     }
 
     @Test("An overlapping firing is skipped, queued or run, according to the policy")
-    func overlap() throws {
+    func overlapFollowsPolicy() throws {
         for overlap in OverlappingTimes.allCases {
             var table = ScheduleTable()
             _ = table.set(try schedule(overlap: overlap))
-            guard case .fire(let first, _) = table.next(at: Self.at(10)) else {
+            guard case .fire(let first, _) = table.processNextDue(at: Self.at(10)) else {
                 Issue.record("it is due")
                 continue
             }
-            let second = table.next(at: Self.at(20))
+            let second = table.processNextDue(at: Self.at(20))
             switch (overlap, second) {
             case (.skip, .pass), (.allow, .fire): break
             case (.queue, nil):
-                #expect(table.timer == nil)
+                #expect(table.timerDeadline == nil)
                 _ = table.end(first, .completed(output: nil), at: Self.at(25))
-                #expect(table.timer == Self.at(20))
+                #expect(table.timerDeadline == Self.at(20))
             default: Issue.record("\(overlap): \(String(describing: second))")
             }
         }
@@ -128,27 +128,27 @@ struct ScheduleTableTests {
         var table = ScheduleTable()
         #expect(table.set(try schedule()).count == 1)
         var again = try schedule()
-        again.next = Self.at(500)
+        again.nextDueTime = Self.at(500)
         #expect(table.set(again).isEmpty)
-        #expect(table.timer == Self.at(10))
+        #expect(table.timerDeadline == Self.at(10))
         #expect(table.set(try schedule(every: 30)).count == 1)
-        #expect(table.timer == Self.at(30))
+        #expect(table.timerDeadline == Self.at(30))
         #expect(table.cancel("poll").count == 1)
         #expect(table.cancel("poll").isEmpty)
-        #expect(table.timer == nil)
+        #expect(table.timerDeadline == nil)
     }
 
     @Test("The last hundred firings are kept, and at most a thousand schedules")
     func firingsAndSchedulesAreLimited() throws {
-        var (table, stored) = (ScheduleTable(), Stored())
+        var (table, stored) = (ScheduleTable(), ItemStore())
         stored.apply(table.set(try schedule()))
         for turn in 1...250 { #expect(fire(&table, at: turn * 10, &stored).count == 1) }
         #expect(table.firings.map(\.number) == Array(151...250))
         #expect(try stored.read().firings.map(\.number) == Array(151...250))
         for number in 1..<1_000 { _ = table.set(try schedule("s\(number)")) }
-        #expect(throws: ScheduleTable.Refusal.tooMany) {
-            try table.check(try schedule("one more"), besides: [])
+        #expect(throws: ScheduleTable.Rejection.tooMany) {
+            try table.checkCapacity(try schedule("one more"), besides: [])
         }
-        try table.check(try schedule("s1"), besides: [])
+        try table.checkCapacity(try schedule("s1"), besides: [])
     }
 }

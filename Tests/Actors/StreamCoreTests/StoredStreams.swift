@@ -26,7 +26,7 @@ struct StoredStreams {
 
     mutating func commit() {
         for record in exchange(&uncommitted, with: []) {
-            registry.committed(record.marks)
+            registry.markCommitted(record.marks)
             unapplied.append(record)
         }
     }
@@ -44,7 +44,7 @@ struct StoredStreams {
                 default: break
                 }
             }
-            registry.applied(record.marks)
+            registry.evictApplied(record.marks)
         }
     }
 
@@ -61,7 +61,7 @@ struct StoredStreams {
         try registry.load(fetch)
     }
 
-    mutating func turn(_ changes: StreamChange..., at now: UInt64 = 0) throws(ActorError) {
+    mutating func runTurn(_ changes: StreamChange..., at now: UInt64 = 0) throws(ActorError) {
         try registry.apply(changes, at: now)
     }
 

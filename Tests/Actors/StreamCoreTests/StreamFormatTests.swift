@@ -40,7 +40,7 @@ import Testing
         #expect(header.settings == StreamSettings(name: "a", bytesMax: 100, retentionMicros: 50))
         #expect(header.state == .endedWithRun)
         #expect([header.start, header.oldest, header.last].map(\.index) == [0, 2, 5])
-        #expect(header.running == [2])
+        #expect(header.runningAttempts == [2])
         #expect(header.expiry == 57)
         #expect(header.id(ofEvent: 258) == [1, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 1, 2])
         #expect(header.encoded() == golden)

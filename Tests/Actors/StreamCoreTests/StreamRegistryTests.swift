@@ -5,14 +5,14 @@ import Testing
 
 @Suite struct StreamRegistryTests {
     private var streams = StoredStreams()
-    private let first = StreamRegistry.Writer(step: "ask", number: 1)
-    private let second = StreamRegistry.Writer(step: "ask", number: 2)
+    private let firstWriter = StreamRegistry.Writer(step: "ask", number: 1)
+    private let secondWriter = StreamRegistry.Writer(step: "ask", number: 2)
 
     @Test("Readers see only committed events")
     mutating func readersSeeOnlyCommittedEvents() throws {
-        try streams.turn(.append(stream(), json(1)))
+        try streams.runTurn(.append(stream(), json(1)))
         streams.store()
-        try streams.turn(.append(stream(), json(2)))
+        try streams.runTurn(.append(stream(), json(2)))
         streams.record()
         #expect(try streams.text() == "1")
         #expect(
@@ -25,17 +25,17 @@ import Testing
 
     @Test("Stream names are compared by bytes")
     mutating func namesAreComparedAsBytes() throws {
-        try streams.turn(.append(stream("K"), json(1)), .append(stream("\u{212A}"), json(2)))
+        try streams.runTurn(.append(stream("K"), json(1)), .append(stream("\u{212A}"), json(2)))
         #expect(try streams.registry.streams["K"]?.contents(after: nil, streams.fetch).values == [json(1)])
     }
 
     @Test("Attempts are marked and ended once")
     mutating func attemptsAreMarkedAndEndedOnce() throws {
-        try streams.registry.emit(json(1), to: stream(), by: first)
-        streams.registry.end(first, .failed)
-        streams.registry.end(first, .cancelled)
-        try streams.registry.emit(json(2), to: stream(), by: second)
-        streams.registry.end(second, nil)
+        try streams.registry.emit(json(1), to: stream(), by: firstWriter)
+        streams.registry.end(firstWriter, .failed)
+        streams.registry.end(firstWriter, .cancelled)
+        try streams.registry.emit(json(2), to: stream(), by: secondWriter)
+        streams.registry.end(secondWriter, nil)
         streams.registry.endAll(.finished, at: 0)
         streams.store()
         #expect(try streams.text() == "1=ask 1:1 1:failed 2=ask 2:2 2:completed end:finished")
@@ -48,7 +48,7 @@ import Testing
     @Test("Loading abandons the attempt that was running")
     mutating func loadingAbandonsTheAttemptThatWasRunning() throws {
         for number in 1...3 {
-            try streams.registry.emit(json(number), to: stream(), by: first)
+            try streams.registry.emit(json(number), to: stream(), by: firstWriter)
             if number < 3 { streams.store() }
         }
         try streams.crash()
@@ -58,23 +58,23 @@ import Testing
 
     @Test("Finishing stops running attempts even if the stream is opened again")
     mutating func finishingStopsRunningAttemptsEvenIfTheStreamIsOpenedAgain() throws {
-        try streams.registry.emit(json(1), to: stream(), by: first)
-        try streams.turn(.finish(stream(), .cancelled))
+        try streams.registry.emit(json(1), to: stream(), by: firstWriter)
+        try streams.runTurn(.finish(stream(), .cancelled))
         streams.store()
         #expect(try streams.text() == "1=ask 1:1 1:cancelled end:cancelled")
-        #expect(errorCode { try streams.registry.emit(json(2), to: stream(), by: second) } == "stream.ended")
-        try streams.turn(.open(stream()))
-        #expect(errorCode { try streams.registry.emit(json(2), to: stream(), by: first) } == "stream.ended")
+        #expect(errorCode { try streams.registry.emit(json(2), to: stream(), by: secondWriter) } == "stream.ended")
+        try streams.runTurn(.open(stream()))
+        #expect(errorCode { try streams.registry.emit(json(2), to: stream(), by: firstWriter) } == "stream.ended")
     }
 
     @Test("A reopened stream serves old and new readers")
     mutating func aReopenedStreamServesOldAndNewReaders() throws {
-        try streams.turn(.append(stream(), json(1)), .append(stream(), json(2)), .finish(stream(), .finished))
+        try streams.runTurn(.append(stream(), json(1)), .append(stream(), json(2)), .finish(stream(), .finished))
         streams.store()
         let old = try #require(try streams.read())
-        try streams.turn(.open(stream()))
+        try streams.runTurn(.open(stream()))
         let start = try #require(streams.registry.streams["a"]?.header.last)
-        try streams.turn(.append(stream(), json(3)))
+        try streams.runTurn(.append(stream(), json(3)))
         streams.store()
         #expect(try streams.text() == "3")
         #expect(try streams.text(from: .after(start)) == "3")
@@ -91,7 +91,7 @@ import Testing
             (.open(stream(String(repeating: "é", count: 65))), "actor.validation_error"),
         ]
         for (change, code) in rejected {
-            #expect(errorCode { try streams.turn(.finish(stream(), .finished), change) } == code)
+            #expect(errorCode { try streams.runTurn(.finish(stream(), .finished), change) } == code)
         }
         #expect(streams.registry.streams.isEmpty)
         #expect(streams.registry.takeOperations().isEmpty)
@@ -121,56 +121,56 @@ import Testing
             try streams.registry.emit(json(value), to: stream(), by: writer)
             streams.registry.end(writer, nil)
         }
-        try streams.turn(.finish(stream(), .finished))
+        try streams.runTurn(.finish(stream(), .finished))
         streams.store()
         try streams.registry.resume(streams.fetch, discarding: ["body"])
-        try streams.turn(.append(stream(), json(2)))
+        try streams.runTurn(.append(stream(), json(2)))
         streams.store()
         #expect(StreamContents(events: try streams.read() ?? []).values == [json(0), json(2)])
     }
 
     @Test("A rewound stream stays closed until it is used and can start afresh")
     mutating func aRewoundStreamStaysClosedUntilItIsUsedAndCanStartAfresh() throws {
-        try streams.turn(.open(stream()), .append(stream(), json(0)))
-        try streams.registry.emit(json(1), to: stream(), by: first)
-        streams.registry.end(first, nil)
-        try streams.turn(.finish(stream(), .finished))
+        try streams.runTurn(.open(stream()), .append(stream(), json(0)))
+        try streams.registry.emit(json(1), to: stream(), by: firstWriter)
+        streams.registry.end(firstWriter, nil)
+        try streams.runTurn(.finish(stream(), .finished))
         for _ in 0..<2 {
             streams.store()
             try streams.registry.resume(streams.fetch, discarding: ["ask"])
         }
         streams.store()
         #expect(try streams.text() == "0 1=ask 1:1 1:completed 1:rewound end:finished")
-        try streams.turn(.open(stream()), .append(stream(), json(0)))
+        try streams.runTurn(.open(stream()), .append(stream(), json(0)))
         streams.store()
         #expect(try streams.text() == "0")
     }
 
     @Test("A rewound stream can be finished before its next write")
     mutating func aRewoundStreamCanBeFinishedBeforeItsNextWrite() throws {
-        try streams.registry.emit(json(1), to: stream(), by: first)
-        streams.registry.end(first, nil)
-        try streams.turn(.finish(stream(), .finished))
+        try streams.registry.emit(json(1), to: stream(), by: firstWriter)
+        streams.registry.end(firstWriter, nil)
+        try streams.runTurn(.finish(stream(), .finished))
         streams.store()
         try streams.registry.resume(streams.fetch, discarding: ["ask"])
-        try streams.turn(.finish(stream(), .cancelled))
-        #expect(errorCode { try streams.registry.emit(json(2), to: stream(), by: second) } == "stream.ended")
+        try streams.runTurn(.finish(stream(), .cancelled))
+        #expect(errorCode { try streams.registry.emit(json(2), to: stream(), by: secondWriter) } == "stream.ended")
     }
 
     @Test("A stream that ended with the run rejects writes")
     mutating func aStreamThatEndedWithTheRunRejectsWrites() throws {
-        try streams.turn(.append(stream(), json(1)))
+        try streams.runTurn(.append(stream(), json(1)))
         streams.registry.endAll(.finished, at: 0)
-        #expect(errorCode { try streams.turn(.append(stream(), json(2))) } == "stream.ended")
+        #expect(errorCode { try streams.runTurn(.append(stream(), json(2))) } == "stream.ended")
     }
 
     @Test("A restarted run starts its streams afresh")
     mutating func aRestartedRunStartsItsStreamsAfresh() throws {
-        try streams.turn(.append(stream(), json(1)), .finish(stream("b"), .finished))
+        try streams.runTurn(.append(stream(), json(1)), .finish(stream("b"), .finished))
         streams.registry.restart(at: 0)
         streams.store()
         #expect(try streams.text() == "1 end:cancelled")
-        try streams.turn(.append(stream(), json(2)), .append(stream("b"), json(3)))
+        try streams.runTurn(.append(stream(), json(2)), .append(stream("b"), json(3)))
         streams.store()
         #expect(try streams.text() == "2")
         #expect(try streams.text("b") == "3")
@@ -179,13 +179,13 @@ import Testing
     @Test("The oldest events are deleted when a stream exceeds its size limit")
     mutating func theOldestEventsAreDeletedBeyondTheSize() throws {
         let small = stream(bytesMax: 1_000)
-        try streams.turn(.append(small, json(0)))
+        try streams.runTurn(.append(small, json(0)))
         streams.store()
         let offset = try #require(try streams.read()?.last?.offset)
         let short = try #require(streams.registry.streams["a"])
         var slow = try #require(try StreamCursor(at: .beginning, in: short, streams.fetch))
         for number in 1..<300 {
-            try streams.turn(.append(small, json(number)))
+            try streams.runTurn(.append(small, json(number)))
             streams.store()
         }
         let log = try #require(streams.registry.streams["a"])
@@ -203,7 +203,7 @@ import Testing
 
     @Test("An ended stream expires and can be written again")
     mutating func anEndedStreamExpiresAndCanBeWrittenAgain() throws {
-        try streams.turn(.append(stream(), json(1)), .finish(stream(), .finished), at: 50)
+        try streams.runTurn(.append(stream(), json(1)), .finish(stream(), .finished), at: 50)
         streams.store()
         #expect(try streams.text(from: .latest) == "end:finished")
         #expect(streams.registry.nextExpiry == 150)
@@ -216,21 +216,21 @@ import Testing
         for position in [StreamPosition.beginning, .oldest, .latest] {
             #expect(errorCode { _ = try streams.read(from: position) } == "stream.expired")
         }
-        try streams.turn(.append(stream(), json(2)))
+        try streams.runTurn(.append(stream(), json(2)))
         streams.store()
         #expect(try streams.text() == "2")
     }
 
     @Test("An offset of another history is rejected")
     mutating func anOffsetOfAnotherHistoryIsRejected() throws {
-        try streams.turn(.append(stream(), json(1)))
+        try streams.runTurn(.append(stream(), json(1)))
         streams.store()
         var restored = streams
-        try streams.turn(.append(stream(), json(2)), .append(stream(), json(3)))
+        try streams.runTurn(.append(stream(), json(2)), .append(stream(), json(3)))
         streams.store()
         let offsets = try #require(try streams.read()).map(\.offset)
         #expect(errorCode { _ = try restored.read(from: .after(offsets[2])) } == "stream.expired")
-        try restored.turn(.append(stream(), json(7)), .append(stream(), json(3)), .append(stream(), json(4)))
+        try restored.runTurn(.append(stream(), json(7)), .append(stream(), json(3)), .append(stream(), json(4)))
         restored.store()
         #expect(errorCode { _ = try restored.read(from: .after(offsets[2])) } == "stream.expired")
         #expect(try restored.text(from: .after(offsets[0])) == "7 3 4")
@@ -239,11 +239,11 @@ import Testing
     @Test("A new stream evicts the stream that ended first")
     mutating func aNewStreamEvictsTheStreamThatEndedFirst() throws {
         for number in 0..<StreamRegistry.streamsMax {
-            try streams.turn(.append(stream("s\(number)"), json(1)))
+            try streams.runTurn(.append(stream("s\(number)"), json(1)))
         }
-        #expect(errorCode { try streams.turn(.open(stream())) } == "message.too_many")
-        try streams.turn(.finish(stream("s9"), .finished), at: 1)
-        try streams.turn(.finish(stream("s3"), .finished), .append(stream(), json(2)), at: 2)
+        #expect(errorCode { try streams.runTurn(.open(stream())) } == "message.too_many")
+        try streams.runTurn(.finish(stream("s9"), .finished), at: 1)
+        try streams.runTurn(.finish(stream("s3"), .finished), .append(stream(), json(2)), at: 2)
         streams.store()
         #expect(streams.registry.streams["s9"] == nil)
         #expect(try streams.text("s3") == "1 end:finished")
@@ -271,8 +271,8 @@ import Testing
         seed: UInt64
     ) throws {
         var random = SplitMix64(seed: seed)
-        var (received, writer) = ([StreamEntry](), first)
-        try streams.turn(.open(stream()))
+        var (received, writer) = ([StreamEntry](), firstWriter)
+        try streams.runTurn(.open(stream()))
         streams.store()
         for number in 0..<400 {
             switch Int.random(in: 0..<40, using: &random) {
@@ -280,7 +280,7 @@ import Testing
             case 1:
                 streams.registry.end(writer, Bool.random(using: &random) ? nil : .failed)
                 writer.number += 1
-            case 2...4: try streams.turn(.append(stream(), json(number)))
+            case 2...4: try streams.runTurn(.append(stream(), json(number)))
             case 5...10: streams.record()
             case 11...15: streams.commit()
             case 16, 17: streams.apply()
@@ -301,7 +301,7 @@ import Testing
 
     @Test("A cursor stops without credit and continues later")
     mutating func aCursorStopsWithoutCreditAndContinuesLater() throws {
-        for number in 0..<300 { try streams.turn(.append(stream(), json(number))) }
+        for number in 0..<300 { try streams.runTurn(.append(stream(), json(number))) }
         streams.store()
         let log = try #require(try StreamLog.load(named: "a", streams.fetch))
         var cursor = try #require(try StreamCursor(at: .beginning, in: log, streams.fetch))

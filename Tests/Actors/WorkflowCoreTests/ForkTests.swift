@@ -5,12 +5,12 @@ import Testing
 struct ForkTests {
     struct Row: Sendable, CustomTestStringConvertible {
         var name: String
-        var branches = 3
+        var branchCount = 3
         var rule: Fork.Rule
         var limit: Int?
         /// The effects that are expected when the fork starts.
-        var begin: [Fork.Effect]
-        var ends: [(branch: Int, outcome: BranchOutcome, effects: [Fork.Effect])] = []
+        var initialEffects: [Fork.Effect]
+        var branchEndings: [(branch: Int, outcome: BranchOutcome, effects: [Fork.Effect])] = []
         var testDescription: String { name }
     }
 
@@ -18,34 +18,34 @@ struct ForkTests {
     static let failed = BranchOutcome.failed(FailureRecord(type: "E", message: "no"))
 
     static let rows: [Row] = [
-        Row(name: "a join of nothing", branches: 0, rule: .all(failFast: false), begin: [.end]),
-        Row(name: "a race of nothing", branches: 0, rule: .first, begin: [.end]),
+        Row(name: "a join of nothing", branchCount: 0, rule: .all(failFast: false), initialEffects: [.end]),
+        Row(name: "a race of nothing", branchCount: 0, rule: .first, initialEffects: [.end]),
         Row(
-            name: "a join", rule: .all(failFast: false), begin: [.begin(0), .begin(1), .begin(2)],
-            ends: [(2, done, []), (0, failed, []), (1, done, [.end])]),
+            name: "a join", rule: .all(failFast: false), initialEffects: [.begin(0), .begin(1), .begin(2)],
+            branchEndings: [(2, done, []), (0, failed, []), (1, done, [.end])]),
         Row(
             name: "a join of at most two", rule: .all(failFast: false), limit: 2,
-            begin: [.begin(0), .begin(1)], ends: [(1, done, [.begin(2)]), (0, done, []), (2, done, [.end])]),
+            initialEffects: [.begin(0), .begin(1)], branchEndings: [(1, done, [.begin(2)]), (0, done, []), (2, done, [.end])]),
         Row(
-            name: "one after the other", rule: .all(failFast: false), limit: 0, begin: [.begin(0)],
-            ends: [(0, failed, [.begin(1)]), (1, done, [.begin(2)]), (2, done, [.end])]),
+            name: "one after the other", rule: .all(failFast: false), limit: 0, initialEffects: [.begin(0)],
+            branchEndings: [(0, failed, [.begin(1)]), (1, done, [.begin(2)]), (2, done, [.end])]),
         Row(
             name: "a join that fails fast", rule: .all(failFast: true), limit: 2,
-            begin: [.begin(0), .begin(1)], ends: [(0, done, [.begin(2)]), (2, failed, [.end])]),
+            initialEffects: [.begin(0), .begin(1)], branchEndings: [(0, done, [.begin(2)]), (2, failed, [.end])]),
         Row(
-            name: "a race", rule: .first, begin: [.begin(0), .begin(1), .begin(2)],
-            ends: [(1, failed, []), (2, done, [.end])]),
+            name: "a race", rule: .first, initialEffects: [.begin(0), .begin(1), .begin(2)],
+            branchEndings: [(1, failed, []), (2, done, [.end])]),
         Row(
-            name: "a race without a winner", branches: 2, rule: .first, begin: [.begin(0), .begin(1)],
-            ends: [(1, failed, []), (0, failed, [.end])]),
+            name: "a race without a winner", branchCount: 2, rule: .first, initialEffects: [.begin(0), .begin(1)],
+            branchEndings: [(1, failed, []), (0, failed, [.end])]),
     ]
 
     @Test("W41 W42: branches start and the fork ends according to its rule and limit", arguments: rows)
     func forkFollowsRuleAndLimit(row: Row) {
-        var fork = Fork(branches: row.branches, rule: row.rule, limit: row.limit)
-        #expect(fork.begin() == row.begin)
-        for (branch, outcome, effects) in row.ends {
-            #expect(fork.settle(branch, outcome) == effects)
+        var fork = Fork(branches: row.branchCount, rule: row.rule, limit: row.limit)
+        #expect(fork.begin() == row.initialEffects)
+        for (branch, outcome, effects) in row.branchEndings {
+            #expect(fork.finishBranch(branch, outcome) == effects)
             #expect(fork.outcomes[branch] == outcome)
         }
     }
@@ -54,7 +54,7 @@ struct ForkTests {
         .completed(value: []), attempts: 1, failures: [], startedAt: 1)
 
     @Test("W1 W8: each branch has its own operation order and time")
-    func sideBySide() throws {
+    func branchesHaveOwnOrderAndTime() throws {
         var core = WorkflowCore(startedAt: 5)
         let join = try core.visit(.name("j"), kind: .join, in: .root).node
         let (a, b) = (try core.enter(branch: "a", of: join), try core.enter(branch: "b", of: join))
@@ -137,18 +137,18 @@ struct ForkTests {
     }
 
     @Test("W13: each branch keeps its crash count until it makes progress")
-    func crashes() throws {
+    func branchesKeepOwnCrashCount() throws {
         var core = WorkflowCore(startedAt: 0)
-        core.noteCrashes(2)
+        core.setCrashCount(2)
         let join = try core.visit(.name("j"), kind: .join, in: .root).node
         let (a, b) = (try core.enter(branch: "a", of: join), try core.enter(branch: "b", of: join))
         let step = try core.visit(.name("s"), kind: .step, in: a).node
-        #expect(core.crashes(at: step) == 2)
+        #expect(core.crashCount(at: step) == 2)
         _ = core.record(Self.step, at: step, time: 1)
-        #expect(core.crashes(at: step) == 0)
-        #expect(core.crashes(at: b) == 2)
+        #expect(core.crashCount(at: step) == 0)
+        #expect(core.crashCount(at: b) == 2)
         core.resetCrashCount(at: b)
-        #expect(core.crashes(at: b) == 0)
+        #expect(core.crashCount(at: b) == 0)
     }
 
     @Test("W40: the nodes of a pruned iteration stay invalid after their indexes are reused")

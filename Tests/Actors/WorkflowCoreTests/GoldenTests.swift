@@ -7,13 +7,13 @@ import Testing
 struct GoldenTests {
     static let path = HistoryPath([.name("l"), .iteration(300), .name("s")])
     /// The encoded entry header: version, sequence number, path and time.
-    static let head: [UInt8] = [1, 2, 3, 0, 1, 0x6C, 1, 0xAC, 0x02, 0, 1, 0x73, 5]
+    static let headerBytes: [UInt8] = [1, 2, 3, 0, 1, 0x6C, 1, 0xAC, 0x02, 0, 1, 0x73, 5]
 
     static let operations: [(operation: HistoryOperation, bytes: [UInt8])] = [
         (.step(.started, attempts: 1, failures: [], startedAt: 9), [1, 1, 9, 0, 3]),
         (
-            .step(.completed(value: [0x37]), attempts: 2, failures: [failed], startedAt: 9),
-            [1, 2, 9] + attempt + [0, 1, 0x37]
+            .step(.completed(value: [0x37]), attempts: 2, failures: [failedAttempt], startedAt: 9),
+            [1, 2, 9] + attemptBytes + [0, 1, 0x37]
         ),
         (.step(.retrying(at: 128), attempts: 1, failures: [], startedAt: 9), [1, 1, 9, 0, 1, 0x80, 1]),
         (
@@ -37,10 +37,10 @@ struct GoldenTests {
         (.loop(iteration: 4, state: [0x5B, 0x5D], result: nil), [5, 4, 2, 0x5B, 0x5D, 0]),
         (.loop(iteration: 4, state: [], result: [0x31]), [5, 4, 0, 1, 1, 0x31]),
         (.completion(message: 300), [6, 0xAC, 2]),
-        (.call(sent, deadline: nil, .waiting), [7] + place + [0, 0]),
-        (.call(sent, deadline: 300, .answered([0x31])), [7] + place + [1, 0xAC, 2, 1, 1, 0x31]),
-        (.call(sent, deadline: 1, .timedOut), [7] + place + [1, 1, 2]),
-        (.send(sent), [8] + place),
+        (.call(sentMessage, deadline: nil, .waiting), [7] + sentMessageBytes + [0, 0]),
+        (.call(sentMessage, deadline: 300, .answered([0x31])), [7] + sentMessageBytes + [1, 0xAC, 2, 1, 1, 0x31]),
+        (.call(sentMessage, deadline: 1, .timedOut), [7] + sentMessageBytes + [1, 1, 2]),
+        (.send(sentMessage), [8] + sentMessageBytes),
         (.join([]), [9, 0]),
         (
             .join([
@@ -51,8 +51,8 @@ struct GoldenTests {
         (.race([BranchRecord(name: "a", outcome: .cancelled)]), [10, 1, 1, 0x61, 2]),
         (.rollback(.retrying(at: 0), attempts: 0, failures: [], startedAt: 0), [11, 0, 0, 0, 1, 0, 0]),
         (
-            .rollback(.completed(value: [0x37]), attempts: 2, failures: [failed], startedAt: 9),
-            [11, 2, 9] + attempt + [0, 1, 0x37]
+            .rollback(.completed(value: [0x37]), attempts: 2, failures: [failedAttempt], startedAt: 9),
+            [11, 2, 9] + attemptBytes + [0, 1, 0x37]
         ), (.checkpoint, [12]), (.attempt(nil), [13, 0]),
         (.attempt(failure), [13, 1, 1, 0x45, 2, 0x6E, 0x6F]),
         (.iteration(startedAt: 300, state: [0x5B, 0x5D]), [14, 0xAC, 2, 2, 0x5B, 0x5D]),
@@ -62,10 +62,10 @@ struct GoldenTests {
             [16, 1, 1, 0, 1] + repeatElement(0, count: 17)
         ),
     ]
-    static let sent = SentMessage(target: "k/a", partition: 258, number: 300)
-    static let place: [UInt8] = [3, 0x6B, 0x2F, 0x61, 2, 1, 0, 0, 0xAC, 2]
+    static let sentMessage = SentMessage(target: "k/a", partition: 258, number: 300)
+    static let sentMessageBytes: [UInt8] = [3, 0x6B, 0x2F, 0x61, 2, 1, 0, 0, 0xAC, 2]
     /// Returns the entry header, with the version that introduced this kind of operation.
-    static func head(_ kind: OperationKind) -> [UInt8] {
+    static func entryHeader(_ kind: OperationKind) -> [UInt8] {
         let version: UInt8 =
             switch kind {
             case .step, .turn, .sleep, .next, .loop, .completion: 1
@@ -75,43 +75,43 @@ struct GoldenTests {
             case .items: 12
             }
         let digest = [UInt8](repeating: 0, count: version > 8 ? 8 : 0)
-        return [version] + head.dropFirst() + digest
+        return [version] + headerBytes.dropFirst() + digest
     }
     static let failure = FailureRecord(type: "E", message: "no")
-    static let failed = AttemptRecord(startedAt: 3, endedAt: 4, failure: failure)
-    static let attempt: [UInt8] = [1, 3, 4, 1, 0x45, 2, 0x6E, 0x6F]
+    static let failedAttempt = AttemptRecord(startedAt: 3, endedAt: 4, failure: failure)
+    static let attemptBytes: [UInt8] = [1, 3, 4, 1, 0x45, 2, 0x6E, 0x6F]
 
     @Test("Every operation has golden bytes")
     func everyOperationHasGoldenBytes() throws {
         #expect(Set(Self.operations.map(\.operation.kind)) == Set(OperationKind.allCases))
         for (operation, bytes) in Self.operations {
             let entry = HistoryEntry(sequence: 2, path: Self.path, recordedAt: 5, operation: operation)
-            let whole = Self.head(operation.kind) + bytes
+            let whole = Self.entryHeader(operation.kind) + bytes
             #expect(entry.encoded() == whole, "\(operation)")
             #expect(try HistoryEntry.decode(whole) == entry)
         }
     }
 
-    @Test("W11: interrupted attempts are encoded as version 4") func interruptions()
+    @Test("W11: interrupted attempts are encoded as version 4") func interruptionsUseVersion4()
         throws
     {
         let entry = HistoryEntry(
             sequence: 2, path: Self.path, recordedAt: 5,
             operation: .step(
                 .retrying(at: 128, interruptions: 300), attempts: 301, failures: [], startedAt: 9))
-        let whole = [4] + Self.head.dropFirst() + [1, 0xAD, 2, 9, 0, 1, 0x80, 1, 0xAC, 2]
+        let whole = [4] + Self.headerBytes.dropFirst() + [1, 0xAD, 2, 9, 0, 1, 0x80, 1, 0xAC, 2]
         #expect(entry.encoded() == whole)
         #expect(try HistoryEntry.decode(whole) == entry)
     }
 
-    @Test("W18: the result of a step whose commit turn threw is encoded as version 6") func uncommitted()
+    @Test("W18: the result of a step whose commit turn threw is encoded as version 6") func uncommittedResultUsesVersion6()
         throws
     {
         let entry = HistoryEntry(
             sequence: 2, path: Self.path, recordedAt: 5,
             operation: .step(
                 .uncommitted(value: [0x37], Self.failure), attempts: 1, failures: [], startedAt: 9))
-        let bytes = [6] + Self.head.dropFirst() + [1, 1, 9, 0, 4, 1, 0x37, 1, 0x45, 2, 0x6E, 0x6F]
+        let bytes = [6] + Self.headerBytes.dropFirst() + [1, 1, 9, 0, 4, 1, 0x37, 1, 0x45, 2, 0x6E, 0x6F]
         #expect(entry.encoded() == bytes)
         #expect(try HistoryEntry.decode(bytes) == entry)
         #expect(throws: WireError.self) { try HistoryEntry.decode([5] + bytes.dropFirst()) }
@@ -133,7 +133,7 @@ struct GoldenTests {
         ]
         for (operation, tail) in cases {
             let entry = HistoryEntry(sequence: 2, path: Self.path, recordedAt: 5, operation: operation)
-            let bytes = [8] + Self.head.dropFirst() + tail
+            let bytes = [8] + Self.headerBytes.dropFirst() + tail
             #expect(entry.encoded() == bytes)
             #expect(try HistoryEntry.decode(bytes) == entry)
             #expect(throws: WireError.self) { try HistoryEntry.decode([7] + bytes.dropFirst()) }
@@ -148,7 +148,7 @@ struct GoldenTests {
             number: 8, queue: "q", body: [1], requester: nil, priority: 9, delivery: 300)
         let entry = HistoryEntry(
             sequence: 2, path: Self.path, recordedAt: 5, operation: .next(deadline: nil, taken: [again]))
-        let bytes = [2] + Self.head.dropFirst() + [4, 0, 1, 1, 8, 1, 0x71, 1, 1, 0, 9, 0xAC, 2]
+        let bytes = [2] + Self.headerBytes.dropFirst() + [4, 0, 1, 1, 8, 1, 0x71, 1, 1, 0, 9, 0xAC, 2]
         #expect(entry.encoded() == bytes)
         #expect(try HistoryEntry.decode(bytes) == entry)
         for count in bytes.indices {
@@ -159,7 +159,7 @@ struct GoldenTests {
     @Test("Truncated input and trailing bytes are rejected")
     func truncatedInputAndTrailingBytesAreRejected() {
         for (operation, bytes) in Self.operations {
-            let whole = Self.head(operation.kind) + bytes
+            let whole = Self.entryHeader(operation.kind) + bytes
             for count in whole.indices {
                 #expect(throws: WireError.self, "\(operation) cut to \(count)") {
                     try HistoryEntry.decode(Array(whole[..<count]))
@@ -185,7 +185,7 @@ struct GoldenTests {
     }
 
     @Test("A run record with its origin keeps its encoding")
-    func aRunRecordWithItsOrigin() throws {
+    func originEncodingIsStable() throws {
         var record = RunRecord(status: .pending, since: 2, startedAt: 3)
         record.lineage.origin = 7
         let golden: [UInt8] = [6, 1, 2, 0, 0, 0, 3, 0, 0, 0, 0, 1, 0, 0, 0, 0, 7]
@@ -194,7 +194,7 @@ struct GoldenTests {
     }
 
     @Test("A run record with open operations keeps its encoding")
-    func aRunRecordWithOpenOperations() throws {
+    func openOperationsEncodingIsStable() throws {
         var record = RunRecord(status: .waiting, since: 2, startedAt: 3)
         record.inputDigest = InputDigest(rawValue: 5)
         record.openOperations = [ActiveOperation(.race, at: HistoryPath([.name("r")]), .running, count: 2)]
@@ -206,11 +206,11 @@ struct GoldenTests {
     }
 
     @Test("A run record with a diagnosis keeps its encoding")
-    func aRunRecordWithADiagnosis() throws {
+    func diagnosisEncodingIsStable() throws {
         var record = RunRecord(status: .waiting, since: 2, startedAt: 3)
         record.inputDigest = InputDigest(rawValue: 5)
         (record.diagnosis.step, record.diagnosis.error) = ("s", FailureRecord(type: "E", message: "m"))
-        (record.diagnosis.waits, record.diagnosis.omittedWaits) = (["w"], 7)
+        (record.diagnosis.waits, record.diagnosis.omittedWaitCount) = (["w"], 7)
         record.diagnosis.awaitedRuns = ["a"]
         record.diagnosis.failedBranches = [.init(path: "b", failure: FailureRecord(type: "F", message: ""))]
         let head: [UInt8] = [10, 4, 2, 0, 0, 0, 3, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0]
@@ -261,28 +261,28 @@ struct GoldenTests {
     @Test("Unknown versions and tags are rejected")
     func unknownVersionsAndTagsAreRejected() {
         #expect(throws: WireError.version(what: "history entry", found: 13, newest: 12)) {
-            try HistoryEntry.decode([13] + Self.head.dropFirst() + [6, 1])
+            try HistoryEntry.decode([13] + Self.headerBytes.dropFirst() + [6, 1])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 16)) {
-            try HistoryEntry.decode(Self.head(.race) + [16, 1])
+            try HistoryEntry.decode(Self.entryHeader(.race) + [16, 1])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 9), "version 3 has no joins") {
-            try HistoryEntry.decode(Self.head(.call) + [9, 0])
+            try HistoryEntry.decode(Self.entryHeader(.call) + [9, 0])
         }
         #expect(throws: WireError.unknown(what: "branch outcome", value: 3)) {
-            try HistoryEntry.decode(Self.head(.join) + [9, 1, 1, 0x61, 3])
+            try HistoryEntry.decode(Self.entryHeader(.join) + [9, 1, 1, 0x61, 3])
         }
         #expect(throws: WireError.unknown(what: "operation", value: 8), "version 1 has no messages") {
-            try HistoryEntry.decode(Self.head + [8] + Self.place)
+            try HistoryEntry.decode(Self.headerBytes + [8] + Self.sentMessageBytes)
         }
         #expect(throws: WireError.unknown(what: "call state", value: 3)) {
-            try HistoryEntry.decode(Self.head(.call) + [7] + Self.place + [0, 3])
+            try HistoryEntry.decode(Self.entryHeader(.call) + [7] + Self.sentMessageBytes + [0, 3])
         }
         #expect(throws: WireError.unknown(what: "step state", value: 4)) {
-            try HistoryEntry.decode(Self.head + [1, 1, 9, 0, 4])
+            try HistoryEntry.decode(Self.headerBytes + [1, 1, 9, 0, 4])
         }
         #expect(throws: WireError.unknown(what: "turn state", value: 2)) {
-            try HistoryEntry.decode(Self.head + [2, 2])
+            try HistoryEntry.decode(Self.headerBytes + [2, 2])
         }
         #expect(throws: WireError.version(what: "run record", found: 12, newest: 11)) {
             try RunRecord.decode([12])

@@ -10,44 +10,44 @@ struct RunCommandTests {
     struct Row: Sendable, CustomTestStringConvertible {
         var testDescription: String
         /// The expected decisions for pause, resume, cancel, cancel with rollback, rewind and restart.
-        var verdicts: String
+        var expectedDecisions: String
         var prepare: @Sendable (inout RunCore) throws -> Void
     }
 
     /// Completes a step that has a compensation.
-    private static func pay(_ run: inout RunCore) throws {
+    private static func completePayStep(_ run: inout RunCore) throws {
         let (node, _) = try run.history.visit(.name("pay"), kind: .step, in: .root)
-        _ = run.note(.step(.completed(value: []), attempts: 1, failures: [], startedAt: 1), at: node, now)
+        _ = run.recordOperation(.step(.completed(value: []), attempts: 1, failures: [], startedAt: 1), at: node, now)
         let (undo, _) = try run.history.visit(.iteration(0), kind: .rollback, in: node)
-        _ = run.note(
+        _ = run.recordOperation(
             .rollback(.retrying(at: 0), attempts: 0, failures: [], startedAt: 0), at: undo, now)
     }
 
     static let rows = [
-        Row(testDescription: "begun", verdicts: "do - do do do do") { _ in },
-        Row(testDescription: "has paid", verdicts: "do - do undo do do", prepare: pay),
-        Row(testDescription: "paused", verdicts: "- do do undo do do") { run in
-            try pay(&run)
+        Row(testDescription: "begun", expectedDecisions: "do - do do do do") { _ in },
+        Row(testDescription: "has paid", expectedDecisions: "do - do undo do do", prepare: completePayStep),
+        Row(testDescription: "paused", expectedDecisions: "- do do undo do do") { run in
+            try completePayStep(&run)
             run.pause("", at: now)
         },
-        Row(testDescription: "stalled", verdicts: "- - do never do do") { run in
-            try pay(&run)
+        Row(testDescription: "stalled", expectedDecisions: "- - do never do do") { run in
+            try completePayStep(&run)
             run.stall("", isQuarantined: false, at: now)
         },
-        Row(testDescription: "is undone", verdicts: "do - - - do do") { $0.unwind(because: failure) },
-        Row(testDescription: "paused while it is undone", verdicts: "- do do - do do") { run in
-            run.unwind(because: failure)
+        Row(testDescription: "is undone", expectedDecisions: "do - - - do do") { $0.beginRollback(because: failure) },
+        Row(testDescription: "paused while it is undone", expectedDecisions: "- do do - do do") { run in
+            run.beginRollback(because: failure)
             run.pause("", at: now)
         },
-        Row(testDescription: "completed", verdicts: "- - - - do do") { $0.complete(with: nil, at: now) },
-        Row(testDescription: "in its only attempt", verdicts: "later - do do later later") { run in
-            _ = run.beginAttempt(try RunCoreTests.open(&run, .never).ticket, at: now)
+        Row(testDescription: "completed", expectedDecisions: "- - - - do do") { $0.complete(with: nil, at: now) },
+        Row(testDescription: "in its only attempt", expectedDecisions: "later - do do later later") { run in
+            _ = run.beginAttempt(try RunCoreTests.openStep(&run, .never).ticket, at: now)
         },
-        Row(testDescription: "went back too often", verdicts: "do - do do never do") { run in
+        Row(testDescription: "went back too often", expectedDecisions: "do - do do never do") { run in
             for number in 0..<RunLineage.rewindsMax {
                 let (node, _) = try run.history.visit(.name("\(number)"), kind: .checkpoint, in: .root)
-                _ = run.note(.checkpoint, at: node, now)
-                run.noteRewind()
+                _ = run.recordOperation(.checkpoint, at: node, now)
+                run.recordRewind()
             }
         },
     ]
@@ -61,7 +61,7 @@ struct RunCommandTests {
             .pause, .resume, .cancel(rollback: false), .cancel(rollback: true), .rewind, .restart,
         ]
         for command in commands {
-            switch run.verdict(on: command) {
+            switch run.decision(for: command) {
             case .perform: said.append("do")
             case .compensateFirst: said.append("undo")
             case .noChange: said.append("-")
@@ -69,16 +69,16 @@ struct RunCommandTests {
             case .impossible: said.append("never")
             }
         }
-        #expect(said.joined(separator: " ") == row.verdicts)
+        #expect(said.joined(separator: " ") == row.expectedDecisions)
     }
 
     @Test(
         "I21: three strikes within an hour reach the limit",
         arguments: [([0, 1], false), ([0, 1, 3_600], true), ([0, 1, 3_601, 3_602], false)] as [([Int], Bool)])
-    func strikes(seconds: [Int], areTooMany: Bool) {
+    func threeStrikesPerHourReachLimit(seconds: [Int], areTooMany: Bool) {
         var run = RunCoreTests.run()
         var last = false
-        for second in seconds { last = run.strike("trap", at: Self.now + .seconds(second)) }
+        for second in seconds { last = run.addStrike("trap", at: Self.now + .seconds(second)) }
         #expect(last == areTooMany)
         run.unpark()
         let left = run.record.strikes
@@ -90,14 +90,14 @@ struct RunCommandTests {
         var run = RunCoreTests.run()
         for child in ["a", "b", "starting"] { run.expect(child: child) }
         for child in ["old", "a", "older", "b", "oldest"] { _ = run.adopt(child: child) }
-        for child in ["a", "older"] { run.forget(child: child) }
+        for child in ["a", "older"] { run.remove(child: child) }
         let children = run.takeChildren()
         #expect(children.unlinked == ["old", "oldest"])
         #expect(children.linked == ["b", "starting"])
     }
 
     @Test("A restored run expects the linked children that it started after the backup")
-    func childrenAfterRestore() {
+    func restoredRunExpectsLinkedChildren() {
         var run = RunCoreTests.run()
         var restored = run.record
         _ = run.adopt(child: "old")
@@ -113,7 +113,7 @@ struct RunCommandTests {
         var taken: [Bool] = []
         for number in [0] + Array(0...RunCore.childrenMax) { taken.append(run.adopt(child: "\(number)")) }
         #expect(taken.firstIndex(of: false) == RunCore.childrenMax + 1)
-        run.forget(child: "0")
+        run.remove(child: "0")
         let (first, second) = (run.takeChildren().unlinked, run.takeChildren().unlinked)
         #expect(first == (1..<RunCore.childrenMax).map { "\($0)" } && second.isEmpty)
     }

@@ -18,7 +18,7 @@ struct RunCoreTests {
         return run
     }
 
-    static func open(
+    static func openStep(
         _ run: inout RunCore, _ retry: RetryPolicy = .default, in scope: RunCore.Node = .root,
         isHeld: Bool = false, at time: Timestamp = start
     ) throws -> (ticket: RunCore.Ticket, move: RunCore.StepDecision?) {
@@ -50,7 +50,7 @@ struct RunCoreTests {
         var name: String
         var retry: RetryPolicy
         /// The state that an earlier execution recorded.
-        var recorded: StepState?
+        var recordedState: StepState?
         var attempts: UInt64 = 0
         /// Whether a crash interrupted the run.
         var hasCrashed = false
@@ -58,14 +58,14 @@ struct RunCoreTests {
         var testDescription: String { name }
     }
 
-    static let thrice = RetryPolicy(retries: 2, initial: .seconds(1))
+    static let threeAttempts = RetryPolicy(retries: 2, initial: .seconds(1))
 
     static let stepRows: [StepRow] = [
         StepRow(
-            name: "succeeds", retry: thrice,
+            name: "succeeds", retry: threeAttempts,
             events: [(.proceed, "attempt"), (.begin, "attempt 1"), (.complete, "completed after 1")]),
         StepRow(
-            name: "succeeds at the second try", retry: thrice,
+            name: "succeeds at the second try", retry: threeAttempts,
             events: [
                 (.proceed, "attempt"), (.begin, "attempt 1"), (.fail(), "wait 2 s, retrying after 1"),
                 (.proceed, "wait 1 s"), (.proceed, "attempt"), (.begin, "attempt 2"),
@@ -81,13 +81,13 @@ struct RunCoreTests {
             name: "an error that no other try can mend", retry: .default,
             events: [(.proceed, "attempt"), (.begin, "attempt 1"), (.fail(isFinal: true), "fail Oops")]),
         StepRow(
-            name: "an error that says when", retry: thrice,
+            name: "an error that says when", retry: threeAttempts,
             events: [
                 (.proceed, "attempt"), (.begin, "attempt 1"),
                 (.fail(after: .seconds(60)), "wait 60 s, retrying after 1"),
             ]),
         StepRow(
-            name: "runs out of time, which is the end", retry: thrice,
+            name: "runs out of time, which is the end", retry: threeAttempts,
             events: [(.proceed, "attempt"), (.begin, "attempt 1"), (.timeOut, "fail Oops out of time")]),
         StepRow(
             name: "runs out of time, and may do so", retry: .forever,
@@ -100,34 +100,34 @@ struct RunCoreTests {
                 (.proceed, "attempt after started 1"), (.begin, "attempt 1"), (.fail(), "fail Oops"),
             ]),
         StepRow(
-            name: "was tried, only once", retry: .never, recorded: .started, attempts: 1, hasCrashed: true,
+            name: "was tried, only once", retry: .never, recordedState: .started, attempts: 1, hasCrashed: true,
             events: [(.proceed, "fail ProcessDied")]),
         StepRow(
             name: "the only attempt had not begun", retry: .never,
             events: [(.proceed, "attempt after started 1"), (.stop, "retrying after 0")]),
         StepRow(
-            name: "the process died under it", retry: thrice, hasCrashed: true,
+            name: "the process died under it", retry: threeAttempts, hasCrashed: true,
             events: [
                 (.proceed, "attempt after retrying after 1, 1 cut off"), (.begin, "attempt 2"),
                 (.fail(), "wait 2 s, retrying after 2, 1 cut off"),
             ]),
         StepRow(
-            name: "interrupted gracefully", retry: thrice,
+            name: "interrupted gracefully", retry: threeAttempts,
             events: [
                 (.proceed, "attempt"), (.begin, "attempt 1"), (.stop, "retrying after 1, 1 cut off"),
             ]),
         StepRow(
-            name: "held, and begun after all", retry: thrice,
+            name: "held, and begun after all", retry: threeAttempts,
             events: [(.proceedHeld, "hold"), (.release, "attempt"), (.begin, "attempt 1")]),
         StepRow(
-            name: "held after a crash", retry: thrice, hasCrashed: true,
+            name: "held after a crash", retry: threeAttempts, hasCrashed: true,
             events: [
                 (.proceedHeld, "hold, retrying after 1, 1 cut off"), (.release, "attempt"),
                 (.begin, "attempt 2"),
             ]),
         StepRow(
-            name: "waits for what an earlier life has said", retry: thrice,
-            recorded: .retrying(at: start.rawValue + 3_000_000), attempts: 1,
+            name: "waits for what an earlier life has said", retry: threeAttempts,
+            recordedState: .retrying(at: start.rawValue + 3_000_000), attempts: 1,
             events: [
                 (.proceed, "wait 2 s"), (.proceed, "wait 1 s"), (.proceed, "attempt"), (.begin, "attempt 2"),
             ]),
@@ -136,7 +136,7 @@ struct RunCoreTests {
     @Test("W11 to W17: a step is attempted, retried or failed according to its policy", arguments: stepRows)
     func stepFollowsRetryPolicy(row: StepRow) throws {
         var entries: [HistoryEntry] = []
-        if let recorded = row.recorded {
+        if let recorded = row.recordedState {
             entries = [
                 HistoryEntry(
                     sequence: 1, path: HistoryPath([.name("pay")]), recordedAt: 1,
@@ -146,7 +146,7 @@ struct RunCoreTests {
         var run = Self.run(entries, wake: row.hasCrashed ? .interrupted : .atOnce)
         var now = Self.start + .seconds(1)
         let isHeld = if case .proceedHeld = row.events[0].event { true } else { false }
-        let (ticket, move) = try Self.open(&run, row.retry, isHeld: isHeld, at: now)
+        let (ticket, move) = try Self.openStep(&run, row.retry, isHeld: isHeld, at: now)
         let first = Self.describe(move, ticket, run, now)
         #expect(first == row.events[0].outcome)
         for (place, step) in row.events.enumerated().dropFirst() {
@@ -167,7 +167,7 @@ struct RunCoreTests {
             if run.waits[ticket] == nil || isOver { _ = run.endWait(ticket) }
             return describe(run.proceed(ticket, isHeld: false, at: now), ticket, run, now)
         case .proceedHeld: return describe(run.proceed(ticket, isHeld: true, at: now), ticket, run, now)
-        case .release: return describe(run.release(at: now).first?.move, ticket, run, now)
+        case .release: return describe(run.releaseHeldSteps(at: now).first?.move, ticket, run, now)
         case .begin: return "attempt \(run.beginAttempt(ticket, at: now))"
         case .fail(let isFinal, let delay):
             let move = run.fail(ticket, oops, isFinal: isFinal, after: delay, chance: { 0 }, at: now)
@@ -215,12 +215,12 @@ struct RunCoreTests {
     @Test(
         "W13: ten consecutive crashes in a step quarantine the run, and an error resets the count",
         arguments: [(nil, 10), (8, 18)])
-    func quarantine(failingExecution: Int?, lastExecution: Int) throws {
+    func tenCrashesQuarantineRun(failingExecution: Int?, lastExecution: Int) throws {
         var run = Self.run()
         for execution in 1...lastExecution {
             let now = Self.start + .seconds(execution)
             run = Self.run(run.history.entries, wake: .interrupted, record: run.record)
-            let (ticket, move) = try Self.open(&run, at: now)
+            let (ticket, move) = try Self.openStep(&run, at: now)
             if execution == lastExecution {
                 guard case .quarantine(let reason, _)? = move else {
                     Issue.record("no quarantine, but \(String(describing: move))")
@@ -245,13 +245,13 @@ struct RunCoreTests {
     struct WakeRow: Sendable, CustomTestStringConvertible {
         var name: String
         var wake: WakeTime
-        var stored = WakeTime.interrupted
+        var storedWake = WakeTime.interrupted
         var isLeaving = false
         var prepare: @Sendable (inout RunCore) throws -> Void
         var testDescription: String { name }
     }
 
-    static let later = start.rawValue + 5
+    static let laterTime = start.rawValue + 5
 
     private static func sleep(
         _ name: String, _ run: inout RunCore, until time: UInt64, in scope: RunCore.Node = .root
@@ -270,43 +270,43 @@ struct RunCoreTests {
     static let wakeRows: [WakeRow] = [
         WakeRow(name: "its code runs", wake: .interrupted) { _ in },
         WakeRow(name: "its code stops gracefully", wake: .atOnce, isLeaving: true) { _ in },
-        WakeRow(name: "sleeps", wake: .at(later)) { try sleep("nap", &$0, until: later) },
-        WakeRow(name: "sleeps, and leaves memory", wake: .at(later), isLeaving: true) {
-            try sleep("nap", &$0, until: later)
+        WakeRow(name: "sleeps", wake: .at(laterTime)) { try sleep("nap", &$0, until: laterTime) },
+        WakeRow(name: "sleeps, and leaves memory", wake: .at(laterTime), isLeaving: true) {
+            try sleep("nap", &$0, until: laterTime)
         },
         WakeRow(name: "waits for a message", wake: .never) { run in
             let (node, _) = try run.history.visit(.name("next"), kind: .next, in: .root)
             _ = run.wait(for: .message(queues: ["a"], limit: 1), at: node, until: nil)
         },
-        WakeRow(name: "waits for a message that is delayed", wake: .at(later + 1)) { run in
+        WakeRow(name: "waits for a message that is delayed", wake: .at(laterTime + 1)) { run in
             let (node, _) = try run.history.visit(.name("next"), kind: .next, in: .root)
-            _ = run.wait(for: .message(queues: ["late"], limit: 1), at: node, until: later + 2)
+            _ = run.wait(for: .message(queues: ["late"], limit: 1), at: node, until: laterTime + 2)
         },
         WakeRow(name: "waits for a message that has come", wake: .atOnce) { run in
             let (node, _) = try run.history.visit(.name("next"), kind: .next, in: .root)
             _ = run.wait(for: .message(queues: ["full"], limit: 1), at: node, until: nil)
         },
         WakeRow(name: "one branch sleeps, and one runs", wake: .interrupted) { run in
-            try sleep("nap", &run, until: later, in: join(&run)[0])
+            try sleep("nap", &run, until: laterTime, in: join(&run)[0])
         },
-        WakeRow(name: "both branches sleep", wake: .at(later)) { run in
+        WakeRow(name: "both branches sleep", wake: .at(laterTime)) { run in
             let branches = try join(&run)
-            try sleep("nap", &run, until: later + 9, in: branches[0])
-            try sleep("nap", &run, until: later, in: branches[1])
+            try sleep("nap", &run, until: laterTime + 9, in: branches[0])
+            try sleep("nap", &run, until: laterTime, in: branches[1])
         },
         WakeRow(name: "waits for another attempt", wake: .at(start.rawValue + 200_000)) { run in
-            let ticket = try open(&run).ticket
+            let ticket = try openStep(&run).ticket
             _ = run.beginAttempt(ticket, at: start)
             _ = run.fail(
                 ticket, FailureRecord(type: "", message: ""), chance: { 1 }, at: start)
         },
         WakeRow(name: "a step is held", wake: .atOnce) { run in
-            _ = try open(&run, isHeld: true)
+            _ = try openStep(&run, isHeld: true)
         },
-        WakeRow(name: "an attempt runs", wake: .interrupted, stored: .never) { run in
-            _ = run.beginAttempt(try open(&run).ticket, at: start)
+        WakeRow(name: "an attempt runs", wake: .interrupted, storedWake: .never) { run in
+            _ = run.beginAttempt(try openStep(&run).ticket, at: start)
         },
-        WakeRow(name: "was closed", wake: .at(later), stored: .at(later)) { _ = $0.close() },
+        WakeRow(name: "was closed", wake: .at(laterTime), storedWake: .at(laterTime)) { _ = $0.close() },
         WakeRow(name: "is to begin again", wake: .atOnce) { run in
             _ = run.close()
             run.scheduleReplay()
@@ -332,11 +332,11 @@ struct RunCoreTests {
     func wakeTimeReflectsState(row: WakeRow) throws {
         var run = Self.run()
         try row.prepare(&run)
-        let wake = run.wake(after: row.stored, isLeaving: row.isLeaving) {
-            ["late": Self.later + 1, "full": 0][$0.first ?? ""]
+        let wake = run.wakeTime(after: row.storedWake, isLeaving: row.isLeaving) {
+            ["late": Self.laterTime + 1, "full": 0][$0.first ?? ""]
         }
         #expect(wake == row.wake)
-        #expect(WakeTime(stored: wake.stored) == wake)
+        #expect(WakeTime(stored: wake.storedValue) == wake)
     }
 
     // MARK: Status
@@ -344,39 +344,39 @@ struct RunCoreTests {
     @Test("W13: a crash is counted once, and the count resets when the run makes progress")
     func crashIsCountedOnce() throws {
         var run = Self.run(wake: .interrupted)
-        #expect(run.record.crashWakes == 1)
+        #expect(run.record.crashWakeCount == 1)
         let (turn, _) = try run.history.visit(.name("a"), kind: .turn, in: .root)
-        _ = run.note(.turn(.completed(value: [])), at: turn, Self.start)
-        #expect(run.record.crashWakes == 0 && run.isChanged)
-        #expect(Self.run(wake: .at(7)).record.crashWakes == 0)
+        _ = run.recordOperation(.turn(.completed(value: [])), at: turn, Self.start)
+        #expect(run.record.crashWakeCount == 0 && run.isChanged)
+        #expect(Self.run(wake: .at(7)).record.crashWakeCount == 0)
     }
 
     @Test("W80: the status and detail describe the run's current activity")
     func statusDescribesActivity() throws {
         var run = Self.run()
         let branches = try Self.join(&run)
-        try Self.sleep("nap", &run, until: Self.later, in: branches[0])
-        run.describe()
+        try Self.sleep("nap", &run, until: Self.laterTime, in: branches[0])
+        run.updateStatus()
         #expect(run.record.status == .sleeping && run.record.detail == "a timer")
-        let ticket = try Self.open(&run, in: branches[1]).ticket
+        let ticket = try Self.openStep(&run, in: branches[1]).ticket
         _ = run.beginAttempt(ticket, at: Self.start)
-        run.describe()
+        run.updateStatus()
         #expect(run.record.status == .running)
         #expect(run.record.detail == "step \"both/b/pay\", attempt 1")
-        #expect(run.record.since == Self.start.rawValue)
+        #expect(run.record.statusChangedAt == Self.start.rawValue)
     }
 
     @Test("A cancellation's rollback survives reloading and pausing")
     func rollbackSurvivesReload() {
         var run = Self.run()
         run.cancelWithRollback("an operator cancelled it", at: Self.start)
-        #expect(run.record.status == .rollingBack && run.unwinding == nil)
+        #expect(run.record.status == .rollingBack && run.rollbackCause == nil)
         var next = Self.run(record: run.record)
-        #expect(next.unwinding?.message == "an operator cancelled it")
+        #expect(next.rollbackCause?.message == "an operator cancelled it")
         next.pause("wait", at: Self.start)
         next.resume(at: Self.start)
         #expect(next.record.status == .rollingBack && next.record.failure != nil)
-        next.endUnwinding(at: Self.start)
+        next.endRollback(at: Self.start)
         #expect(next.record.status == .cancelled && next.isClosed)
     }
 
@@ -387,8 +387,8 @@ struct RunCoreTests {
         // Simulate a restart with unchanged code, which stalls for the same reason.
         run.begin()
         run.stall("no step \"a\"", isQuarantined: false, at: Self.start + .seconds(1))
-        #expect(run.record.since == Self.start.rawValue)
+        #expect(run.record.statusChangedAt == Self.start.rawValue)
         run.stall("no step \"b\"", isQuarantined: false, at: Self.start + .seconds(1))
-        #expect(run.record.since == Self.start.rawValue + 1_000_000)
+        #expect(run.record.statusChangedAt == Self.start.rawValue + 1_000_000)
     }
 }

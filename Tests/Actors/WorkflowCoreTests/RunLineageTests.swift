@@ -17,19 +17,19 @@ struct RunLineageTests {
             4, 2, 5, 0, 0, 0, 4, 0, 0, 0, 1, 30, 0, 1, 2, 4, 9, 0, 1, 1, 17,
         ]
         #expect(run.encoded() == golden)
-        #expect(run.turned(to: .failed, since: 10).lineage == run.lineage)
+        #expect(run.transitioned(to: .failed, since: 10).lineage == run.lineage)
         #expect(run.lineage.previous?.endedAt == 9)
     }
 
     @Test("A step recorded before a rewind keeps its idempotency key")
-    func names() {
+    func stepKeepsKeyAcrossRewind() {
         var lineage = RunLineage()
-        #expect(lineage.stepName([1], nil) == [1])
+        #expect(lineage.stepKeySeed([1], nil) == [1])
         lineage.rewind(to: 10)
         lineage.rewind(to: 20)
-        #expect(lineage.stepName([1], 9) == [1])
-        let names = Set([lineage.stepName([1], 9), lineage.stepName([1], 10), lineage.stepName([1], nil)])
+        #expect(lineage.stepKeySeed([1], 9) == [1])
+        let names = Set([lineage.stepKeySeed([1], 9), lineage.stepKeySeed([1], 10), lineage.stepKeySeed([1], nil)])
         #expect(names.count == 3)
-        #expect(lineage.stepName([1], 25) == lineage.stepName([1], nil))
+        #expect(lineage.stepKeySeed([1], 25) == lineage.stepKeySeed([1], nil))
     }
 }

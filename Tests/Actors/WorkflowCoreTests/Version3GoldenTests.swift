@@ -9,7 +9,7 @@ struct Version3GoldenTests {
     private static let link: [UInt8] = [1, 2, 3].flatMap { [$0, 0, 0, 0, 0, 0, 0, 0] }
 
     @Test("An entry with an input digest keeps its encoding")
-    func entryWithInputDigest() throws {
+    func inputDigestEncodingIsStable() throws {
         var entry = HistoryEntry(
             sequence: 2, path: HistoryPath([.name("a")]), recordedAt: 5, operation: .attempt(nil))
         let old = entry.encoded()
@@ -28,13 +28,13 @@ struct Version3GoldenTests {
         let bytes = [1] + Self.link + [0, 1, 0x31]
         let call = try ChildCall.decode(bytes)
         #expect(call.request == .start(input: [0x31]))
-        #expect([call.parent.actor, call.parent.operation, call.parent.execution] == [1, 2, 3])
+        #expect([call.parent.actorHash, call.parent.operationHash, call.parent.executionHash] == [1, 2, 3])
         #expect(call.encoded() == bytes)
         #expect(throws: WireError.self) { try ChildCall.decode([2] + bytes.dropFirst()) }
     }
 
     @Test("A run record with links keeps its encoding")
-    func runRecordWithLinks() throws {
+    func linksEncodingIsStable() throws {
         var run = RunRecord(status: .running, since: 9, startedAt: 8)
         run.inputDigest = InputDigest(rawValue: 5)
         run.links = RunLinks(parent: "a", callers: ["b"])
@@ -45,7 +45,7 @@ struct Version3GoldenTests {
     }
 
     @Test("A run record with linked children keeps its encoding")
-    func runRecordWithLinkedChildren() throws {
+    func linkedChildrenEncodingIsStable() throws {
         var run = RunRecord(status: .running, since: 9, startedAt: 8)
         (run.children, run.linkedChildCount) = (["a", "b"], 1)
         let bytes = run.encoded()

@@ -20,8 +20,8 @@ struct WorkflowCoreTests {
         var testDescription: String { name }
     }
 
-    static let done = HistoryOperation.step(.completed(value: []), attempts: 1, failures: [], startedAt: 1)
-    static let turned = HistoryOperation.turn(.completed(value: []))
+    static let completedStep = HistoryOperation.step(.completed(value: []), attempts: 1, failures: [], startedAt: 1)
+    static let completedTurn = HistoryOperation.turn(.completed(value: []))
 
     static let rows: [Row] = [
         Row(name: "nothing", history: [], events: [.leave]),
@@ -29,30 +29,30 @@ struct WorkflowCoreTests {
             name: "fresh", history: [],
             events: [.step("a", recorded: false), .turn("b", recorded: false), .leave]),
         Row(
-            name: "replay", history: [("a", done), ("b", turned)],
+            name: "replay", history: [("a", completedStep), ("b", completedTurn)],
             events: [
                 .step("a", recorded: true), .turn("b", recorded: true), .step("c", recorded: false), .leave,
             ]),
         Row(
-            name: "in another order", history: [("a", done), ("b", done)],
+            name: "in another order", history: [("a", completedStep), ("b", completedStep)],
             events: [.step("b", recorded: true), .step("a", recorded: true), .leave]),
         Row(
-            name: "another kind", history: [("a", done)],
+            name: "another kind", history: [("a", completedStep)],
             events: [.refused("a", .turn, .kind(recorded: .step, asked: .turn))]),
         Row(
-            name: "something new too early", history: [("a", done), ("b", turned)],
+            name: "something new too early", history: [("a", completedStep), ("b", completedTurn)],
             events: [
                 .step("a", recorded: true),
                 .refused("x", .sleep, .unexpected(asked: .sleep, recorded: ["turn b"])),
             ]),
         Row(
-            name: "twice on replay", history: [("a", done)],
+            name: "twice on replay", history: [("a", completedStep)],
             events: [.step("a", recorded: true), .refused("a", .step, .nameReused)]),
         Row(
             name: "twice afresh", history: [],
             events: [.step("a", recorded: false), .refused("a", .step, .nameReused)]),
         Row(
-            name: "an early end", history: [("a", done), ("b", done), ("c", turned)],
+            name: "an early end", history: [("a", completedStep), ("b", completedStep), ("c", completedTurn)],
             events: [.step("a", recorded: true), .leaveRefused(["step b", "turn c"])]),
         Row(name: "no name", history: [], events: [.refused("", .step, .limit("the name is empty"))]),
     ]
@@ -67,7 +67,7 @@ struct WorkflowCoreTests {
                     recordedAt: UInt64(number) + 10,
                     operation: operation))
         }
-        #expect(core.unvisitedEntries == row.history.count)
+        #expect(core.unvisitedEntryCount == row.history.count)
         for event in row.events {
             switch event {
             case .step(let name, let recorded), .turn(let name, let recorded):
@@ -78,9 +78,9 @@ struct WorkflowCoreTests {
                 #expect(core.isVisited(.name(name), in: .root))
                 if !recorded {
                     let entry = core.record(
-                        kind == .step ? Self.done : Self.turned, at: place.node, time: 100)
+                        kind == .step ? Self.completedStep : Self.completedTurn, at: place.node, time: 100)
                     #expect(entry.sequence == UInt64(core.entryCount))
-                    #expect(core.recorded(at: place.node) == entry.operation)
+                    #expect(core.recordedOperation(at: place.node) == entry.operation)
                 }
             case .refused(let name, let kind, let reason):
                 let divergence = #expect(throws: Divergence.self) {
@@ -111,7 +111,7 @@ struct WorkflowCoreTests {
             let scope = core.enter(iteration: number, of: loop)
             for name in ["a", "b"] {
                 let node = try core.visit(.name(name), kind: .step, in: scope).node
-                keep(core.record(Self.done, at: node, time: number))
+                keep(core.record(Self.completedStep, at: node, time: number))
             }
             try core.leave(scope)
             keep(core.record(.loop(iteration: number + 1, state: [], result: nil), at: loop, time: number))
@@ -132,11 +132,11 @@ struct WorkflowCoreTests {
         let place = try next.visit(.name("l"), kind: .loop, in: .root)
         #expect(place.recorded == .loop(iteration: 10, state: [], result: nil))
         next.skipIterations(of: place.node, before: 10)
-        #expect(next.unvisitedEntries == 0)
+        #expect(next.unvisitedEntryCount == 0)
         let scope = next.enter(iteration: 10, of: place.node)
         let fresh = try next.visit(.name("a"), kind: .step, in: scope)
         #expect(fresh.recorded == nil)
-        let entry = next.record(Self.done, at: fresh.node, time: 99)
+        let entry = next.record(Self.completedStep, at: fresh.node, time: 99)
         #expect(entry.sequence > (stored.keys.max() ?? 0))
         #expect(entry.path.description == "l/#10/a")
         try next.leaveRun()
@@ -151,7 +151,7 @@ struct WorkflowCoreTests {
             core.restore(
                 HistoryEntry(
                     sequence: 1, path: HistoryPath([.name("l"), .iteration(0), .name("a")]), recordedAt: 7,
-                    operation: Self.done))
+                    operation: Self.completedStep))
             return core
         }
         var core = restored()
@@ -160,7 +160,7 @@ struct WorkflowCoreTests {
         #expect(throws: Divergence.self) { try core.leaveRun() }
         let scope = core.enter(iteration: 0, of: loop.node)
         #expect(throws: Divergence.self) { try core.leave(scope) }
-        #expect(try core.visit(.name("a"), kind: .step, in: scope).recorded == Self.done)
+        #expect(try core.visit(.name("a"), kind: .step, in: scope).recorded == Self.completedStep)
         try core.leaveRun()
         #expect(core.replayTime() == 7)
         var other = restored()
@@ -198,7 +198,7 @@ struct WorkflowCoreTests {
         let sent = SentMessage(target: "k/a", partition: 3, number: 9)
         var first = WorkflowCore(startedAt: 1)
         let (step, _) = try first.visit(.name("step"), kind: .step, in: .root)
-        var entries = [first.record(Self.done, at: step, time: 10)]
+        var entries = [first.record(Self.completedStep, at: step, time: 10)]
         let (call, _) = try first.visit(.name("call"), kind: .call, in: .root)
         entries.append(first.record(.call(sent, deadline: nil, .waiting), at: call, time: 20))
         #expect(first.waitingCall(partition: 3, number: 8) == nil)

@@ -3,7 +3,7 @@ import Testing
 
 @Suite("Reading and writing bytes")
 struct ByteReaderTests {
-    private func written(_ write: (inout ByteWriter) -> Void) -> [UInt8] {
+    private func writtenBytes(_ write: (inout ByteWriter) -> Void) -> [UInt8] {
         var writer = ByteWriter()
         write(&writer)
         return writer.bytes
@@ -11,7 +11,7 @@ struct ByteReaderTests {
 
     @Test("Fixed numbers are little-endian")
     func fixedNumbersAreLittleEndian() throws {
-        let bytes = written {
+        let bytes = writtenBytes {
             $0.fixed(0x0102 as UInt16)
             $0.fixed(0x0102_0304 as UInt32)
             $0.fixed(0x0102_0304_0506_0708 as UInt64)
@@ -36,7 +36,7 @@ struct ByteReaderTests {
             (.max, [0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 1]),
         ] as [(UInt64, [UInt8])])
     func varintsRoundTrip(value: UInt64, bytes: [UInt8]) throws {
-        #expect(written { $0.varint(value) } == bytes)
+        #expect(writtenBytes { $0.varint(value) } == bytes)
         var reader = ByteReader(bytes)
         #expect(try reader.varint() == value)
         #expect(reader.isAtEnd)
@@ -65,14 +65,14 @@ struct ByteReaderTests {
             (.min, [0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 1]),
         ] as [(Int64, [UInt8])])
     func signedNumbersUseZigzagEncoding(value: Int64, bytes: [UInt8]) throws {
-        #expect(written { $0.signed(value) } == bytes)
+        #expect(writtenBytes { $0.signed(value) } == bytes)
         var reader = ByteReader(bytes)
         #expect(try reader.signed() == value)
     }
 
     @Test("Text and optionals round-trip")
     func textAndOptionalsRoundTrip() throws {
-        let bytes = written {
+        let bytes = writtenBytes {
             $0.string("é🛒")
             $0.string("")
             $0.optional(5 as UInt64?) { $0.varint($1) }

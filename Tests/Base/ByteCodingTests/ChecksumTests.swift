@@ -33,7 +33,7 @@ struct ChecksumTests {
                 let rest = UnsafeRawBufferPointer(rebasing: all[cut...])
                 #expect(CRC32C.checksum(rest, continuing: first) == whole)
                 // The hardware and portable implementations must agree.
-                #expect(CRC32C.portable(rest, continuing: first) == whole)
+                #expect(CRC32C.portableChecksum(rest, continuing: first) == whole)
             }
             #expect(CRC32C.checksum(Array(bytes[..<cut])) == bitwiseCRC32C(Array(bytes[..<cut])))
         }

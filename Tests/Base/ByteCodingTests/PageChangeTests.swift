@@ -42,7 +42,7 @@ struct PageChangeTests {
     ]
 
     @Test("The version 1 encoding is unchanged")
-    func goldenBytes() throws {
+    func matchesGoldenBytes() throws {
         var page = Self.zeros
         page.replaceSubrange(300..<303, with: [1, 2, 3])
         page[4095] = 4

@@ -4,7 +4,7 @@ import Testing
 @Suite("Value edits")
 struct ValueEditTests {
     /// Generates realistic state JSON with some repeated content.
-    private static func state(_ entries: Int, using random: inout SplitMix64) -> [UInt8] {
+    private static func randomState(_ entries: Int, using random: inout SplitMix64) -> [UInt8] {
         let entries = (0..<entries).map { index in
             #"{"id":\#(index / 2 * 2),"name":"entry \#(UInt64.random(in: 0...999, using: &random))"}"#
         }
@@ -17,7 +17,7 @@ struct ValueEditTests {
         var random = SplitMix64(seed: 11)
         var edits = 0
         for round in 0..<300 {
-            let old = Self.state(Int.random(in: 0...300, using: &random), using: &random)
+            let old = Self.randomState(Int.random(in: 0...300, using: &random), using: &random)
             var new = old
             for _ in 0..<Int.random(in: 1...6, using: &random) {
                 let start = Int.random(in: 0...new.count, using: &random)
@@ -38,7 +38,7 @@ struct ValueEditTests {
     @Test("An edit's size depends on the changed bytes, not on the size of the value")
     func editSizeDependsOnChangedBytes() throws {
         var random = SplitMix64(seed: 12)
-        let old = Self.state(10_000, using: &random)
+        let old = Self.randomState(10_000, using: &random)
         #expect(old.count > 250_000)
         var new = old
         new[9] += 1
@@ -58,20 +58,20 @@ struct ValueEditTests {
     }
 
     @Test("An edit is rejected if it is truncated or applied to a different value")
-    func differentValue() throws {
+    func editRejectsDifferentValue() throws {
         var random = SplitMix64(seed: 13)
-        let old = Self.state(100, using: &random)
+        let old = Self.randomState(100, using: &random)
         var new = old
         new[9] += 1
         let edit = try #require(ValueEdit(from: old, to: new))
-        let differentValue = Self.state(100, using: &random)
+        let differentValue = Self.randomState(100, using: &random)
         #expect(throws: WireError.self) { try edit.applied(to: differentValue) }
         #expect(throws: WireError.self) { try edit.applied(to: []) }
         #expect(throws: WireError.self) { try ValueEdit(stored: edit.bytes.dropLast()).applied(to: old) }
     }
 
     @Test("The version 1 encoding is unchanged")
-    func goldenBytes() throws {
+    func matchesGoldenBytes() throws {
         let old = [UInt8](repeating: 7, count: 60)
         let new = old[0..<20] + [1, 2] + old[23...]
         let golden: [UInt8] = [

@@ -124,7 +124,7 @@ private struct Greedy: Codable {
 @Suite("JSON shape inference")
 struct TypeProbeTests {
     @Test("Required and optional fields, enums, collections and recursive types are inferred")
-    func order() {
+    func infersFieldsAndNestedTypes() {
         let line = TypeShape.object(
             [.init(name: "sku", shape: .string), .init(name: "price", shape: .number, isOptional: true)],
             isWhole: true)
@@ -189,9 +189,9 @@ struct DeclaredTextTests {
     ]
 
     @Test("TypeScript output quotes and escapes user-defined names")
-    func typeScript() {
+    func typeScriptEscapesNames() {
         #expect(
-            TypeScriptText.write(shop) == #"""
+            TypeScriptText.render(shop) == #"""
                 /** A program's actors: `createClient<Actors>(url)` checks names, inputs and outputs by it. */
                 export type Actors = {
                   order: {
@@ -213,7 +213,7 @@ struct DeclaredTextTests {
     }
 
     @Test("OpenAPI output has a path for the actor and for each action and queue")
-    func openAPI() throws {
+    func openAPIListsAllPaths() throws {
         let document = try JSONSerialization.jsonObject(with: Data(OpenAPIText.write(shop))) as? [String: Any]
         let paths = document?["paths"] as? [String: [String: Any]]
         #expect(document?["openapi"] as? String == "3.1.0")

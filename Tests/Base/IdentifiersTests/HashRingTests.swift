@@ -48,7 +48,7 @@ struct HashRingTests {
     }
 
     @Test("Increasing the partition count subdivides each partition")
-    func aFinerRingSplitsEachArc() throws {
+    func largerRingSubdividesPartitions() throws {
         let coarse = try #require(HashRing(partitionCount: 256, seed: (9, 9)))
         let fine = try #require(HashRing(partitionCount: 1024, seed: (9, 9)))
         for index in 0..<200 {

@@ -4,7 +4,7 @@ import Testing
 @Suite("Partition clock")
 struct PartitionClockTests {
     static let start: UInt64 = 1_700_000_000_000_000
-    static let second: UInt64 = 1_000_000
+    static let microsPerSecond: UInt64 = 1_000_000
 
     private func reading(wall: UInt64, monotonic: UInt64) -> ClockReading {
         ClockReading(wall: Timestamp(rawValue: wall), monotonic: monotonic)
@@ -12,56 +12,56 @@ struct PartitionClockTests {
 
     private func clock(last: UInt64 = 0) -> PartitionClock {
         PartitionClock(
-            last: Timestamp(rawValue: last), reading: reading(wall: Self.start, monotonic: 5 * Self.second))
+            last: Timestamp(rawValue: last), reading: reading(wall: Self.start, monotonic: 5 * Self.microsPerSecond))
     }
 
     @Test("The clock follows a steady wall clock")
     func followsTheWallClock() {
         var clock = clock()
         #expect(clock.now.rawValue == Self.start)
-        for passed in stride(from: 0, through: 100 * Self.second, by: 333_333) {
+        for passed in stride(from: 0, through: 100 * Self.microsPerSecond, by: 333_333) {
             let now = clock.advance(
-                to: reading(wall: Self.start + passed, monotonic: 5 * Self.second + passed))
+                to: reading(wall: Self.start + passed, monotonic: 5 * Self.microsPerSecond + passed))
             #expect(now.rawValue == Self.start + passed)
         }
     }
 
     @Test("Starts at the last record if the wall clock is behind it")
     func startsAtTheLastRecordIfTheWallClockIsBehindIt() {
-        let last = Self.start + 3600 * Self.second
+        let last = Self.start + 3600 * Self.microsPerSecond
         var clock = clock(last: last)
         #expect(clock.now.rawValue == last)
-        let later = clock.advance(to: reading(wall: Self.start + Self.second, monotonic: 6 * Self.second))
+        let later = clock.advance(to: reading(wall: Self.start + Self.microsPerSecond, monotonic: 6 * Self.microsPerSecond))
         #expect(later.rawValue == last)
     }
 
     @Test("The clock does not follow a forward jump")
     func clockDoesNotFollowForwardJump() {
         var clock = clock()
-        let hour = 3600 * Self.second
+        let hour = 3600 * Self.microsPerSecond
         let now = clock.advance(
-            to: reading(wall: Self.start + hour + Self.second, monotonic: 6 * Self.second))
+            to: reading(wall: Self.start + hour + Self.microsPerSecond, monotonic: 6 * Self.microsPerSecond))
         // One second has passed. The clock may additionally drift by 1% and be corrected by 0.2 s.
-        #expect(now.rawValue >= Self.start + Self.second)
-        #expect(now.rawValue <= Self.start + Self.second + 10_000 + 200_000)
+        #expect(now.rawValue >= Self.start + Self.microsPerSecond)
+        #expect(now.rawValue <= Self.start + Self.microsPerSecond + 10_000 + 200_000)
     }
 
     @Test("A backward jump pauses the clock")
     func backwardJumpPausesClock() {
         var clock = clock()
         let before = clock.advance(
-            to: reading(wall: Self.start + 10 * Self.second, monotonic: 15 * Self.second))
-        let during = clock.advance(to: reading(wall: Self.start - Self.second, monotonic: 16 * Self.second))
+            to: reading(wall: Self.start + 10 * Self.microsPerSecond, monotonic: 15 * Self.microsPerSecond))
+        let during = clock.advance(to: reading(wall: Self.start - Self.microsPerSecond, monotonic: 16 * Self.microsPerSecond))
         #expect(during == before)
         let after = clock.advance(
-            to: reading(wall: Self.start + 12 * Self.second, monotonic: 17 * Self.second))
-        #expect(after.rawValue == Self.start + 12 * Self.second)
+            to: reading(wall: Self.start + 12 * Self.microsPerSecond, monotonic: 17 * Self.microsPerSecond))
+        #expect(after.rawValue == Self.start + 12 * Self.microsPerSecond)
     }
 
     @Test("If the monotonic clock goes backward, the clock advances by at most 200 ms")
     func aMonotonicClockBehindTheAnchorAllowsOnlyTheCorrection() {
         var clock = clock()
-        let now = clock.advance(to: reading(wall: Self.start + 60 * Self.second, monotonic: 0))
+        let now = clock.advance(to: reading(wall: Self.start + 60 * Self.microsPerSecond, monotonic: 0))
         #expect(now.rawValue == Self.start + 200_000)
     }
 
@@ -73,18 +73,18 @@ struct PartitionClockTests {
         var clock = clock(last: Self.start - 10 + random.next() % 20)
         let first = clock.now
         var previous = first
-        var monotonic = 5 * Self.second
+        var monotonic = 5 * Self.microsPerSecond
         for _ in 0..<2000 {
-            monotonic += random.next() % (2 * Self.second)
+            monotonic += random.next() % (2 * Self.microsPerSecond)
             let wall =
                 switch random.next() % 4 {
                 case 0: random.next() % (2 * Self.start)
-                case 1: Self.start - random.next() % Self.second
-                default: Self.start + (monotonic - 5 * Self.second)
+                case 1: Self.start - random.next() % Self.microsPerSecond
+                default: Self.start + (monotonic - 5 * Self.microsPerSecond)
                 }
             let now = clock.advance(to: reading(wall: wall, monotonic: monotonic))
             #expect(now >= previous)
-            let elapsed = monotonic - 5 * Self.second
+            let elapsed = monotonic - 5 * Self.microsPerSecond
             #expect(now.rawValue - first.rawValue <= elapsed + elapsed / 100 + 200_000)
             previous = now
         }

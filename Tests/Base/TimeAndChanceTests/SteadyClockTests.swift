@@ -4,8 +4,8 @@ import Testing
 @Suite("D43: steady process clock")
 struct SteadyClockTests {
     static let start: UInt64 = 1_700_000_000_000_000
-    static let second: UInt64 = 1_000_000
-    static let day = 86_400 * second
+    static let microsPerSecond: UInt64 = 1_000_000
+    static let microsPerDay = 86_400 * microsPerSecond
 
     /// Samples the clock every 100 ms, while the system clock is wrong by `offset`.
     private func run(seconds: UInt64, offset: (UInt64) -> Int64) -> [UInt64] {
@@ -14,7 +14,7 @@ struct SteadyClockTests {
             return ClockReading(wall: Timestamp(rawValue: UInt64(wall)), monotonic: 7 + passed)
         }
         var clock = SteadyClock(reading(0))
-        return (0...seconds * 10).map { clock.steady(reading($0 * Self.second / 10)).wall.rawValue }
+        return (0...seconds * 10).map { clock.smooth(reading($0 * Self.microsPerSecond / 10)).wall.rawValue }
     }
 
     @Test("Follows a clock that does not jump")
@@ -26,7 +26,7 @@ struct SteadyClockTests {
     @Test("A temporary one-day jump of the system clock has little effect", arguments: [1, -1])
     func temporaryJumpHasLittleEffect(sign: Int64) {
         let shown = run(seconds: 300) {
-            (60...80 as ClosedRange).contains($0 / Self.second) ? sign * Int64(Self.day) : 0
+            (60...80 as ClosedRange).contains($0 / Self.microsPerSecond) ? sign * Int64(Self.microsPerDay) : 0
         }
         for (tenths, time) in shown.enumerated() {
             let off = Int64(time) - Int64(Self.start + UInt64(tenths) * 100_000)
@@ -34,14 +34,14 @@ struct SteadyClockTests {
             #expect(abs(off) <= 220_000, "after \(tenths) tenths of a second")
         }
         // The clock converges again at the same rate.
-        #expect(shown.last == Self.start + 300 * Self.second)
+        #expect(shown.last == Self.start + 300 * Self.microsPerSecond)
     }
 
     @Test("A correction is eventually applied")
     func correctionIsEventuallyApplied() {
-        let shown = run(seconds: 400) { $0 < Self.second ? 0 : 3 * Int64(Self.second) }
-        #expect(shown[200] < Self.start + 20 * Self.second + Self.second)
-        #expect(shown.last == Self.start + 403 * Self.second)
+        let shown = run(seconds: 400) { $0 < Self.microsPerSecond ? 0 : 3 * Int64(Self.microsPerSecond) }
+        #expect(shown[200] < Self.start + 20 * Self.microsPerSecond + Self.microsPerSecond)
+        #expect(shown.last == Self.start + 403 * Self.microsPerSecond)
     }
 
     @Test("Stays monotonic and bounded for any system clock", arguments: 0..<20 as Range<UInt64>)
@@ -51,16 +51,16 @@ struct SteadyClockTests {
         var clock = SteadyClock(ClockReading(wall: Timestamp(rawValue: Self.start), monotonic: monotonic))
         var before = (wall: Self.start, monotonic: monotonic)
         for _ in 0..<2_000 {
-            monotonic += random.next() % (2 * Self.second)
+            monotonic += random.next() % (2 * Self.microsPerSecond)
             let wall = Timestamp(rawValue: random.next() % (2 * Self.start))
-            let shown = clock.steady(ClockReading(wall: wall, monotonic: monotonic)).wall.rawValue
+            let shown = clock.smooth(ClockReading(wall: wall, monotonic: monotonic)).wall.rawValue
             #expect(shown >= before.wall)
             // The bound includes the slew allowance of one window.
-            #expect(shown - before.wall <= (monotonic - before.monotonic) / 100 * 101 + 2 * Self.second / 50)
+            #expect(shown - before.wall <= (monotonic - before.monotonic) / 100 * 101 + 2 * Self.microsPerSecond / 50)
             before = (shown, monotonic)
         }
         let passed = monotonic - 5
-        #expect(before.wall - Self.start <= passed / 100 * 101 + Self.second)
-        #expect(before.wall - Self.start >= passed / 100 * 99 - Self.second)
+        #expect(before.wall - Self.start <= passed / 100 * 101 + Self.microsPerSecond)
+        #expect(before.wall - Self.start >= passed / 100 * 99 - Self.microsPerSecond)
     }
 }

@@ -22,7 +22,7 @@ struct ZoneTests {
     }
 
     @Test("A zone file gives the offsets before and after its transitions")
-    func transitions() throws {
+    func offsetsFollowTransitions() throws {
         let zone = try ZoneFile.decode(Self.file(footer: ""))
         #expect([-1, 255, 256, 1 << 40].map(zone.offset) == [3600, 3600, 7200, 7200])
         #expect([0, 255, 256].map(zone.transition) == [256, 256, nil])
@@ -45,7 +45,7 @@ struct ZoneTests {
             ("AAA0BBB,59/0,J60/1", ["2040-02-29T00:00", "2040-03-01T00:00"], [3600, 0]),
             ("EST5EDT,0/0,J365/25", ["2040-01-01T05:00", "2041-01-01T05:00"], [-14_400, -14_400]),
         ])
-    func footer(_ footer: String, _ transitions: [String], _ offsets: [Int]) throws {
+    func footerDefinesTransitions(_ footer: String, _ transitions: [String], _ offsets: [Int]) throws {
         let zone = try ZoneFile.decode(Self.file(footer: footer))
         var time = try seconds("2040-01-01T00:00")
         for (transition, offset) in zip(transitions, offsets) {
@@ -77,7 +77,7 @@ struct ZoneTests {
     }
 
     @Test("UTC offsets are accepted in their usual spellings, and impossible ones are rejected")
-    func offsets() {
+    func parsesUTCOffsets() {
         for name in ["+02:00", "+0200", "+02", "UTC+2", "gmt+2:00"] {
             #expect(FixedOffset(name)?.seconds == 7200)
         }
@@ -91,7 +91,7 @@ struct ZoneTests {
 
     @Test(
         "A changed file takes effect at reload, a damaged one does not, and names stay inside the directory")
-    func reload() throws {
+    func reloadAppliesOnlyValidFiles() throws {
         let root = URL.temporaryDirectory.appending(path: "apus-zones-\(UUID())")
         let file = root.appending(path: "zones/Test/Town")
         try FileManager.default.createDirectory(
@@ -121,7 +121,7 @@ struct ZoneTests {
     }
 
     @Test("No prefix of an offset makes the lookup trap", arguments: ["UTC+05:30", "GMT-5.30", "GMT+0530"])
-    func incompleteOffsets(_ name: String) {
+    func incompleteOffsetsDoNotTrap(_ name: String) {
         let found = (1...name.count).filter { ZoneDatabase.system.rules(for: String(name.prefix($0))) != nil }
         #expect(found.contains(name.count) && !found.contains(4))
     }

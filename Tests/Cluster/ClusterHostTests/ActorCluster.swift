@@ -54,7 +54,7 @@ struct World: Registry {
     let counter = Counter()
     let traveller = Traveller()
     let sleeper = Sleeper()
-    let deadly = Deadly()
+    let deadly = CrashingActor()
     let worker = Worker()
 }
 
@@ -64,20 +64,20 @@ final class ActorCluster {
 
     let lab: ClusterLab
     /// Whether automatic failure detection is enabled.
-    let detects: Bool
+    let detectsFailures: Bool
     /// Whether owners may finish their current work before a planned move.
-    let asksOwners: Bool
+    let usesGracefulHandover: Bool
     var members: [Int: ClusterMember] = [:]
 
     init(detects: Bool = false, asksOwners: Bool = true) throws {
         lab = try ClusterLab(partitions: 8)
-        self.detects = detects
-        self.asksOwners = asksOwners
+        self.detectsFailures = detects
+        self.usesGracefulHandover = asksOwners
     }
 
     func start(_ number: Int) async throws {
         let kinds = try RegistryReader.kinds(of: World())
-        members[number] = try await lab.start(number, detects: detects, asksOwners: asksOwners) {
+        members[number] = try await lab.start(number, detects: detectsFailures, asksOwners: usesGracefulHandover) {
             store, carrier in
             ActorHost(
                 kinds: kinds, store: store, carrier: carrier, logger: ClusterLab.logger, onFailure: { _ in })
@@ -86,16 +86,16 @@ final class ActorCluster {
 
     func startAll() async throws -> ClusterMap {
         for number in 1...3 { try await start(number) }
-        return try await settled(3)
+        return try await waitUntilSettled(3)
     }
 
-    func settled(_ count: Int) async throws -> ClusterMap {
+    func waitUntilSettled(_ count: Int) async throws -> ClusterMap {
         var settled: [ClusterMap] = []
         // Wait on every member, because a restarted node begins with its outdated map.
         for member in members.values {
             let mapCache = member.control.maps
             settled.append(
-                try await within("\(count) nodes with all copies in place") {
+                try await withTimeout("\(count) nodes with all copies in place") {
                     await mapCache.first { ClusterLab.isSettled($0, nodes: count) }
                 })
         }
@@ -109,12 +109,12 @@ final class ActorCluster {
     }
 
     /// Crashes a node. If failure detection is disabled, also declares it down as an operator would.
-    func lose(_ number: Int) async throws {
+    func failNode(_ number: Int) async throws {
         await members.removeValue(forKey: number)?.abandon()
-        guard !detects else { return }
+        guard !detectsFailures else { return }
         let survivor = try #require(members.values.first)
         let instance = try #require(survivor.control.maps.map?[ClusterLab.node(number)]?.instance)
-        try await within("the operator's command") {
+        try await withTimeout("the operator's command") {
             while true {
                 let outcomes = try? await survivor.control.propose([
                     .nodeDown(instance.node, instance.incarnation, .operator)
@@ -129,12 +129,12 @@ final class ActorCluster {
     }
 
     /// Sends a request and retries node errors with the same request identity, as clients do.
-    static func ask(
+    static func send(
         _ service: ClusterService, _ kind: String, _ key: String, _ operation: ActorRequest.Operation,
         as identity: RequestIdentity? = nil
     ) async throws -> ActorReply {
         let request = ActorRequest(target: try address(kind, key), operation: operation, identity: identity)
-        return try await within("an answer of \(request.target)") {
+        return try await withTimeout("an answer of \(request.target)") {
             while true {
                 let result = await withCheckedContinuation { continuation in
                     service.submit(request) { continuation.resume(returning: $0) }
@@ -148,7 +148,7 @@ final class ActorCluster {
     static func add(
         _ service: ClusterService, _ key: String, _ amount: Int, _ sequence: UInt64
     ) async throws -> Int {
-        let reply = try await ask(
+        let reply = try await send(
             service, "counter", key, .action("add", input: Payload("\(amount)")),
             as: .session(SessionID(high: 1, low: 1), sequence: sequence, acknowledged: 0))
         guard case .output(let output) = reply, let count = Int(output.text) else {
@@ -158,13 +158,13 @@ final class ActorCluster {
     }
 
     static func count(_ service: ClusterService, _ key: String) async throws -> Int {
-        let reply = try await ask(service, "counter", key, .action("count", input: .null))
+        let reply = try await send(service, "counter", key, .action("count", input: .null))
         guard case .output(let output) = reply else { throw ClusterLab.Failure.stopped }
         return Int(output.text) ?? -1
     }
 
     static func places(_ service: ClusterService, _ key: String) async throws -> String {
-        let reply = try await ask(service, "traveller", key, .action("places", input: .null))
+        let reply = try await send(service, "traveller", key, .action("places", input: .null))
         guard case .output(let output) = reply else { throw ClusterLab.Failure.stopped }
         return output.text
     }

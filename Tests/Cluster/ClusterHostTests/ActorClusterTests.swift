@@ -27,7 +27,7 @@ struct ActorClusterTests {
         // Every node returns the full paginated list. New actors appear once their records are applied.
         for number in 1...3 {
             let service = try running.service(number)
-            try await within("the whole list") {
+            try await withTimeout("the whole list") {
                 while try await Cluster.list(service) != Cluster.keys.sorted() { await Task.yield() }
             }
         }
@@ -36,7 +36,7 @@ struct ActorClusterTests {
         let owner = try #require(map[map.constants.ring.partition(of: target)]?.owner?.node)
         let nodes = (1...3).map { ClusterLab.node($0) }.filter { $0 != owner }
         let exchange = try running.service(Int(nodes[0].rawValue)).exchange
-        let refused = try await within("a refusal") {
+        let refused = try await withTimeout("a refusal") {
             await withCheckedContinuation { continuation in
                 exchange.loop.post {
                     exchange.assumeIsolated { exchange in
@@ -59,7 +59,7 @@ struct ActorClusterTests {
     @Test(
         "A13 W2 W60: requests, messages and steps take effect once when a node crashes",
         arguments: ["an operator says so", "the cluster finds out"])
-    func failover(who: String) async throws {
+    func workAppliesOnceAcrossFailover(who: String) async throws {
         let running = try Cluster(detects: who == "the cluster finds out")
         let map = try await running.startAll()
         let client = try running.service(1)
@@ -67,15 +67,15 @@ struct ActorClusterTests {
         let victim = try #require(map.partitions.compactMap(\.owner?.node).first { $0 != ClusterLab.node(1) })
         for (number, key) in Cluster.keys.enumerated() {
             #expect(try await Cluster.add(client, key, 5, UInt64(number + 1)) == 5)
-            _ = try await Cluster.ask(client, "traveller", key, .getOrCreate(input: nil))
+            _ = try await Cluster.send(client, "traveller", key, .getOrCreate(input: nil))
             // Each traveller increments the counter for the next key, which is usually on another node.
             let next = Cluster.keys[(number + 1) % Cluster.keys.count]
-            _ = try await Cluster.ask(
+            _ = try await Cluster.send(
                 client, "traveller", key, .send(queue: "tickets", body: Payload("\"t\(next)\"")),
                 as: .session(SessionID(high: 2, low: 2), sequence: UInt64(number + 1), acknowledged: 0))
         }
         let busy = Self.startBackgroundRequests(at: client)
-        try await running.lose(Int(victim.rawValue))
+        try await running.failNode(Int(victim.rawValue))
         try await busy.value
         for (number, key) in Cluster.keys.enumerated() {
             // The retry returns the stored response, although the count has since increased.
@@ -84,7 +84,7 @@ struct ActorClusterTests {
         }
         for (number, key) in Cluster.keys.enumerated() {
             let next = Cluster.keys[(number + 1) % Cluster.keys.count]
-            try await within("the end of a journey") {
+            try await withTimeout("the end of a journey") {
                 while try await Cluster.places(client, key) != "[\"home\",\"t\(next)\"]" {
                     await Task.yield()
                 }
@@ -92,7 +92,7 @@ struct ActorClusterTests {
             #expect(try await Cluster.count(client, "t\(next)") == 10)
         }
         try await running.start(Int(victim.rawValue))
-        _ = try await running.settled(3)
+        _ = try await running.waitUntilSettled(3)
         let again = try running.service(Int(victim.rawValue))
         for key in Cluster.keys { #expect(try await Cluster.count(again, key) == 25) }
         await running.stop()
@@ -116,7 +116,7 @@ struct ActorClusterTests {
         for key in Cluster.keys { #expect(try await Cluster.count(member.service, key) >= 5) }
         await member.stop()
         try await busy.value
-        let last = try await within("a map without it") {
+        let last = try await withTimeout("a map without it") {
             await client.maps.first { $0[victim]?.isUp == false }
         }
         #expect(last.partitions.allSatisfy { $0.owner != nil && $0.owner?.node != victim })
@@ -159,9 +159,9 @@ struct ActorClusterTests {
         }
         // Events sent before the subscription attaches are not delivered, so keep producing events.
         for hasMoved in [false, true] {
-            if hasMoved { try await running.lose(Int(owner.rawValue)) }
+            if hasMoved { try await running.failNode(Int(owner.rawValue)) }
             let before = receivedEvents.withLock { $0 }
-            try await within("an event") {
+            try await withTimeout("an event") {
                 var sequence: UInt64 = hasMoved ? 1_000_000 : 0
                 while receivedEvents.withLock({ $0 }) == before {
                     sequence += 1
@@ -185,7 +185,7 @@ struct ActorClusterTests {
     }
 
     @Test("A40: retained events are delivered exactly once across a failover")
-    func keptEvents() async throws {
+    func retainedEventsSurviveFailover() async throws {
         let running = try Cluster()
         let (key, owner) = try Self.findRemoteActor("counter", try await running.startAll())
         let client = try running.service(1)
@@ -195,9 +195,9 @@ struct ActorClusterTests {
         }
         for count in 1...10 as ClosedRange<UInt64> {
             _ = try await Cluster.add(client, key, 1, count)
-            if count == 5 { try await running.lose(Int(owner.rawValue)) }
+            if count == 5 { try await running.failNode(Int(owner.rawValue)) }
         }
-        try await within("all events") {
+        try await withTimeout("all events") {
             while receivedEvents.withLock({ $0.count }) < 10 { await Task.yield() }
         }
         #expect(receivedEvents.withLock { $0 } == Array(1...10))
@@ -211,14 +211,14 @@ struct ActorClusterTests {
         let running = try Cluster()
         let (key, owner) = try Self.findRemoteActor("traveller", try await running.startAll())
         let client = try running.service(1)
-        let seen = Mutex<(actor: KnownActor, events: [String])>((KnownActor(), []))
-        _ = try client.subscribe(to: ClientWire.changes, of: try Cluster.address("traveller", key)) { event in
+        let seen = Mutex<(actor: ActorMirror, events: [String])>((ActorMirror(), []))
+        _ = try client.subscribe(to: ClientWire.changesEvent, of: try Cluster.address("traveller", key)) { event in
             seen.withLock { seen in
-                try? seen.actor.take(event.payload)
+                try? seen.actor.applyChange(event.payload)
                 seen.events.append(event.payload.text)
             }
         }
-        _ = try await Cluster.ask(client, "traveller", key, .getOrCreate(input: nil))
+        _ = try await Cluster.send(client, "traveller", key, .getOrCreate(input: nil))
         func until(_ text: String) async throws {
             try await waitUntil("the observer knows \(text)", every: nil) {
                 seen.withLock { $0.actor.document?.text.contains(text) ?? false }
@@ -226,12 +226,12 @@ struct ActorClusterTests {
         }
         try await until(#""status":"waiting""#)
         let before = seen.withLock { $0.events.count }
-        try await running.lose(Int(owner.rawValue))
-        _ = try await Cluster.ask(
+        try await running.failNode(Int(owner.rawValue))
+        _ = try await Cluster.send(
             client, "traveller", key, .send(queue: "tickets", body: Payload(#""k0""#)),
             as: .session(SessionID(high: 2, low: 2), sequence: 1, acknowledged: 0))
         try await until(#""status":"completed""#)
-        let history = try await Cluster.ask(client, "traveller", key, .history)
+        let history = try await Cluster.send(client, "traveller", key, .history)
         let (actor, events) = seen.withLock { $0 }
         guard case .document(let text) = history else { throw ActorError.internalError }
         let entries = try #require(try JSONSlice.members(of: text.bytes.span)["entries"])
@@ -242,7 +242,7 @@ struct ActorClusterTests {
     }
 
     @Test("D14 R5: after all nodes crash, no data is lost and every partition gets a new epoch")
-    func allRestart() async throws {
+    func fullCrashLosesNoData() async throws {
         let running = try Cluster()
         let before = try await running.startAll()
         for (number, key) in Cluster.keys.enumerated() {
@@ -252,7 +252,7 @@ struct ActorClusterTests {
         for number in 1...3 { await running.members.removeValue(forKey: number)?.abandon() }
         for number in 1...3 { try await running.start(number) }
         let mapCache = try #require(running.members[1]).control.maps
-        _ = try await within("new grants of everything") {
+        _ = try await withTimeout("new grants of everything") {
             await mapCache.first { map in
                 let epochs = zip(before.partitions, map.partitions)
                 return ClusterLab.isSettled(map, nodes: 3) && epochs.allSatisfy { $0.epoch < $1.epoch }

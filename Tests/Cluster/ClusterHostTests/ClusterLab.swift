@@ -89,7 +89,7 @@ final class ClusterLab: Sendable {
             let registration = Registration(
                 cluster: cluster, node: nil, store: Self.store(number),
                 lastIncarnation: Incarnation(rawValue: 0), profile: profile,
-                formats: FormatVersions.ofThisProgram)
+                formats: FormatVersions.newestSupported)
             commands.append(.register(registration))
         }
         for number in 2...max(2, members) where number <= members {
@@ -133,10 +133,10 @@ final class ClusterLab: Sendable {
             peers: seeds.withLock { $0 }.filter { $0.node != node },
             consensusDirectory: path(number) + "/control")
         if !decides { configuration.controller = nil }
-        if !detects { configuration.controller?.failures = nil }
+        if !detects { configuration.controller?.failureDetection = nil }
         if !asksOwners { configuration.controller?.handoverTicks = 0 }
         configuration.controller?.planTicks = 2
-        configuration.controller?.awaitTicks = 20
+        configuration.controller?.downGraceTicks = 20
         configuration.controller?.stableTicks = 5
         configuration.replication = replication
         configuration.formats = formats
@@ -185,11 +185,11 @@ final class ClusterLab: Sendable {
 }
 
 /// Runs `body` and throws if it does not finish within `limit`.
-func within<Value: Sendable>(
+func withTimeout<Value: Sendable>(
     _ what: String, limit: Duration = .seconds(60), _ body: @escaping @Sendable () async throws -> Value
 ) async throws -> Value {
-    let race = Race<Value>()
-    let work = Task { race.finish(await Result.of(body)) }
+    let race = FirstResult<Value>()
+    let work = Task { race.finish(await Result.catching(body)) }
     let alarm = Task {
         try? await Task.sleep(for: limit)
         race.finish(.failure(ClusterLab.Failure.timedOut(what)))
@@ -202,12 +202,12 @@ func within<Value: Sendable>(
 }
 
 extension Result where Failure == any Error {
-    fileprivate static func of(_ body: @Sendable () async throws -> Success) async -> Self {
+    fileprivate static func catching(_ body: @Sendable () async throws -> Success) async -> Self {
         do { return .success(try await body()) } catch { return .failure(error) }
     }
 }
 
-private final class Race<Value: Sendable>: Sendable {
+private final class FirstResult<Value: Sendable>: Sendable {
     private enum State {
         case open
         case waiting(CheckedContinuation<Result<Value, any Error>, Never>)

@@ -10,7 +10,7 @@ struct GossipTests {
     /// Settings with a tenth of the default intervals.
     private static let fastSettings = {
         var settings = SwimSettings()
-        settings.tick = .milliseconds(20)
+        settings.tickInterval = .milliseconds(20)
         settings.probePeriod = .milliseconds(100)
         settings.directTimeout = .milliseconds(30)
         settings.gossipPeriod = .milliseconds(20)
@@ -22,8 +22,8 @@ struct GossipTests {
     }
 
     /// Waits until the member is registered, and returns its incarnation.
-    private static func instance(of member: ClusterMember) async throws -> NodeIncarnation {
-        try await within("a life") {
+    private static func registeredIncarnation(of member: ClusterMember) async throws -> NodeIncarnation {
+        try await withTimeout("a life") {
             while true {
                 if let instance = await member.control.instance { return instance }
                 try await Task.sleep(for: .milliseconds(5))
@@ -36,7 +36,7 @@ struct GossipTests {
         _ state: MemberState, of number: Int, at member: ClusterMember,
         where isMatch: @escaping @Sendable (MemberView) -> Bool = { _ in true }
     ) async throws -> MemberView {
-        try await within("node \(number) to seem \(state)") {
+        try await withTimeout("node \(number) to seem \(state)") {
             while true {
                 let view = await member.gossip.views()[ClusterLab.node(number)]
                 if let view, view.state == state, isMatch(view) { return view }
@@ -46,12 +46,12 @@ struct GossipTests {
     }
 
     @Test("A crashed node becomes unreachable, and its next incarnation is alive")
-    func silenceAndReturn() async throws {
+    func detectsCrashAndRestart() async throws {
         let lab = try ClusterLab()
         var members: [ClusterMember] = []
         for number in 1...3 { members.append(try await Self.start(number, in: lab)) }
         var instances: [NodeIncarnation] = []
-        for member in members { instances.append(try await Self.instance(of: member)) }
+        for member in members { instances.append(try await Self.registeredIncarnation(of: member)) }
         for (index, member) in members.enumerated() {
             for number in 1...3 where number != index + 1 {
                 let incarnation = instances[number - 1].incarnation
@@ -70,7 +70,7 @@ struct GossipTests {
             #expect(await member.control.currentMap()?[ClusterLab.node(3)]?.isUp == true)
         }
         members[2] = try await Self.start(3, in: lab)
-        let next = try await Self.instance(of: members[2])
+        let next = try await Self.registeredIncarnation(of: members[2])
         for member in members[...1] {
             let view = try await Self.await(.alive, of: 3, at: member)
             #expect(view.incarnation == next.incarnation && next.incarnation > instances[2].incarnation)

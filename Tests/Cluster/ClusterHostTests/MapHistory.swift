@@ -15,7 +15,7 @@ struct MapHistory {
 
     /// Creates a cluster with only node 1, which owns no partitions yet.
     init(partitions: HashRing = ring) throws {
-        let constants = ClusterConstants(cluster: Self.cluster, ring: partitions, formats: .ofThisProgram)
+        let constants = ClusterConstants(cluster: Self.cluster, ring: partitions, formats: .newestSupported)
         try run(.initialize(constants, ClusterSettings(), store: Self.store(1), Self.profile(1)))
         try run(.confirm(try instance(1)))
     }
@@ -46,7 +46,7 @@ struct MapHistory {
                 Registration(
                     cluster: Self.cluster, node: nil, store: Self.store(node),
                     lastIncarnation: Incarnation(rawValue: 0), profile: Self.profile(node),
-                    formats: .ofThisProgram)))
+                    formats: .newestSupported)))
         try run(.confirm(try instance(node)))
     }
 
@@ -64,7 +64,7 @@ struct MapHistory {
         try run(.changeInSync(PartitionID(number), now.epoch, now.revision, .add(try instance(node))))
     }
 
-    mutating func lose(_ node: UInt64) throws {
+    mutating func declareDown(_ node: UInt64) throws {
         try run(.nodeDown(NodeID(rawValue: node), try instance(node).incarnation, .operator))
     }
 }

@@ -29,7 +29,7 @@ struct PeerCodingTests {
     }
 
     @Test("Blobs have fixed encodings, and are not forwarded before format version 4")
-    func blobEncodings() throws {
+    func blobEncodingsAreStable() throws {
         var write = BlobWrite(
             id: "i", name: "n", contentType: nil, from: .webhook(holder: "h", queue: "q", eventKey: "e"))
         write.advance(to: [255], isLast: true)
@@ -39,10 +39,10 @@ struct PeerCodingTests {
         ]
         for (use, suffix) in golden {
             let request = ActorRequest(target: try Self.address("a"), operation: .blob(use))
-            let bytes = PeerCall(id: 1, body: .request(request.readable(at: .v4))).encoded()
+            let bytes = PeerCall(id: 1, body: .request(request.downgraded(to: .v4))).encoded()
             #expect(Array(bytes.suffix(suffix.count)) == suffix)
             #expect(try PeerCall.decode(bytes).encoded() == bytes)
-            #expect(request.readable(at: .v3).operation.definition == .action)
+            #expect(request.downgraded(to: .v3).operation.definition == .action)
         }
         var record = BlobRecord(id: "i", name: "n", contentType: "t")
         (record.size, record.stage, record.holder, record.expiresAt) = (5, .held, "h", 9)
@@ -54,10 +54,10 @@ struct PeerCodingTests {
     func theCallerIsSentFromFormatVersion3() throws {
         var request = ActorRequest(target: try Self.address("a"), operation: .destroy, identity: .key("k"))
         request.caller = "c"
-        let bytes = PeerCall(id: 1, body: .request(request.readable(at: .v3))).encoded()
+        let bytes = PeerCall(id: 1, body: .request(request.downgraded(to: .v3))).encoded()
         #expect(bytes.suffix(6) == [3, 1, 107, 1, 99, 8])
         #expect(try PeerCall.decode(bytes).encoded() == bytes)
-        let older = PeerCall(id: 1, body: .request(request.readable(at: .v2))).encoded()
+        let older = PeerCall(id: 1, body: .request(request.downgraded(to: .v2))).encoded()
         #expect(older.suffix(4) == [2, 1, 107, 8])
     }
 
@@ -81,7 +81,7 @@ struct PeerCodingTests {
         return calls
     }
 
-    private static let answers: [PeerResponse] = {
+    private static let responses: [PeerResponse] = {
         let error = ActorError("full", "no room", group: "queue", metadata: ["b": "2", "a": "1"])
         let bodies: [PeerResponse.Body] = [
             .reply(.created(true, Payload("{}"))), .reply(.document(Payload("1"))),
@@ -107,7 +107,7 @@ struct PeerCodingTests {
     }
 
     @Test("A request and an error response match their golden bytes")
-    func golden() throws {
+    func matchesGoldenBytes() throws {
         let request = ActorRequest(
             target: try Self.address("a"), operation: .action("add", input: Payload("5")),
             identity: .session(SessionID(high: 1, low: 2), sequence: 3, acknowledged: 2), timeLeftMillis: 250)
@@ -124,7 +124,7 @@ struct PeerCodingTests {
         #expect(
             answer.encoded() == [1, 0xAC, 2, 2, 1] + Array("g".utf8) + [2] + Array("no".utf8) + [1]
                 + Array("m".utf8) + [1, 1] + Array("k".utf8) + [1] + Array("v".utf8))
-        #expect(MailFrame(id: 300, [9, 8]).encoded() == [1, 0xAC, 2, 9, 8])
+        #expect(MessageBatchFrame(id: 300, [9, 8]).encoded() == [1, 0xAC, 2, 9, 8])
     }
 
     @Test("All messages round-trip, and truncated or padded input is rejected")
@@ -136,16 +136,16 @@ struct PeerCodingTests {
             }
             #expect(throws: WireError.self) { try PeerCall.decode(bytes + [0]) }
         }
-        for bytes in Self.answers.map({ $0.encoded() }) {
+        for bytes in Self.responses.map({ $0.encoded() }) {
             #expect(try PeerResponse.decode(bytes).encoded() == bytes)
             for end in 0..<bytes.count {
                 #expect(throws: WireError.self) { try PeerResponse.decode(Array(bytes[..<end])) }
             }
             #expect(throws: WireError.self) { try PeerResponse.decode(bytes + [0]) }
         }
-        #expect(try MailFrame.decode([1, 0xAC, 2, 9, 8]) == MailFrame(id: 300, [9, 8]))
+        #expect(try MessageBatchFrame.decode([1, 0xAC, 2, 9, 8]) == MessageBatchFrame(id: 300, [9, 8]))
         for short in [[], [1], [1, 0xAC]] as [[UInt8]] {
-            #expect(throws: WireError.self) { try MailFrame.decode(short) }
+            #expect(throws: WireError.self) { try MessageBatchFrame.decode(short) }
         }
     }
 
@@ -158,7 +158,7 @@ struct PeerCodingTests {
             try PeerResponse.decode([3, 0, 1, 6])
         }
         #expect(throws: WireError.version(what: "messages between nodes", found: 2, newest: 1)) {
-            try MailFrame.decode([2, 0])
+            try MessageBatchFrame.decode([2, 0])
         }
     }
 }

@@ -10,8 +10,8 @@ import Testing
 /// A mock service that records subscriptions and unsubscriptions.
 private final class Broadcaster: ActorService {
     struct State {
-        var deliver: [@Sendable (EventDelivery) -> Void] = []
-        var unsubscribed: [SubscriptionID] = []
+        var subscribers: [@Sendable (EventDelivery) -> Void] = []
+        var unsubscribedIDs: [SubscriptionID] = []
     }
     let state = Mutex(State())
     var kinds: [String] { ["cart"] }
@@ -26,12 +26,12 @@ private final class Broadcaster: ActorService {
     ) throws(ActorError) -> SubscriptionID {
         guard event == "changed" else { throw .eventUnknown(event, kind: actor.kind, known: ["changed"]) }
         return state.withLock { state in
-            state.deliver.append(deliver)
-            return SubscriptionID(rawValue: UInt64(state.deliver.count))
+            state.subscribers.append(deliver)
+            return SubscriptionID(rawValue: UInt64(state.subscribers.count))
         }
     }
     func unsubscribe(_ subscription: SubscriptionID) {
-        state.withLock { $0.unsubscribed.append(subscription) }
+        state.withLock { $0.unsubscribedIDs.append(subscription) }
     }
     func status() async -> Payload { Payload("{}") }
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
@@ -77,7 +77,7 @@ struct PeerExchangeTests {
                     call.body = .subscribe(event: "? " + event, of: actor, start: nil)
                     frame = Frame(ClusterFrames.call, call.encoded())
                 }
-                box.exchange?.assumeIsolated { $0.received(frame, from: peer.node) }
+                box.exchange?.assumeIsolated { $0.receive(frame, from: peer.node) }
             }
             host = Broadcaster()
             exchange = PeerExchange(transport, host: host, seed: number, logger: ClusterLab.logger)
@@ -87,19 +87,19 @@ struct PeerExchangeTests {
 
     /// Holds the exchange for the transport's callback, because the transport is created first.
     private final class Box: Sendable {
-        private let held = Mutex<PeerExchange?>(nil)
-        var exchange: PeerExchange? { held.withLock { $0 } }
-        func set(_ exchange: PeerExchange) { held.withLock { $0 = exchange } }
+        private let lockedExchange = Mutex<PeerExchange?>(nil)
+        var exchange: PeerExchange? { lockedExchange.withLock { $0 } }
+        func set(_ exchange: PeerExchange) { lockedExchange.withLock { $0 = exchange } }
     }
 
     @Test("If a full queue drops an unsubscribe message, the next event ends the subscription")
-    func lostUnsubscription() async throws {
+    func nextEventRepeatsLostUnsubscribe() async throws {
         let (caller, owner) = (try Side(1), try Side(2))
         let node = NodeID(rawValue: 2)
         let address = try await owner.transport.listen(MeshAddress(host: "127.0.0.1", port: 0))
         await caller.transport.connect(node, at: [address], lanes: [.data])
         let actor = try ActorAddress(kind: ActorKind("cart"), key: ActorKey(["a"]))
-        let id = try await within("a subscription") {
+        let id = try await withTimeout("a subscription") {
             while true {
                 let id = await caller.exchange.subscribe(to: "changed", of: actor, start: nil, at: node) {
                     _ in
@@ -108,13 +108,13 @@ struct PeerExchangeTests {
                 await Task.yield()
             }
         }
-        try await within("the owner's side of it") {
-            while owner.host.state.withLock({ $0.deliver.isEmpty }) { await Task.yield() }
+        try await withTimeout("the owner's side of it") {
+            while owner.host.state.withLock({ $0.subscribers.isEmpty }) { await Task.yield() }
         }
         await caller.exchange.unsubscribe(id, behindFullQueueOf: caller.transport, to: node)
-        try await within("its end", limit: .seconds(20)) {
-            while owner.host.state.withLock({ $0.unsubscribed.isEmpty }) {
-                for deliver in owner.host.state.withLock({ $0.deliver }) {
+        try await withTimeout("its end", limit: .seconds(20)) {
+            while owner.host.state.withLock({ $0.unsubscribedIDs.isEmpty }) {
+                for deliver in owner.host.state.withLock({ $0.subscribers }) {
                     deliver(EventDelivery(actor: actor, event: "changed", payload: Payload("1")))
                 }
                 try await Task.sleep(for: .milliseconds(10))
@@ -125,7 +125,7 @@ struct PeerExchangeTests {
     }
 
     @Test("A subscription is retried without a position if the owner does not support positions")
-    func olderOwner() async throws {
+    func resubscribesWithoutPosition() async throws {
         let (owner, caller) = (try Side(1, isOld: true), try Side(2))
         let address = try await owner.transport.listen(MeshAddress(host: "127.0.0.1", port: 0))
         await caller.transport.connect(NodeID(rawValue: 1), at: [address], lanes: [.data])
@@ -140,15 +140,15 @@ struct PeerExchangeTests {
         _ = try service.subscribe(to: "changed", of: actor, after: "1.2") { event in
             receivedEvents.withLock { $0.append(event) }
         }
-        try await within("a subscription") {
-            while owner.host.state.withLock({ $0.deliver.isEmpty }) {
+        try await withTimeout("a subscription") {
+            while owner.host.state.withLock({ $0.subscribers.isEmpty }) {
                 service.loop.post { service.retry() }
                 try await Task.sleep(for: .milliseconds(10))
             }
         }
         let event = EventDelivery(actor: actor, event: "changed", payload: Payload("1"))
-        for deliver in owner.host.state.withLock({ $0.deliver }) { deliver(event) }
-        try await within("an event") {
+        for deliver in owner.host.state.withLock({ $0.subscribers }) { deliver(event) }
+        try await withTimeout("an event") {
             while receivedEvents.withLock({ $0.isEmpty }) { await Task.yield() }
         }
         #expect(receivedEvents.withLock { $0 } == [event])
@@ -160,7 +160,7 @@ struct PeerExchangeTests {
     private static func map(isUp: Bool) throws -> ClusterMap {
         let ring = try #require(HashRing(partitionCount: 1, seed: (1, 2)))
         let constants = ClusterConstants(
-            cluster: ClusterID(high: 1, low: 1), ring: ring, formats: .ofThisProgram)
+            cluster: ClusterID(high: 1, low: 1), ring: ring, formats: .newestSupported)
         let profile = NodeProfile(meshAddress: "a:1", clientAddress: "")
         let registration = Registration(
             cluster: constants.cluster, node: nil, store: StoreID(high: 1, low: 2),
@@ -180,7 +180,7 @@ struct PeerExchangeTests {
     }
 
     @Test("A connected node that is declared down gets an error for its pending calls")
-    func callerNotUp() async throws {
+    func downCallerGetsError() async throws {
         let (owner, caller) = (try Side(1), try Side(2))
         let node = NodeID(rawValue: 1)
         let address = try await owner.transport.listen(MeshAddress(host: "127.0.0.1", port: 0))
@@ -189,7 +189,7 @@ struct PeerExchangeTests {
             target: try ActorAddress(kind: ActorKind("cart"), key: ActorKey(["a"])), operation: .describe)
         let results = Mutex<[Result<ActorReply, ActorError>]>([])
         let map = try Self.map(isUp: false)
-        try await within("the error") {
+        try await withTimeout("the error") {
             var id: UInt64?
             while results.withLock({ $0.isEmpty }) {
                 if id == nil {
@@ -197,7 +197,7 @@ struct PeerExchangeTests {
                         if case .answered(let result) = outcome { results.withLock { $0.append(result) } }
                     }
                 }
-                await owner.exchange.follow(map)
+                await owner.exchange.applyMap(map)
                 try await Task.sleep(for: .milliseconds(10))
             }
         }
@@ -207,7 +207,7 @@ struct PeerExchangeTests {
     }
 
     @Test("Pending calls to a node fail when it is declared down, even if it is still connected")
-    func declaredDown() async throws {
+    func callsToDownNodeFail() async throws {
         let (caller, owner) = (try Side(1), try Side(2))
         let node = NodeID(rawValue: 2)
         let address = try await owner.transport.listen(MeshAddress(host: "127.0.0.1", port: 0))
@@ -215,7 +215,7 @@ struct PeerExchangeTests {
         let request = ActorRequest(
             target: try ActorAddress(kind: ActorKind("cart"), key: ActorKey(["a"])), operation: .describe)
         let lost = Atomic<Int>(0)
-        try await within("a call") {
+        try await withTimeout("a call") {
             while true {
                 let id = await caller.exchange.call(.request(request), at: node) { outcome in
                     if case .lost = outcome { lost.add(1, ordering: .relaxed) }
@@ -224,9 +224,9 @@ struct PeerExchangeTests {
                 await Task.yield()
             }
         }
-        await caller.exchange.follow(try Self.map(isUp: true))
+        await caller.exchange.applyMap(try Self.map(isUp: true))
         #expect(lost.load(ordering: .relaxed) == 0)
-        await caller.exchange.follow(try Self.map(isUp: false))
+        await caller.exchange.applyMap(try Self.map(isUp: false))
         #expect(lost.load(ordering: .relaxed) == 1)
         await caller.transport.close()
         await owner.transport.close()

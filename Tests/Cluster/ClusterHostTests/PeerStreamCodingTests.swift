@@ -14,7 +14,7 @@ import Testing
     }
 
     @Test("Calls match their golden bytes")
-    func goldenCalls() throws {
+    func callsMatchGoldenBytes() throws {
         let raw = RawRequest(method: "M", target: "/", headers: [RawHeader("h", "v")], body: [255])
         let call = PeerCall(
             id: 7, body: .request(try request(.http(raw))), stream: StreamStart(credit: -2, position: "p"))
@@ -32,7 +32,7 @@ import Testing
     }
 
     @Test("Reply parts match their golden bytes")
-    func goldenParts() throws {
+    func partsMatchGoldenBytes() throws {
         let parts: [(ReplyPart, [UInt8])] = [
             (.opened, [1]), (.value(Payload("1"), position: "p"), [2, 1, 49, 1, 1, 112]),
             (.head(status: 200, headers: [RawHeader("h", "v")]), [3, 0xC8, 1, 1, 1, 104, 1, 118]),
@@ -48,9 +48,9 @@ import Testing
     @Test("Before the upgrade, calls use version 1 and streams fail with upgradePending")
     func beforeTheUpgradeCallsUseVersion1AndStreamsWait() throws {
         let request = try request(.action("tail", input: .null))
-        let older = request.readable(at: .v2)
+        let older = request.downgraded(to: .v2)
         #expect(older.stream == nil && PeerCall(id: 7, body: .request(older)).encoded().first == 1)
-        let outcome = CallOutcome.answered(.failure(.streamRequired)).explained(for: request, at: .v2)
+        let outcome = CallOutcome.answered(.failure(.streamRequired)).mappingUpgradeErrors(for: request, at: .v2)
         guard case .answered(.failure(let error)) = outcome else { throw ActorError.internalError }
         #expect(error.is(.upgradePending))
     }

@@ -16,7 +16,7 @@ final class RecordingHost: PartitionHost {
         var hash: UInt64
         var time: UInt64
         var isServing = false
-        var waiting: [(position: LogPosition, notify: @Sendable (Outcome) -> Void)] = []
+        var commitWaiters: [(position: LogPosition, notify: @Sendable (Outcome) -> Void)] = []
     }
 
     enum Outcome: Hashable, Sendable {
@@ -45,7 +45,7 @@ final class RecordingHost: PartitionHost {
     var events: [PartitionEvent] { state.withLock { $0.events } }
 
     /// Waits for a matching event, or returns immediately if one has already occurred.
-    func first(where isMatch: @escaping @Sendable (PartitionEvent) -> Bool) async {
+    func waitForEvent(where isMatch: @escaping @Sendable (PartitionEvent) -> Bool) async {
         await withCheckedContinuation { continuation in
             let hasOccurred = state.withLock { state in
                 if state.events.contains(where: isMatch) { return true }
@@ -56,8 +56,8 @@ final class RecordingHost: PartitionHost {
         }
     }
 
-    func serves(_ partition: PartitionID) async {
-        await first { if case .serve(partition, _) = $0 { true } else { false } }
+    func waitUntilServing(_ partition: PartitionID) async {
+        await waitForEvent { if case .serve(partition, _) = $0 { true } else { false } }
     }
 
     /// Writes an actor into a partition.
@@ -75,7 +75,7 @@ final class RecordingHost: PartitionHost {
                 partition: partition, epoch: log.epoch, position: log.position, time: log.time,
                 previousHash: log.hash)
             log.hash = hash
-            log.waiting.append((log.position, then))
+            log.commitWaiters.append((log.position, then))
             state.logs[partition] = log
             let sealed = SealedRecord(partition: partition, position: log.position, hash: hash, bytes: bytes)
             store.append([sealed])
@@ -101,18 +101,18 @@ final class RecordingHost: PartitionHost {
         state.withLock { state in
             for event in events {
                 switch event {
-                case .lead(let partition, let epoch, let end): lead(partition, epoch, end, &state)
+                case .lead(let partition, let epoch, let end): beginEpoch(partition, epoch, end, &state)
                 case .serve(let partition, _): state.logs[partition]?.isServing = true
                 case .standDown(let partition, _):
-                    for (_, notify) in state.logs.removeValue(forKey: partition)?.waiting ?? [] {
+                    for (_, notify) in state.logs.removeValue(forKey: partition)?.commitWaiters ?? [] {
                         notifications.append { notify(.unknown) }
                     }
                 case .committed(let partition, let position):
                     guard var log = state.logs[partition] else { continue }
-                    for (waiting, notify) in log.waiting where waiting <= position {
+                    for (waiting, notify) in log.commitWaiters where waiting <= position {
                         notifications.append { notify(.committed(waiting)) }
                     }
-                    log.waiting.removeAll { $0.position <= position }
+                    log.commitWaiters.removeAll { $0.position <= position }
                     state.logs[partition] = log
                 }
                 state.events.append(event)
@@ -124,7 +124,7 @@ final class RecordingHost: PartitionHost {
         for notify in notifications { notify() }
     }
 
-    private func lead(_ partition: PartitionID, _ epoch: Epoch, _ end: LogEnd, _ state: inout State) {
+    private func beginEpoch(_ partition: PartitionID, _ epoch: Epoch, _ end: LogEnd, _ state: inout State) {
         var writer = ByteWriter()
         writer.varint(UInt64(1))
         let time = max(end.time, SystemClock().reading().wall.rawValue)

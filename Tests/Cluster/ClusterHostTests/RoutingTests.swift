@@ -15,12 +15,12 @@ private final class ScriptedHost: ActorService {
     }
     private struct State {
         var submittedRequests: [SubmittedRequest] = []
-        var abandoned: [RequestToken] = []
+        var abandonedTokens: [RequestToken] = []
     }
     private let state = Mutex(State())
 
     var submittedRequests: [SubmittedRequest] { state.withLock { $0.submittedRequests } }
-    var abandoned: Int { state.withLock { $0.abandoned.count } }
+    var abandonedCount: Int { state.withLock { $0.abandonedTokens.count } }
     var kinds: [String] { ["cart"] }
 
     func submit(
@@ -31,7 +31,7 @@ private final class ScriptedHost: ActorService {
             return RequestToken(rawValue: UInt64(state.submittedRequests.count))
         }
     }
-    func abandon(_ token: RequestToken) { state.withLock { $0.abandoned.append(token) } }
+    func abandon(_ token: RequestToken) { state.withLock { $0.abandonedTokens.append(token) } }
     func subscribe(
         to event: String, of actor: ActorAddress, after position: String?,
         deliver: @escaping @Sendable (EventDelivery) -> Void
@@ -47,7 +47,7 @@ private final class ScriptedHost: ActorService {
 
 @Suite("Request routing")
 struct RoutingTests {
-    private static let me = NodeID(rawValue: 1)
+    private static let localNode = NodeID(rawValue: 1)
     private let host = ScriptedHost()
     private let maps = MapCache()
     private let service: ClusterService
@@ -56,7 +56,7 @@ struct RoutingTests {
         let ring = try #require(HashRing(partitionCount: 1, seed: (1, 2)))
         let cluster = ClusterID(high: 1, low: 1)
         let identity = NodeIdentity(
-            cluster: cluster, node: Self.me, incarnation: Incarnation(rawValue: 1),
+            cluster: cluster, node: Self.localNode, incarnation: Incarnation(rawValue: 1),
             store: StoreID(high: 1, low: 1), constants: MapConstants(ring))
         let mesh = MeshConfiguration(
             identity, security: .plainTCP, catalog: try FrameCatalog(ClusterFrames.entries), seed: 1)
@@ -65,7 +65,7 @@ struct RoutingTests {
         var limits = ClusterService.Limits()
         limits.waitingMax = 2
         service = ClusterService(
-            host: host, me: Self.me, ring: ring, maps: maps, exchange: exchange, limits: limits,
+            host: host, me: Self.localNode, ring: ring, maps: maps, exchange: exchange, limits: limits,
             logger: ClusterLab.logger)
     }
 
@@ -80,10 +80,10 @@ struct RoutingTests {
     static func map(isOwned: Bool) throws -> ClusterMap {
         let ring = try #require(HashRing(partitionCount: 1, seed: (1, 2)))
         let constants = ClusterConstants(
-            cluster: ClusterID(high: 1, low: 1), ring: ring, formats: .ofThisProgram)
+            cluster: ClusterID(high: 1, low: 1), ring: ring, formats: .newestSupported)
         let profile = NodeProfile(meshAddress: "a:1", clientAddress: "")
         let instance = NodeIncarnation(
-            node: Self.me, incarnation: Incarnation(rawValue: 1), store: StoreID(high: 1, low: 1))
+            node: Self.localNode, incarnation: Incarnation(rawValue: 1), store: StoreID(high: 1, low: 1))
         var state = ClusterState()
         var commands: [Command] = [
             .initialize(constants, ClusterSettings(), store: instance.store, profile), .confirm(instance),
@@ -113,7 +113,7 @@ struct RoutingTests {
     }
 
     @Test("A request waits until its partition has an owner")
-    func noOwnerYet() throws {
+    func requestWaitsForOwner() throws {
         let (answer, _) = try submitRequest()
         try publish(isOwned: false)
         service.retry()
@@ -126,7 +126,7 @@ struct RoutingTests {
     }
 
     @Test("A request rejected with notOwner is always retried, because it was not executed")
-    func notOwner() throws {
+    func notOwnerIsAlwaysRetried() throws {
         try publish(isOwned: true)
         let (answer, _) = try submitRequest()
         for round in 0..<3 {
@@ -140,7 +140,7 @@ struct RoutingTests {
     }
 
     @Test("A13: a request with an unknown outcome is retried only if it is idempotent")
-    func moved() throws {
+    func retriesOnlyIdempotentRequests() throws {
         try publish(isOwned: true)
         let session = RequestIdentity.session(SessionID(high: 1, low: 1), sequence: 1, acknowledged: 0)
         for (operation, identity, isRepeated) in [
@@ -181,7 +181,7 @@ struct RoutingTests {
         #expect(refused.all == [.failure(.overloaded)])
         #expect(waiting.allSatisfy { $0.all.isEmpty })
         service.stop()
-        #expect(waiting.allSatisfy { $0.all == [.failure(.unserved)] })
+        #expect(waiting.allSatisfy { $0.all == [.failure(.ownerUnavailable)] })
     }
 
     @Test("A60: a client is redirected only if this node knows a newer owner")
@@ -190,7 +190,7 @@ struct RoutingTests {
         try history.promote(0, to: 1)
         try history.join(2)
         try history.replicate(0, to: 2)
-        try history.lose(1)
+        try history.declareDown(1)
         try history.promote(0, to: 2)
         maps.publish(try history.map)
         let epoch = try history.map.partitions[0].epoch
@@ -218,15 +218,15 @@ struct RoutingTests {
         var limits = ClusterService.Limits()
         limits.timeout = .milliseconds(20)
         let impatient = ClusterService(
-            host: host, me: Self.me, ring: try #require(maps.map).constants.ring, maps: maps,
+            host: host, me: Self.localNode, ring: try #require(maps.map).constants.ring, maps: maps,
             exchange: service.exchange, limits: limits, logger: ClusterLab.logger)
-        await #expect(throws: ActorError.unserved) {
+        await #expect(throws: ActorError.ownerUnavailable) {
             try await impatient.list(kind: nil, after: nil, limit: 1)
         }
     }
 
     @Test("An abandoned request is canceled and gets no response")
-    func abandoned() throws {
+    func abandonedRequestGetsNoResponse() throws {
         let (nowhere, first) = try submitRequest()
         service.abandon(first)
         try publish(isOwned: true)
@@ -234,7 +234,7 @@ struct RoutingTests {
         #expect(host.submittedRequests.isEmpty && nowhere.all.isEmpty)
         let (here, second) = try submitRequest()
         service.abandon(second)
-        #expect(host.abandoned == 1)
+        #expect(host.abandonedCount == 1)
         host.submittedRequests[0].reply(.success(.destroyed))
         #expect(here.all.isEmpty)
     }

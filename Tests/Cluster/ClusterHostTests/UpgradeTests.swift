@@ -10,7 +10,7 @@ import Testing
 
 @Suite("Members of a cluster with different releases", .serialized)
 struct UpgradeTests {
-    private final class Running {
+    private final class RunningCluster {
         let lab: ClusterLab
         var members: [Int: ClusterMember] = [:]
         var hosts: [Int: RecordingHost] = [:]
@@ -35,17 +35,17 @@ struct UpgradeTests {
 
         /// Waits until every member has a matching map, and returns the newest of those maps.
         @discardableResult
-        func map(
+        func waitForMap(
             _ what: String, where isMatch: @escaping @Sendable (ClusterMap) -> Bool
         ) async throws -> ClusterMap {
             var maps: [ClusterMap] = []
             for mapCache in members.values.map(\.control.maps) {
-                maps.append(try await within(what) { await mapCache.first(where: isMatch) })
+                maps.append(try await withTimeout(what) { await mapCache.first(where: isMatch) })
             }
             return try #require(maps.max { $0.version < $1.version })
         }
 
-        var marks: [FormatVersion?] { members.values.map(\.replicas.store.markedVersion) }
+        var markedVersions: [FormatVersion?] { members.values.map(\.replicas.store.markedVersion) }
 
         func stop() async {
             for number in members.keys.sorted() { await members[number]?.abandon() }
@@ -54,25 +54,25 @@ struct UpgradeTests {
 
     @Test("Every member raises its format version after the last older node is replaced")
     func versionRisesAtEveryMemberAfterLastOlderNodeIsReplaced() async throws {
-        let cluster = Running(try ClusterLab(formatVersion: .v1))
+        let cluster = RunningCluster(try ClusterLab(formatVersion: .v1))
         try await cluster.start(1)
         try await cluster.start(2)
         try await cluster.start(3, speaking: .first)
-        let map = try await cluster.map("three nodes") { ClusterLab.isSettled($0, nodes: 3) }
+        let map = try await cluster.waitForMap("three nodes") { ClusterLab.isSettled($0, nodes: 3) }
         let first = try #require(cluster.members[1])
         let old = try #require(map[ClusterLab.node(3)])
-        try await within("the older node's release") {
-            while await first.formats.upgrade.program(of: old) != .legacy { await Task.yield() }
+        try await withTimeout("the older node's release") {
+            while await first.formats.upgrade.release(of: old) != .legacy { await Task.yield() }
         }
         let outcome = await first.transport.send(Frame(ClusterFrames.formatStatus), to: old.id, on: .control)
         #expect(outcome == .invalid("node 3 runs an older release that cannot read format.status frames"))
-        #expect(cluster.marks == [nil, nil, nil] && first.control.maps.formatVersion == .v1)
+        #expect(cluster.markedVersions == [nil, nil, nil] && first.control.maps.formatVersion == .v1)
         #expect(cluster.hosts[1]?.store.formatVersion == .v1)
 
         await cluster.members[3]?.abandon()
         try await cluster.start(3)
-        try await cluster.map("version 4") { $0.formatVersion == .v4 }
-        #expect(cluster.marks == [.v4, .v4, .v4])
+        try await cluster.waitForMap("version 4") { $0.formatVersion == .v4 }
+        #expect(cluster.markedVersions == [.v4, .v4, .v4])
         #expect(cluster.hosts.values.allSatisfy { $0.store.formatVersion == .v4 })
         await cluster.stop()
     }
@@ -89,17 +89,17 @@ struct UpgradeTests {
     @Test("A record larger than a frame is replicated")
     func recordLargerThanFrameIsReplicated() async throws {
         let settings = ClusterSettings(replicationFactor: 2, inSyncMin: 2)
-        let cluster = Running(try ClusterLab(members: 2, partitions: 1, settings: settings))
+        let cluster = RunningCluster(try ClusterLab(members: 2, partitions: 1, settings: settings))
         try await cluster.start(1)
         try await cluster.start(2)
-        let map = try await cluster.map("two replicas") { ClusterLab.isSettled($0, nodes: 2) }
+        let map = try await cluster.waitForMap("two replicas") { ClusterLab.isSettled($0, nodes: 2) }
         let partition = PartitionID(0)
         let owner = Int(try #require(map[partition]?.owner).node.rawValue)
         let host = try #require(cluster.hosts[owner])
         let follower = try #require(cluster.members[3 - owner]).replicas.store
         let address = try ActorAddress(kind: ActorKind("large"), key: ActorKey(["a"]))
         let state = [UInt8](repeating: 7, count: 17 << 20)
-        let isWhole = try await within("the follower's replica") {
+        let isWhole = try await withTimeout("the follower's replica") {
             while await host.write(address, state, to: partition) == .notOwner {
                 try await Task.sleep(for: .milliseconds(50))
             }

@@ -9,7 +9,7 @@ import Testing
 @testable import ApusMesh
 
 /// A temporary directory that is deleted when the test ends.
-final class Scratch: Sendable {
+final class TempDirectory: Sendable {
     let path: String
 
     init() throws {
@@ -19,12 +19,12 @@ final class Scratch: Sendable {
 
     deinit { try? FileManager.default.removeItem(atPath: path) }
 
-    func sub(_ name: String) -> String { path + "/" + name }
+    func subpath(_ name: String) -> String { path + "/" + name }
 
     func copy(_ from: String, to: String) throws -> String {
-        try? FileManager.default.removeItem(atPath: sub(to))
-        try FileManager.default.copyItem(atPath: sub(from), toPath: sub(to))
-        return sub(to)
+        try? FileManager.default.removeItem(atPath: subpath(to))
+        try FileManager.default.copyItem(atPath: subpath(from), toPath: subpath(to))
+        return subpath(to)
     }
 }
 
@@ -42,24 +42,24 @@ enum Sample {
 final class FakeControlPlane: ControlPlane {
     private struct State {
         var cluster = ClusterState()
-        var isSilent = false
+        var isUnresponsive = false
         var proposalsToDrop = 0
         /// Commands applied just before the next proposal, to simulate a concurrent proposer.
-        var ahead: [Command] = []
-        var proposed: [Command] = []
+        var preemptingCommands: [Command] = []
+        var proposals: [Command] = []
     }
 
-    struct NoAnswer: Error {}
+    struct NoResponse: Error {}
     private let state = Mutex(State())
 
     /// Starts from the state in the bootstrap node's first snapshot.
     init(_ cluster: ClusterState) { state.withLock { $0.cluster = cluster } }
 
     var map: ClusterMap? { state.withLock { $0.cluster.map } }
-    var proposed: [Command] { state.withLock { $0.proposed } }
-    func setUnresponsive(_ isSilent: Bool = true) { state.withLock { $0.isSilent = isSilent } }
+    var proposals: [Command] { state.withLock { $0.proposals } }
+    func setUnresponsive(_ isSilent: Bool = true) { state.withLock { $0.isUnresponsive = isSilent } }
     func dropProposals(_ count: Int) { state.withLock { $0.proposalsToDrop = count } }
-    func preemptNextProposal(with commands: [Command]) { state.withLock { $0.ahead += commands } }
+    func preemptNextProposal(with commands: [Command]) { state.withLock { $0.preemptingCommands += commands } }
 
     @discardableResult
     func apply(_ commands: [Command]) -> [Outcome] { state.withLock { Self.apply(commands, &$0) } }
@@ -70,22 +70,22 @@ final class FakeControlPlane: ControlPlane {
         ).outcomes
     }
 
-    func currentMap() async -> ClusterMap? { state.withLock { $0.isSilent ? nil : $0.cluster.map } }
-    func timeWithoutMajority() async -> Duration? { state.withLock { $0.isSilent ? .seconds(12) : nil } }
+    func currentMap() async -> ClusterMap? { state.withLock { $0.isUnresponsive ? nil : $0.cluster.map } }
+    func timeWithoutMajority() async -> Duration? { state.withLock { $0.isUnresponsive ? .seconds(12) : nil } }
 
     func leader() async -> NodeID? { NodeID(rawValue: 1) }
 
     func propose(_ commands: [Command]) async throws -> [Outcome] {
         try state.withLock { state in
-            guard !state.isSilent else { throw NoAnswer() }
+            guard !state.isUnresponsive else { throw NoResponse() }
             guard state.proposalsToDrop == 0 else {
                 state.proposalsToDrop -= 1
-                throw NoAnswer()
+                throw NoResponse()
             }
-            let ahead = state.ahead
-            state.ahead = []
+            let ahead = state.preemptingCommands
+            state.preemptingCommands = []
             if !ahead.isEmpty { _ = Self.apply(ahead, &state) }
-            state.proposed += commands
+            state.proposals += commands
             return Self.apply(commands, &state)
         }
     }
@@ -93,12 +93,12 @@ final class FakeControlPlane: ControlPlane {
     /// Registers and confirms a new incarnation, as node startup does.
     @discardableResult
     func start(_ node: NodeID) throws -> NodeIncarnation {
-        guard let known = map?[node], let constants = map?.constants else { throw NoAnswer() }
+        guard let known = map?[node], let constants = map?.constants else { throw NoResponse() }
         let registration = Registration(
             cluster: constants.cluster, node: node, store: known.store,
-            lastIncarnation: known.disk.persisted, profile: known.profile, formats: constants.formats)
+            lastIncarnation: known.disk.persistedIncarnation, profile: known.profile, formats: constants.formats)
         guard case .registered(let instance) = apply([.register(registration)]).first else {
-            throw NoAnswer()
+            throw NoResponse()
         }
         _ = apply([.confirm(instance)])
         return instance
@@ -107,7 +107,7 @@ final class FakeControlPlane: ControlPlane {
 
 /// Delivers join requests to a member, optionally corrupting or dropping requests and responses.
 final class FakeNetwork: SeedCaller {
-    struct Lost: Error, CustomStringConvertible {
+    struct MessageLost: Error, CustomStringConvertible {
         var description: String { "nothing listens there" }
     }
 
@@ -126,23 +126,23 @@ final class FakeNetwork: SeedCaller {
 
     func post(_ body: [UInt8], to path: String, at seed: String) async throws -> SeedReply {
         let (deliveryMode, member) = (deliveryMode.withLock { $0 }, members.withLock { $0[seed] })
-        guard let member, path == "/cluster/admit" else { throw Lost() }
-        if case .requestLost = deliveryMode { throw Lost() }
+        guard let member, path == "/cluster/admit" else { throw MessageLost() }
+        if case .requestLost = deliveryMode { throw MessageLost() }
         var body = body
-        if case .changing(let request, _) = deliveryMode { try Self.change(&body, request) }
+        if case .changing(let request, _) = deliveryMode { try Self.modifyAdmission(&body, request) }
         do throws(ActorError) {
             var reply = try await member.perform(.admit, Payload(body)).bytes
             if case .answerLost = deliveryMode { throw ActorError("lost", "") }
-            if case .changing(_, let answer) = deliveryMode { try? Self.change(&reply, answer) }
+            if case .changing(_, let answer) = deliveryMode { try? Self.modifyAdmission(&reply, answer) }
             return SeedReply(status: 200, body: reply)
         } catch {
-            if error.code == "lost" { throw Lost() }
+            if error.code == "lost" { throw MessageLost() }
             let json = try JSONEncoder().encode(["error": error])
             return SeedReply(status: error.httpStatus, body: Array(json))
         }
     }
 
-    private static func change(_ body: inout [UInt8], _ change: (inout [UInt8]) -> Void) throws {
+    private static func modifyAdmission(_ body: inout [UInt8], _ change: (inout [UInt8]) -> Void) throws {
         let document = try JSONDecoder().decode(ClusterRequest.Admission.self, from: Data(body))
         var bytes = Array(Data(base64Encoded: document.data) ?? Data())
         change(&bytes)
@@ -153,22 +153,22 @@ final class FakeNetwork: SeedCaller {
 
 /// A bootstrapped cluster with one running node, and helpers that create joining nodes.
 struct BootstrappedCluster {
-    let scratch: Scratch
+    let scratch: TempDirectory
     let network = FakeNetwork()
     let control: FakeControlPlane
-    let founder: ClusterAdministrator
+    let firstMember: ClusterAdministrator
     let clock = MembershipTestClock()
 
     init(_ founding: BootstrapOptions = BootstrapOptions(partitions: 4), isRunning: Bool = true) throws {
-        scratch = try Scratch()
-        let directory = try MemberDirectory.open(scratch.sub("n1"))
-        founder = ClusterAdministrator(
+        scratch = try TempDirectory()
+        let directory = try MemberDirectory.open(scratch.subpath("n1"))
+        firstMember = ClusterAdministrator(
             directory: directory, profile: Sample.profile(1), caller: network, clock: clock.read)
-        let membership = try founder.found(founding)
+        let membership = try firstMember.bootstrap(founding)
         control = FakeControlPlane(try Self.state(of: membership, in: directory))
         try control.start(NodeID(rawValue: 1))
-        if isRunning { founder.attach(control) }
-        network.add(founder, at: "10.0.0.1:7420")
+        if isRunning { firstMember.attach(control) }
+        network.add(firstMember, at: "10.0.0.1:7420")
     }
 
     /// Returns the cluster state in the first voter's initial snapshot.
@@ -182,15 +182,15 @@ struct BootstrappedCluster {
 
     func joiningNode(_ number: Int, mapTimeout: Duration = .zero) throws -> ClusterAdministrator {
         ClusterAdministrator(
-            directory: try MemberDirectory.open(scratch.sub("n\(number)")),
+            directory: try MemberDirectory.open(scratch.subpath("n\(number)")),
             profile: Sample.profile(number), caller: network, mapTimeout: mapTimeout, clock: clock.read)
     }
 
     func token(uses: Int = 1, seconds: Int = 3600) async throws -> JoinToken {
         let body = try ClusterAdministrator.json(
             ClusterRequest.CreateToken { ($0.validSeconds, $0.uses) = (seconds, uses) })
-        let document: TokensDocument.Token = try ClusterAdministrator.read(
-            try await founder.perform(.createToken, body))
+        let document: TokensDocument.Token = try ClusterAdministrator.decode(
+            try await firstMember.perform(.createToken, body))
         return try JoinToken(text: document.token ?? "")
     }
 }

@@ -67,7 +67,7 @@ import Testing
     }
 
     @Test("The encoding of join and admission details is stable")
-    func details() throws {
+    func detailsEncodingIsStable() throws {
         let details = JoinDetails(
             store: StoreID(high: 5, low: 6),
             profile: NodeProfile(meshAddress: "a:1", clientAddress: "b:2", zone: "z", weight: 300),
@@ -110,7 +110,7 @@ import Testing
     }
 
     @Test("The token table is bounded and evicts tokens a day after they expire")
-    func tokenTable() throws {
+    func tokenTableIsBounded() throws {
         var table = JoinTokenTable()
         for number in 0..<JoinTokenTable.tokensMax {
             try table.add(
@@ -120,18 +120,18 @@ import Testing
         }
         let one = JoinTokenTable.Entry(
             id: [255], memberKey: [], expiresAt: Sample.now + .seconds(1), usesMax: 2)
-        #expect(throws: JoinTokenTable.Refusal.full) { try table.add(one, at: Sample.now + .seconds(86_399)) }
+        #expect(throws: JoinTokenTable.Rejection.full) { try table.add(one, at: Sample.now + .seconds(86_399)) }
         try table.add(one, at: Sample.now + .seconds(86_400))
         #expect(table.entries.count == JoinTokenTable.tokensMax && table.entries.first?.id == [1])
         let (a, b, c) = (StoreID(high: 1, low: 1), StoreID(high: 1, low: 2), StoreID(high: 1, low: 3))
         #expect(try table.use([255], by: a, at: Sample.now))
         #expect(try !table.use([255], by: a, at: Sample.now))
         #expect(try table.use([255], by: b, at: Sample.now))
-        #expect(throws: JoinTokenTable.Refusal.usedUp) { try table.use([255], by: c, at: Sample.now) }
+        #expect(throws: JoinTokenTable.Rejection.usedUp) { try table.use([255], by: c, at: Sample.now) }
         #expect(try !table.use([255], by: b, at: Sample.now))
-        #expect(throws: JoinTokenTable.Refusal.expired) {
+        #expect(throws: JoinTokenTable.Rejection.expired) {
             try table.use([255], by: b, at: Sample.now + .seconds(1))
         }
-        #expect(throws: JoinTokenTable.Refusal.unknown) { try table.use([0], by: c, at: Sample.now) }
+        #expect(throws: JoinTokenTable.Rejection.unknown) { try table.use([0], by: c, at: Sample.now) }
     }
 }

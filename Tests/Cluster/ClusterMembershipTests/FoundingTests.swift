@@ -8,18 +8,18 @@ import Testing
 
 @Suite("Bootstrapping a cluster") struct FoundingTests {
     @Test("D29: bootstrapping stores the node's identity and makes it the only voter")
-    func founding() throws {
-        let scratch = try Scratch()
-        let path = scratch.sub("n1")
+    func bootstrapCreatesSoleVoter() throws {
+        let scratch = try TempDirectory()
+        let path = scratch.subpath("n1")
         var founding = BootstrapOptions(partitions: 8)
         founding.settings.replicationFactor = 3
         let made: Membership
         do {
             let directory = try MemberDirectory.open(path)
-            #expect(directory.membership == nil && !directory.admits)
+            #expect(directory.membership == nil && !directory.canAdmitNodes)
             #expect(directory.storeConfiguration == nil)
-            made = try directory.found(founding, profile: Sample.profile, at: Sample.now)
-            #expect(directory.admits)
+            made = try directory.bootstrap(founding, profile: Sample.profile, at: Sample.now)
+            #expect(directory.canAdmitNodes)
         }
         let directory = try MemberDirectory.open(path)
         let membership = try #require(directory.membership)
@@ -27,7 +27,7 @@ import Testing
         #expect(membership.record.node == NodeID(rawValue: 1))
         #expect(membership.peers.map(\.address) == [MeshAddress(host: "10.0.0.1", port: 7430)])
         #expect(membership.credentials.identity.cluster == made.cluster)
-        #expect(directory.admits)
+        #expect(directory.canAdmitNodes)
 
         let (_, persistent) = try ConsensusStore.open(
             directory: directory.consensusDirectory, replica: membership.replica)
@@ -46,21 +46,21 @@ import Testing
 
     @Test("A member's directory cannot be bootstrapped again")
     func secondBootstrapIsRejected() throws {
-        let scratch = try Scratch()
-        let path = scratch.sub("n1")
+        let scratch = try TempDirectory()
+        let path = scratch.subpath("n1")
         let first = try MemberDirectory.open(path)
-            .found(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+            .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
         let directory = try MemberDirectory.open(path)
         expectError("already") {
-            _ = try directory.found(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+            _ = try directory.bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
         }
         #expect(directory.membership?.record == first.record)
     }
 
     @Test("Bootstrapping restores a staged backup, even after an interrupted attempt")
-    func restoredTables() throws {
-        let scratch = try Scratch()
-        let (path, tables) = (scratch.sub("n1"), scratch.sub("tables.db"))
+    func bootstrapRestoresStagedBackup() throws {
+        let scratch = try TempDirectory()
+        let (path, tables) = (scratch.subpath("n1"), scratch.subpath("tables.db"))
         try Connection(path: tables, create: true)
             .execute(
                 """
@@ -72,32 +72,32 @@ import Testing
         let origin = StagedBackup.Origin(
             cluster: ClusterID(high: 7, low: 8),
             ring: try #require(HashRing(partitionCount: 16, seed: (1, 2))))
-        try StagedBackup(directory: path).prepare(origin, [PartitionID(3): tables])
+        try StagedBackup(directory: path).stage(origin, [PartitionID(3): tables])
         // Create the files that a crashed attempt could have left.
         try FileManager.default.createDirectory(
             atPath: path + "/parts/0003", withIntermediateDirectories: true)
         try FileManager.default.copyItem(atPath: tables, toPath: path + "/parts/0003/state.db")
         #expect(throws: Never.self) {
-            try StagedBackup(directory: path).prepare(origin, [PartitionID(3): tables])
+            try StagedBackup(directory: path).stage(origin, [PartitionID(3): tables])
         }
         let membership = try MemberDirectory.open(path)
-            .found(BootstrapOptions(), profile: Sample.profile, at: Sample.now)
+            .bootstrap(BootstrapOptions(), profile: Sample.profile, at: Sample.now)
         #expect(membership.constants.ring == origin.ring && membership.cluster == origin.cluster)
         #expect(FileManager.default.fileExists(atPath: path + "/parts/0003/state.db"))
     }
 
     @Test("D30: a second process cannot open a locked directory")
-    func lock() throws {
-        let scratch = try Scratch()
-        let first = try MemberDirectory.open(scratch.sub("n1"))
-        expectError("in use by another process") { _ = try MemberDirectory.open(scratch.sub("n1")) }
+    func lockedDirectoryIsRejected() throws {
+        let scratch = try TempDirectory()
+        let first = try MemberDirectory.open(scratch.subpath("n1"))
+        expectError("in use by another process") { _ = try MemberDirectory.open(scratch.subpath("n1")) }
         withExtendedLifetime(first) {}
     }
 
     @Test("Invalid options are rejected before anything is written")
     func invalidOptionsAreRejected() throws {
-        let scratch = try Scratch()
-        let directory = try MemberDirectory.open(scratch.sub("n1"))
+        let scratch = try TempDirectory()
+        let directory = try MemberDirectory.open(scratch.subpath("n1"))
         var settings = BootstrapOptions(partitions: 4)
         settings.settings.voterTarget = 2
         let cases: [(BootstrapOptions, NodeProfile, String)] = [
@@ -109,17 +109,17 @@ import Testing
             ),
         ]
         for (founding, profile, sentence) in cases {
-            expectError(sentence) { _ = try directory.found(founding, profile: profile, at: Sample.now) }
+            expectError(sentence) { _ = try directory.bootstrap(founding, profile: profile, at: Sample.now) }
         }
-        #expect(!FileManager.default.fileExists(atPath: scratch.sub("n1/cluster/draft")))
-        _ = try directory.found(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+        #expect(!FileManager.default.fileExists(atPath: scratch.subpath("n1/cluster/draft")))
+        _ = try directory.bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
     }
 
     @Test("R12: a member directory with missing files is rejected and never reformatted")
-    func lostParts() throws {
-        let scratch = try Scratch()
-        _ = try MemberDirectory.open(scratch.sub("n1"))
-            .found(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+    func incompleteDirectoryIsRejected() throws {
+        let scratch = try TempDirectory()
+        _ = try MemberDirectory.open(scratch.subpath("n1"))
+            .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
         func without(_ name: String) throws -> MemberDirectory {
             let path = try scratch.copy("n1", to: "copy")
             try FileManager.default.removeItem(atPath: path + "/" + name)
@@ -148,28 +148,28 @@ import Testing
 
     @Test("A single node's data directory is rejected and left unchanged")
     func singleNodeDirectoryIsRejected() throws {
-        let scratch = try Scratch()
-        let store = try PartitionStore.open(StoreConfiguration(directory: scratch.sub("n1")))
+        let scratch = try TempDirectory()
+        let store = try PartitionStore.open(StoreConfiguration(directory: scratch.subpath("n1")))
         let identity = store.identity
         try store.close()
         expectError("a single node, which cannot join a cluster") {
-            _ = try MemberDirectory.open(scratch.sub("n1"))
+            _ = try MemberDirectory.open(scratch.subpath("n1"))
         }
         // The directory is rejected even if an interrupted bootstrap left a draft file.
-        try Data("apus-draft 1\n".utf8).write(to: URL(filePath: scratch.sub("n1/cluster/draft")))
+        try Data("apus-draft 1\n".utf8).write(to: URL(filePath: scratch.subpath("n1/cluster/draft")))
         expectError("a single node, which cannot join a cluster") {
-            _ = try MemberDirectory.open(scratch.sub("n1"))
+            _ = try MemberDirectory.open(scratch.subpath("n1"))
         }
-        let again = try PartitionStore.open(StoreConfiguration(directory: scratch.sub("n1")))
+        let again = try PartitionStore.open(StoreConfiguration(directory: scratch.subpath("n1")))
         #expect(again.identity.store == identity.store && again.identity.incarnation.rawValue == 2)
         try again.close()
     }
 
     @Test("Data without an identity file is not deleted, even after an interrupted bootstrap")
     func dataWithoutIdentityIsPreserved() throws {
-        let scratch = try Scratch()
-        try PartitionStore.open(StoreConfiguration(directory: scratch.sub("n1"))).close()
-        let path = scratch.sub("n1")
+        let scratch = try TempDirectory()
+        try PartitionStore.open(StoreConfiguration(directory: scratch.subpath("n1"))).close()
+        let path = scratch.subpath("n1")
         try FileManager.default.removeItem(atPath: path + "/identity")
         try FileManager.default.createDirectory(
             atPath: path + "/parts/00c7", withIntermediateDirectories: true)
@@ -184,9 +184,9 @@ import Testing
 
     @Test("Bootstrapping can be retried after a crash at any stage", arguments: 0..<7)
     func bootstrapCanBeRetriedAfterCrash(_ lost: Int) throws {
-        let scratch = try Scratch()
-        let first = try MemberDirectory.open(scratch.sub("n1"))
-            .found(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+        let scratch = try TempDirectory()
+        let first = try MemberDirectory.open(scratch.subpath("n1"))
+            .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
         // Listed in creation order. The draft file exists throughout.
         let parts = [
             "control", "lanes", "parts", "identity", "cluster/authority.key", "cluster/authority.pem",
@@ -200,7 +200,7 @@ import Testing
         try Data(draft.utf8).write(to: URL(filePath: path + "/cluster/draft"))
         let directory = try MemberDirectory.open(path)
         #expect(directory.membership == nil)
-        let second = try directory.found(
+        let second = try directory.bootstrap(
             BootstrapOptions(partitions: 8), profile: Sample.profile, at: Sample.now)
         #expect(second.cluster != first.cluster && second.constants.ring.partitionCount == 8)
         let (_, state) = try ConsensusStore.open(
@@ -213,12 +213,12 @@ import Testing
     }
 
     @Test("R15: a draft file never causes a previously started member to be erased")
-    func usedMember() throws {
-        let scratch = try Scratch()
-        let path = scratch.sub("n1")
+    func draftNeverErasesStartedMember() throws {
+        let scratch = try TempDirectory()
+        let path = scratch.subpath("n1")
         do {
             let directory = try MemberDirectory.open(path)
-            _ = try directory.found(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+            _ = try directory.bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
             let store = try PartitionStore.open(
                 try #require(directory.storeConfiguration), holding: directory.lock)
             try store.recordIncarnation(Incarnation(rawValue: 2))
@@ -230,12 +230,12 @@ import Testing
     }
 
     @Test("Voter addresses persist across restarts and can be edited manually")
-    func peers() throws {
-        let scratch = try Scratch()
-        let path = scratch.sub("n1")
+    func voterAddressesPersist() throws {
+        let scratch = try TempDirectory()
+        let path = scratch.subpath("n1")
         do {
             let directory = try MemberDirectory.open(path)
-            let membership = try directory.found(
+            let membership = try directory.bootstrap(
                 BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
             let control = FakeControlPlane(try BootstrappedCluster.state(of: membership, in: directory))
             var moved = Sample.profile
@@ -245,7 +245,7 @@ import Testing
                     Registration(
                         cluster: membership.cluster, node: membership.record.node,
                         store: membership.record.store, lastIncarnation: Incarnation(rawValue: 0),
-                        profile: moved, formats: .ofThisProgram))
+                        profile: moved, formats: .newestSupported))
             ])
             try directory.savePeers(of: try #require(control.map))
         }

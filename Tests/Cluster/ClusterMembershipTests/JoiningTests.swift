@@ -18,7 +18,7 @@ import Testing
             let joiningNode = try testCluster.joiningNode(2)
             membership = try await joiningNode.join("10.0.0.1:7420", with: token)
         }
-        let founder = try #require(testCluster.founder.directory.membership)
+        let founder = try #require(testCluster.firstMember.directory.membership)
         #expect(membership.record.node == NodeID(rawValue: 2) && membership.record.origin == .joined)
         #expect(membership.constants == founder.constants)
         #expect(membership.peers.map(\.address) == [MeshAddress(host: "10.0.0.1", port: 7430)])
@@ -26,9 +26,9 @@ import Testing
         #expect(node.store == membership.record.store && node.profile == Sample.profile(2))
 
         // The membership persists across a restart.
-        let directory = try MemberDirectory.open(testCluster.scratch.sub("n2"))
+        let directory = try MemberDirectory.open(testCluster.scratch.subpath("n2"))
         let again = try #require(directory.membership)
-        #expect(again.record == membership.record && !directory.admits)
+        #expect(again.record == membership.record && !directory.canAdmitNodes)
         #expect(again.credentials.certificate == membership.credentials.certificate)
         try again.credentials.certificate.check(
             issuedBy: try #require(founder.credentials.authorities.first), at: Sample.now)
@@ -45,7 +45,7 @@ import Testing
     }
 
     @Test("Retrying a join after a lost message yields the same node ID and uses the token once")
-    func lostAnswer() async throws {
+    func retriedJoinKeepsNodeID() async throws {
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token(uses: 1)
         let joiningNode = try testCluster.joiningNode(2)
@@ -75,7 +75,7 @@ import Testing
         do {
             first = try await testCluster.joiningNode(2).join("10.0.0.1:7420", with: token)
         }
-        let path = testCluster.scratch.sub("n2")
+        let path = testCluster.scratch.subpath("n2")
         try FileManager.default.removeItem(atPath: path + "/cluster/member")
         let draft = "apus-draft 1\nstore \(first.record.store)\n"
         try Data(draft.utf8).write(to: URL(filePath: path + "/cluster/draft"))
@@ -98,7 +98,7 @@ import Testing
             data: Data(recorded.withLock { $0 }).base64EncodedString())
         let json = try ClusterAdministrator.json(body)
         await expectError("the data directory is outdated") {
-            _ = try await testCluster.founder.perform(.admit, json)
+            _ = try await testCluster.firstMember.perform(.admit, json)
         }
         #expect(testCluster.control.map?[NodeID(rawValue: 2)]?.instance == instance)
     }
@@ -123,14 +123,14 @@ import Testing
             #expect(joiningNode.directory.membership == nil)
         }
         if ofRequest {
-            #expect(testCluster.control.map?.nodes.count == 1 && testCluster.control.proposed.isEmpty)
+            #expect(testCluster.control.map?.nodes.count == 1 && testCluster.control.proposals.isEmpty)
         }
         testCluster.network.set(.reliable)
         _ = try await joiningNode.join("10.0.0.1:7420", with: token)
     }
 
     @Test("An expired, revoked or foreign token is rejected with a helpful error")
-    func badTokens() async throws {
+    func invalidTokensAreRejected() async throws {
         let testCluster = try BootstrappedCluster()
         let joiningNode = try testCluster.joiningNode(2)
         func refused(_ sentence: String, _ token: JoinToken) async {
@@ -141,31 +141,31 @@ import Testing
         await refused("has expired", expired)
         await refused("unknown join token", try await BootstrappedCluster().token())
         let revoked = try await testCluster.token()
-        let tokens: TokensDocument = try ClusterAdministrator.read(
-            try await testCluster.founder.perform(.tokens, .null))
+        let tokens: TokensDocument = try ClusterAdministrator.decode(
+            try await testCluster.firstMember.perform(.tokens, .null))
         #expect(tokens.tokens.count == 2 && tokens.tokens.allSatisfy { $0.token == nil })
         let id = try #require(tokens.tokens.last?.id)
-        _ = try await testCluster.founder.perform(.revokeToken(id), .null)
+        _ = try await testCluster.firstMember.perform(.revokeToken(id), .null)
         await refused("unknown join token", revoked)
         await expectError("unknown join token; see") {
-            _ = try await testCluster.founder.perform(.revokeToken(id), .null)
+            _ = try await testCluster.firstMember.perform(.revokeToken(id), .null)
         }
-        #expect(testCluster.control.proposed.isEmpty)
+        #expect(testCluster.control.proposals.isEmpty)
     }
 
     @Test("A response from another cluster's member is rejected even if it has the token")
-    func foreignMember() async throws {
+    func foreignMemberIsRejected() async throws {
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token()
         // This cluster has the token's key, as if from a stolen disk, but a different certificate authority.
         let other = try BootstrappedCluster()
-        _ = try other.founder.directory.changeTokens {
+        _ = try other.firstMember.directory.changeTokens {
             try $0.add(
                 JoinTokenTable.Entry(
                     id: token.id, memberKey: token.memberKey, expiresAt: Sample.now + .seconds(60),
                     usesMax: 1), at: Sample.now)
         }
-        testCluster.network.add(other.founder, at: "10.0.0.9:7420")
+        testCluster.network.add(other.firstMember, at: "10.0.0.9:7420")
         let joiningNode = try testCluster.joiningNode(2)
         await expectError("is not from a member that knows the token") {
             _ = try await joiningNode.join("10.0.0.9:7420", with: token)
@@ -188,7 +188,7 @@ import Testing
     }
 
     @Test("A member that cannot admit nodes refers to the bootstrap node")
-    func notFounder() async throws {
+    func memberRefersToBootstrapNode() async throws {
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token(uses: 2)
         let second = try testCluster.joiningNode(2)
@@ -208,34 +208,34 @@ import Testing
         func copyAuthority(_ testCluster: BootstrappedCluster, to directory: String) throws {
             for name in ["authority.key", "authority.pem"] {
                 let saved = try Data(
-                    contentsOf: URL(filePath: testCluster.scratch.sub("n1") + "/cluster/" + name))
+                    contentsOf: URL(filePath: testCluster.scratch.subpath("n1") + "/cluster/" + name))
                 let path = directory + "/cluster/" + name
                 try saved.write(to: URL(filePath: path))
                 try FileManager.default.setAttributes([.posixPermissions: 0o600], ofItemAtPath: path)
             }
         }
-        try copyAuthority(try BootstrappedCluster(), to: testCluster.scratch.sub("n2"))
+        try copyAuthority(try BootstrappedCluster(), to: testCluster.scratch.subpath("n2"))
         expectError("authority.key is not this cluster's authority key") {
-            _ = try MemberDirectory.open(testCluster.scratch.sub("n2"))
+            _ = try MemberDirectory.open(testCluster.scratch.subpath("n2"))
         }
-        try copyAuthority(testCluster, to: testCluster.scratch.sub("n2"))
+        try copyAuthority(testCluster, to: testCluster.scratch.subpath("n2"))
         let second = try testCluster.joiningNode(2)
-        #expect(second.directory.admits)
+        #expect(second.directory.canAdmitNodes)
         second.attach(testCluster.control)
         testCluster.network.add(second, at: "10.0.0.2:7420")
-        let document: TokensDocument.Token = try ClusterAdministrator.read(
+        let document: TokensDocument.Token = try ClusterAdministrator.decode(
             try await second.perform(.createToken, .null))
         let third = try await testCluster.joiningNode(3).join(
             "10.0.0.2:7420", with: try JoinToken(text: document.token ?? ""))
         #expect(third.record.node == NodeID(rawValue: 3))
         try third.credentials.certificate.check(
-            issuedBy: try #require(testCluster.founder.directory.authority).certificate, at: Sample.now)
+            issuedBy: try #require(testCluster.firstMember.directory.authority).certificate, at: Sample.now)
     }
 
     @Test("Join errors are temporary if the seed is unreachable, starting or not yet a member")
     func unavailableSeedErrorsAreTemporary() async throws {
         let testCluster = try BootstrappedCluster(isRunning: false)
-        let token = try JoinToken(for: try #require(testCluster.founder.directory.authority).certificate)
+        let token = try JoinToken(for: try #require(testCluster.firstMember.directory.authority).certificate)
         let joiningNode = try testCluster.joiningNode(2)
         let idle = try testCluster.joiningNode(3)
         testCluster.network.add(idle, at: "10.0.0.3:7420")
@@ -252,7 +252,7 @@ import Testing
                 #expect(error.isTemporary == isTemporary && "\(error)".contains(sentence), "\(error)")
             }
         }
-        testCluster.founder.attach(testCluster.control)
+        testCluster.firstMember.attach(testCluster.control)
         do throws(MembershipError) { _ = try await joiningNode.join("10.0.0.1:7420", with: token) } catch {
             #expect(!error.isTemporary)
         }
@@ -267,7 +267,7 @@ import Testing
             var bytes = request.encoded
             if let version { bytes[0] = version }
             let body = ClusterRequest.Admission(data: Data(bytes).base64EncodedString())
-            _ = try await testCluster.founder.perform(.admit, try ClusterAdministrator.json(body))
+            _ = try await testCluster.firstMember.perform(.admit, try ClusterAdministrator.json(body))
         }
         let old = JoinDetails(
             store: StoreID(high: 1, low: 2), profile: Sample.profile,
@@ -275,11 +275,11 @@ import Testing
         await expectError("this program is too old") { try await ask(old.encoded()) }
         await expectError("newer release than this member") { try await ask(old.encoded(), version: 2) }
         await expectError("newer release than this member") { try await ask([2] + old.encoded().dropFirst()) }
-        #expect(testCluster.control.proposed.isEmpty)
+        #expect(testCluster.control.proposals.isEmpty)
     }
 
     @Test("Waiting for membership returns after the join or on cancellation")
-    func waiting() async throws {
+    func waitEndsOnJoinOrCancellation() async throws {
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token()
         let joiningNode = try testCluster.joiningNode(2)
@@ -296,8 +296,8 @@ import Testing
     func unattendedJoinWaitsForTokenAndSeed() async throws {
         let testCluster = try BootstrappedCluster(isRunning: false)
         let joiningNode = try testCluster.joiningNode(2)
-        let file = testCluster.scratch.sub("token")
-        let token = try JoinToken(for: try #require(testCluster.founder.directory.authority).certificate)
+        let file = testCluster.scratch.subpath("token")
+        let token = try JoinToken(for: try #require(testCluster.firstMember.directory.authority).certificate)
         let lines = Mutex<[String]>([])
         let pauses = Mutex(0)
         try await UnattendedJoin(seed: "10.0.0.1:7420", tokenFile: file).run(joiningNode) { line in
@@ -312,13 +312,13 @@ import Testing
             case 2: try Data().write(to: URL(filePath: file))
             case 4: try Data("\(token.text)\n".utf8).write(to: URL(filePath: file))
             case 6:
-                _ = try testCluster.founder.directory.changeTokens {
+                _ = try testCluster.firstMember.directory.changeTokens {
                     try $0.add(
                         JoinTokenTable.Entry(
                             id: token.id, memberKey: token.memberKey,
                             expiresAt: Sample.now + .seconds(60), usesMax: 1), at: Sample.now)
                 }
-                testCluster.founder.attach(testCluster.control)
+                testCluster.firstMember.attach(testCluster.control)
             default: break
             }
         }
@@ -334,10 +334,10 @@ import Testing
     }
 
     @Test("An unattended join fails on a permanent error or at the attempt limit")
-    func unattendedEnds() async throws {
+    func unattendedJoinGivesUp() async throws {
         let testCluster = try BootstrappedCluster()
         let joiningNode = try testCluster.joiningNode(2)
-        let file = testCluster.scratch.sub("token")
+        let file = testCluster.scratch.subpath("token")
         try Data("apus-join-1-nonsense".utf8).write(to: URL(filePath: file))
         await expectError("invalid join token") {
             try await UnattendedJoin(seed: "10.0.0.1:7420", tokenFile: file).run(joiningNode) { _ in

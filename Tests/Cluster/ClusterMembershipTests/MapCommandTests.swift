@@ -39,8 +39,8 @@ import Testing
     private func run(
         _ testCluster: BootstrappedCluster, _ operation: ClusterOperation, _ request: some Encodable
     ) async throws -> String {
-        let answer = try await testCluster.founder.perform(operation, try ClusterAdministrator.json(request))
-        let done: DoneDocument = try ClusterAdministrator.read(answer)
+        let answer = try await testCluster.firstMember.perform(operation, try ClusterAdministrator.json(request))
+        let done: DoneDocument = try ClusterAdministrator.decode(answer)
         return done.message
     }
 
@@ -59,33 +59,33 @@ import Testing
     @Test("The status documents match the partition map")
     func statusDocumentsMatchMap() async throws {
         let testCluster = try await testCluster()
-        let cluster: ClusterDocument = try ClusterAdministrator.read(
-            try await testCluster.founder.perform(.describe, .null))
+        let cluster: ClusterDocument = try ClusterAdministrator.decode(
+            try await testCluster.firstMember.perform(.describe, .null))
         #expect(cluster.member && cluster.node == 1 && cluster.leader == 1 && cluster.founder == true)
         #expect(cluster.nodes == 3 && cluster.nodesUp == 3 && cluster.voters == [1])
         #expect(cluster.partitionsAtRisk == 0 && cluster.partitionsOffline == 0 && cluster.message == nil)
-        let nodes: NodesDocument = try ClusterAdministrator.read(
-            try await testCluster.founder.perform(.nodes, .null))
+        let nodes: NodesDocument = try ClusterAdministrator.decode(
+            try await testCluster.firstMember.perform(.nodes, .null))
         #expect(nodes.nodes.map(\.owns) == [4, 0, 0] && nodes.nodes.map(\.inSync) == [4, 4, 0])
         #expect(nodes.nodes.map(\.consensus) == ["voter", nil, nil])
         #expect(nodes.nodes.map(\.state) == ["up", "up", "up"])
         #expect(nodes.nodes[2].since == "2027-01-15T08:00:00.000Z")
-        let partitions: PartitionsDocument = try ClusterAdministrator.read(
-            try await testCluster.founder.perform(.partitions, .null))
+        let partitions: PartitionsDocument = try ClusterAdministrator.decode(
+            try await testCluster.firstMember.perform(.partitions, .null))
         #expect(partitions.partitions.map(\.owner) == [1, 1, 1, 1])
         #expect(partitions.partitions.allSatisfy { $0.state == "ok" && $0.inSync == [1, 2] })
     }
 
     @Test("A single-voter warning appears once the cluster has had time to add voters")
-    func onlyVoter() async throws {
+    func warnsAboutSingleVoter() async throws {
         let map = try #require(try await testCluster().control.map)
-        let start = try #require(map.nodes.map(\.since).max())
+        let start = try #require(map.nodes.map(\.changedAt).max())
         #expect(map.onlyVoterWarning(at: start + .seconds(30)) == nil)
         #expect(map.onlyVoterWarning(at: start + .seconds(90))?.hasPrefix("node 1 is the only voter") == true)
     }
 
     @Test("A node declared down loses ownership, and partitions without a live replica are offline")
-    func down() async throws {
+    func downNodeLosesOwnership() async throws {
         let testCluster = try await testCluster()
         await expectError("node 1 is the only voter") {
             _ = try await run(testCluster, .down, ClusterRequest.Down(node: 1))
@@ -106,13 +106,13 @@ import Testing
         await expectError("the cluster has no node 9") {
             _ = try await run(testCluster, .down, ClusterRequest.Down(node: 9))
         }
-        let partitions: PartitionsDocument = try ClusterAdministrator.read(
-            try await testCluster.founder.perform(.partitions, .null))
+        let partitions: PartitionsDocument = try ClusterAdministrator.decode(
+            try await testCluster.firstMember.perform(.partitions, .null))
         #expect(partitions.partitions.allSatisfy { $0.state == "offline" })
     }
 
     @Test("R4: promoting an out-of-sync replica requires an offline partition and accepted data loss")
-    func promote() async throws {
+    func stalePromotionRequiresAcceptedLoss() async throws {
         let testCluster = try await testCluster()
         func promote(_ node: UInt64, _ accept: Bool? = nil, partition: UInt32 = 3) async throws -> String {
             try await run(
@@ -138,7 +138,7 @@ import Testing
     }
 
     @Test("A move requires as many distinct running nodes as the replication factor")
-    func move() async throws {
+    func moveRequiresEnoughNodes() async throws {
         let testCluster = try await testCluster()
         func move(_ nodes: [UInt64]) async throws -> String {
             try await run(testCluster, .move, ClusterRequest.Move(partition: 1, nodes: nodes))
@@ -163,7 +163,7 @@ import Testing
         wanted.voterTarget = 5
         testCluster.control.preemptNextProposal(with: [.changeSettings(wanted, settings.settingsRevision)])
         _ = try await run(testCluster, .move, ClusterRequest.Move(partition: 1, nodes: [3, 1]))
-        #expect(testCluster.control.proposed.suffix(2).count == 2)
+        #expect(testCluster.control.proposals.suffix(2).count == 2)
         #expect(testCluster.control.map?[PartitionID(1)]?.targets.map(\.rawValue) == [3, 1])
     }
 
@@ -174,19 +174,19 @@ import Testing
         await expectError("not reached the control plane") {
             _ = try await run(testCluster, .down, ClusterRequest.Down(node: 2))
         }
-        let cluster: ClusterDocument = try ClusterAdministrator.read(
-            try await testCluster.founder.perform(.describe, .null))
+        let cluster: ClusterDocument = try ClusterAdministrator.decode(
+            try await testCluster.firstMember.perform(.describe, .null))
         #expect(cluster.member && cluster.nodes == nil && cluster.message != nil)
     }
 
     @Test("Commands on a node that is not yet a member fail with instructions")
-    func notMember() async throws {
+    func commandsFailOnNonMember() async throws {
         let testCluster = try BootstrappedCluster()
         let joiningNode = try testCluster.joiningNode(2)
         for operation in [ClusterOperation.nodes, .down, .admit, .createToken] {
             await expectError("apus cluster init") { _ = try await joiningNode.perform(operation, .null) }
         }
-        let cluster: ClusterDocument = try ClusterAdministrator.read(
+        let cluster: ClusterDocument = try ClusterAdministrator.decode(
             try await joiningNode.perform(.describe, .null))
         #expect(!cluster.member && cluster.message?.contains("apus cluster join") == true)
         await expectError("not valid JSON") { _ = try await joiningNode.perform(.join, Payload("[1]")) }
@@ -207,7 +207,7 @@ import Testing
     func everyRejectionIncludesRemedy() {
         let instance = NodeIncarnation(
             node: NodeID(rawValue: 7), incarnation: Incarnation(rawValue: 8), store: StoreID(high: 1, low: 2))
-        let refusals: [Refusal] = [
+        let refusals: [CommandRejection] = [
             .notInitialized, .alreadyInitialized, .otherCluster(ClusterID(high: 1, low: 2)), .oldProgram,
             .invalid, .full, .unknownNode, .unknownPartition, .notUp, .staleIncarnation(instance),
             .staleEpoch(Epoch(rawValue: 1)), .staleRevision(Revision(rawValue: 1)),
@@ -224,13 +224,13 @@ import Testing
     }
 
     @Test("The init command returns once the cluster can accept further commands")
-    func answersWithTheFirstMap() async throws {
+    func initReturnsWhenClusterIsReady() async throws {
         let testCluster = try BootstrappedCluster()
         let joiningNode = try testCluster.joiningNode(2, mapTimeout: .seconds(60))
         async let answer = joiningNode.perform(.initialize, Payload("{\"partitions\":8}"))
         _ = await joiningNode.membership()
         joiningNode.attach(testCluster.control)
-        let document: ClusterDocument = try ClusterAdministrator.read(try await answer)
+        let document: ClusterDocument = try ClusterAdministrator.decode(try await answer)
         #expect(document.member && document.message == nil)
     }
 }

@@ -11,18 +11,18 @@ struct Checker {
     /// The leader of each term, and its incarnation.
     private var leaders: [Raft.Term: (member: Raft.Member, incarnation: Int)] = [:]
     /// The payload of every entry ever written, and the term of the preceding entry.
-    private var written: [Raft.Position: (previous: Raft.Term, payload: Raft.Entry.Payload)] = [:]
+    private var writtenEntries: [Raft.Position: (previous: Raft.Term, payload: Raft.Entry.Payload)] = [:]
     private var votes: [Key: Raft.Member] = [:]
     /// The term of each entry that any replica has considered committed.
-    private(set) var committed: [Raft.Index: Raft.Term] = [:]
+    private(set) var committedTerms: [Raft.Index: Raft.Term] = [:]
     /// The state after each entry that was ever applied.
-    private var states: [Raft.Index: UInt64] = [:]
+    private var stateDigests: [Raft.Index: UInt64] = [:]
     /// The configuration established by each applied membership change, by index.
     private var configurations: [Raft.Index: Raft.Configuration] = [:]
     private(set) var lastApplied: Raft.Index = 0
     /// The last applied index at the time of each read request, by token. The read must reflect at least this
     /// index.
-    private var reads: [UInt64: Raft.Index] = [:]
+    private var readLowerBounds: [UInt64: Raft.Index] = [:]
 
     mutating func clearViolations() { violations = [] }
 
@@ -39,10 +39,10 @@ struct Checker {
             return
         }
         leaders[raft.term] = (node.member, node.incarnation)
-        for (index, term) in committed.sorted(by: { $0.key < $1.key }) { require(raft, index, term) }
+        for (index, term) in committedTerms.sorted(by: { $0.key < $1.key }) { requireEntry(raft, index, term) }
     }
 
-    private mutating func require(_ leader: Raft, _ index: Raft.Index, _ term: Raft.Term) {
+    private mutating func requireEntry(_ leader: Raft, _ index: Raft.Index, _ term: Raft.Term) {
         guard index > leader.snapshotIndex, leader.term(at: index) != term else { return }
         report(
             "leader completeness: \(leader.id.name), leader of term \(leader.term), lacks \(term)/\(index)")
@@ -50,37 +50,37 @@ struct Checker {
 
     // MARK: Log matching
 
-    mutating func write(_ write: Raft.Write, of raft: Raft) {
+    mutating func checkWrite(_ write: Raft.Write, of raft: Raft) {
         for entry in write.entries {
             guard let previous = raft.term(at: entry.index - 1) else { continue }
-            if let known = written[entry.position] {
+            if let known = writtenEntries[entry.position] {
                 if known.previous != previous || known.payload != entry.payload {
                     report("log matching: \(raft.id.name) has another entry at \(entry.position.name)")
                 }
             } else {
-                written[entry.position] = (previous, entry.payload)
+                writtenEntries[entry.position] = (previous, entry.payload)
             }
         }
     }
 
     // MARK: State-machine safety
 
-    mutating func commit(_ raft: Raft, from before: Raft.Index, leaders: [Raft]) {
-        guard before < raft.commit else { return }
-        for index in before + 1...raft.commit {
+    mutating func checkCommit(_ raft: Raft, from before: Raft.Index, leaders: [Raft]) {
+        guard before < raft.commitIndex else { return }
+        for index in before + 1...raft.commitIndex {
             guard let term = raft.term(at: index) else { continue }
-            if let known = committed[index] {
+            if let known = committedTerms[index] {
                 if known != term {
                     report("state-machine safety: \(raft.id.name) commits \(term)/\(index), not \(known)")
                 }
             } else {
-                committed[index] = term
-                for leader in leaders where leader.term > raft.term { require(leader, index, term) }
+                committedTerms[index] = term
+                for leader in leaders where leader.term > raft.term { requireEntry(leader, index, term) }
             }
         }
     }
 
-    mutating func apply(
+    mutating func checkApply(
         _ entry: Raft.Entry, giving machine: Machine, at node: Node, after before: Raft.Index
     ) {
         if case .configuration(let members) = entry.payload { configurations[entry.index] = members }
@@ -92,16 +92,16 @@ struct Checker {
 
     mutating func checkStateAgreement(_ machine: Machine, _ node: Node) {
         lastApplied = max(lastApplied, machine.index)
-        if let known = states[machine.index], known != machine.digest {
+        if let known = stateDigests[machine.index], known != machine.digest {
             report("state-machine safety: \(node.member.name) has another state at \(machine.index)")
         }
-        states[machine.index] = machine.digest
+        stateDigests[machine.index] = machine.digest
     }
 
     // MARK: Disks
 
     /// Checks that the last entry that a replica considers durable is on its disk.
-    mutating func compare(_ raft: Raft, with disk: Raft.PersistentState) {
+    mutating func checkDurability(_ raft: Raft, with disk: Raft.PersistentState) {
         let end = raft.durableIndex
         guard end > disk.snapshot.position.index else { return }
         if disk.term(at: end) != raft.term(at: end) {
@@ -160,10 +160,10 @@ struct Checker {
 
     // MARK: Reads
 
-    mutating func recordRead(_ token: UInt64) { reads[token] = lastApplied }
+    mutating func recordRead(_ token: UInt64) { readLowerBounds[token] = lastApplied }
 
     mutating func checkRead(_ token: UInt64, by node: Node) {
-        guard let lowerBound = reads[token], node.machine.index < lowerBound else { return }
+        guard let lowerBound = readLowerBounds[token], node.machine.index < lowerBound else { return }
         report(
             "linearizable reads: \(node.member.name) shows \(node.machine.index), applied was \(lowerBound)")
     }

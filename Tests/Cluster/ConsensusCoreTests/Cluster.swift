@@ -10,7 +10,7 @@ final class Node {
     var incarnation = 0
     var disk: Raft.PersistentState
     /// Writes that are not yet durable. Only a prefix of them can survive a crash.
-    var pending: [Raft.Write] = []
+    var pendingWrites: [Raft.Write] = []
     /// The running replica, or nil while the node is down.
     var raft: Raft?
     var machine = Machine(index: 0)
@@ -34,7 +34,7 @@ struct Cluster {
 
     var nodes: [Node] = []
     var network: [Raft.Message] = []
-    var cut: Set<Link> = []
+    var cutLinks: Set<Link> = []
     var checker = Checker()
     var settings = Cluster.smallSettings
     var mutations: Mutations = []
@@ -42,7 +42,7 @@ struct Cluster {
     /// The event trace, or nil if tracing is disabled.
     var trace: [String]?
     var nextToken: UInt64 = 1
-    private var names: [UInt64: String] = [:]
+    private var tokenNames: [UInt64: String] = [:]
 
     /// Very small limits that exercise every batching and chunking path.
     static var smallSettings: Raft.Settings {
@@ -63,7 +63,7 @@ struct Cluster {
         trace = traced ? [] : nil
         let members = (1...voters).map { Raft.Member(number: $0, generation: 0) }
         let configuration = Raft.Configuration(voters: members) ?? .empty
-        let founding = Raft.PersistentState(founding: configuration, state: Machine.founding.encoded())
+        let founding = Raft.PersistentState(founding: configuration, state: Machine.initial.encoded())
         for number in 1...voters + blank {
             nodes.append(
                 Node(
@@ -96,8 +96,8 @@ struct Cluster {
 
     /// Crashes a node after the first `durableWrites` pending writes reach its disk.
     mutating func crash(_ number: Int, durableWrites: Int = 0) {
-        for write in self[number].pending.prefix(durableWrites) { self[number].disk.apply(write) }
-        self[number].pending = []
+        for write in self[number].pendingWrites.prefix(durableWrites) { self[number].disk.apply(write) }
+        self[number].pendingWrites = []
         self[number].raft = nil
         self[number].isPaused = false
     }
@@ -112,8 +112,8 @@ struct Cluster {
     }
 
     mutating func completeWrite(_ number: Int) {
-        guard !self[number].pending.isEmpty else { return }
-        let write = self[number].pending.removeFirst()
+        guard !self[number].pendingWrites.isEmpty else { return }
+        let write = self[number].pendingWrites.removeFirst()
         self[number].disk.apply(write)
         handle(.persisted(write.number), at: number)
     }
@@ -122,11 +122,11 @@ struct Cluster {
 
     mutating func handle(_ event: Raft.Event, at number: Int) {
         guard let role = self[number].raft?.role, let term = self[number].raft?.term,
-            let commit = self[number].raft?.commit,
+            let commit = self[number].raft?.commitIndex,
             let output = self[number].raft?.handle(event)
         else { return }
         perform(output, at: number, role: role, term: term, commit: commit)
-        while !self[number].holdsWrites, !self[number].pending.isEmpty { completeWrite(number) }
+        while !self[number].holdsWrites, !self[number].pendingWrites.isEmpty { completeWrite(number) }
     }
 
     /// Performs and checks a replica's output. `role`, `term` and `commit` are its values before the event.
@@ -142,73 +142,73 @@ struct Cluster {
         }
         if raft.role != role || raft.term != term { addTrace("\(name) \(raft.roleText)") }
         if let write = output.write {
-            checker.write(write, of: raft)
-            self[number].pending.append(write)
+            checker.checkWrite(write, of: raft)
+            self[number].pendingWrites.append(write)
             if write.removeFrom != nil || write.snapshot != nil {
                 var state = self[number].disk
-                for write in self[number].pending { state.apply(write) }
+                for write in self[number].pendingWrites { state.apply(write) }
                 checker.compareMembers(of: raft, with: state)
                 checker.compareMembers(in: state.snapshot, at: self[number])
             }
         }
-        checker.compare(raft, with: self[number].disk)
+        checker.checkDurability(raft, with: self[number].disk)
         if raft.role == .leader { checker.checkLeader(self[number]) }
-        if commit < raft.commit {
+        if commit < raft.commitIndex {
             let leaders = nodes.filter { $0.raft?.role == .leader }.compactMap(\.raft)
-            checker.commit(raft, from: commit, leaders: leaders)
+            checker.checkCommit(raft, from: commit, leaders: leaders)
         }
         for message in output.messages {
             checker.checkOutgoing(message, disk: self[number].disk)
             network.append(message)
         }
         apply(output, at: number)
-        for acceptance in output.accepted {
-            let asked = take(acceptance.token)
+        for acceptance in output.acceptances {
+            let asked = takeName(acceptance.token)
             addTrace("\(name) accepts \(asked) as \(acceptance.position.name)")
         }
-        for refused in output.refused {
-            let asked = take(refused.token)
+        for refused in output.rejections {
+            let asked = takeName(refused.token)
             addTrace("\(name) refuses \(asked): \(refused.reason.text)")
         }
     }
 
     private mutating func apply(_ output: Raft.Output, at number: Int) {
         let name = self[number].member.name
-        if let snapshot = output.restore {
+        if let snapshot = output.snapshotToRestore {
             if let machine = try? Machine(snapshot) { self[number].machine = machine }
             checker.checkStateAgreement(self[number].machine, self[number])
             addTrace("\(name) restores \(snapshot.position.name)")
         }
-        for entry in output.committed {
+        for entry in output.committedEntries {
             let before = self[number].machine.index
             self[number].machine.apply(entry)
-            checker.apply(
+            checker.checkApply(
                 entry, giving: self[number].machine, at: self[number], after: before)
             addTrace("\(name) applies \(entry.text)")
         }
         for token in output.reads {
             checker.checkRead(token, by: self[number])
-            let (asked, index) = (take(token), self[number].machine.index)
+            let (asked, index) = (takeName(token), self[number].machine.index)
             addTrace("\(name) reads \(asked) at \(index)")
         }
     }
 
     /// Returns a new request token, and records its name if tracing is enabled.
-    mutating func token(_ name: String) -> UInt64 {
+    mutating func makeToken(_ name: String) -> UInt64 {
         defer { nextToken += 1 }
-        if trace != nil { names[nextToken] = name }
+        if trace != nil { tokenNames[nextToken] = name }
         return nextToken
     }
 
-    private mutating func take(_ token: UInt64) -> String { names.removeValue(forKey: token) ?? "\(token)" }
+    private mutating func takeName(_ token: UInt64) -> String { tokenNames.removeValue(forKey: token) ?? "\(token)" }
 
     mutating func propose(_ commands: [String], at number: Int) {
-        let proposals = commands.map { Raft.Proposal(token: token($0), command: Array($0.utf8)) }
+        let proposals = commands.map { Raft.Proposal(token: makeToken($0), command: Array($0.utf8)) }
         handle(.propose(proposals), at: number)
     }
 
     mutating func read(_ name: String, at number: Int) {
-        let token = token(name)
+        let token = makeToken(name)
         checker.recordRead(token)
         handle(.read(token: token), at: number)
     }
@@ -221,7 +221,7 @@ struct Cluster {
     // MARK: Network
 
     func isCut(_ message: Raft.Message) -> Bool {
-        cut.contains(Link(from: message.from.number, to: message.to.number))
+        cutLinks.contains(Link(from: message.from.number, to: message.to.number))
     }
 
     /// Delivers a message unless the link is cut, even if the receiver's store ID has changed.

@@ -4,10 +4,10 @@ import Testing
 
 @Suite("Encoding of Raft messages and records")
 struct CodingTests {
-    static let one = Raft.Member(node: NodeID(rawValue: 1), store: StoreID(high: 0x0102, low: 0x0304))
-    static let two = Raft.Member(node: NodeID(rawValue: 300), store: StoreID(high: 5, low: 6))
-    static let last = Raft.Position(term: 7, index: 200)
-    static let members = Raft.Configuration(voters: [one], learners: [two]) ?? .empty
+    static let member1 = Raft.Member(node: NodeID(rawValue: 1), store: StoreID(high: 0x0102, low: 0x0304))
+    static let member2 = Raft.Member(node: NodeID(rawValue: 300), store: StoreID(high: 5, low: 6))
+    static let lastPosition = Raft.Position(term: 7, index: 200)
+    static let members = Raft.Configuration(voters: [member1], learners: [member2]) ?? .empty
 
     static let entries = [
         Raft.Entry(position: Raft.Position(term: 7, index: 201), payload: .noop),
@@ -16,18 +16,18 @@ struct CodingTests {
     ]
 
     static let bodies: [Raft.Message.Body] = [
-        .preVote(last: last), .preVoteResponse(granted: true), .vote(last: last, transfer: true),
+        .preVote(last: lastPosition), .preVoteResponse(granted: true), .vote(last: lastPosition, transfer: true),
         .voteResponse(granted: false),
-        .append(Raft.Append(previous: last, entries: entries, commit: 199, round: 3)),
+        .append(Raft.Append(previous: lastPosition, entries: entries, commit: 199, round: 3)),
         .appendResponse(Raft.AppendResponse(result: .accepted(match: 201), round: 3)),
-        .appendResponse(Raft.AppendResponse(result: .rejected(previous: 200, hint: last), round: 0)),
+        .appendResponse(Raft.AppendResponse(result: .rejected(previous: 200, hint: lastPosition), round: 0)),
         .snapshot(
             Raft.SnapshotChunk(
-                position: last, configuration: members, stateBytes: 10, offset: 4, bytes: [1, 2], round: 9)),
-        .snapshotResponse(Raft.SnapshotResponse(position: last, receivedBytes: 6, round: 9)), .timeoutNow,
+                position: lastPosition, configuration: members, stateBytes: 10, offset: 4, bytes: [1, 2], round: 9)),
+        .snapshotResponse(Raft.SnapshotResponse(position: lastPosition, receivedBytes: 6, round: 9)), .timeoutNow,
     ]
 
-    static let messages = bodies.map { Raft.Message(from: one, to: two, term: 8, body: $0) }
+    static let messages = bodies.map { Raft.Message(from: member1, to: member2, term: 8, body: $0) }
 
     /// The bytes that follow the common header in each message. These must never change.
     static let goldenTails: [[UInt8]] = [
@@ -37,15 +37,15 @@ struct CodingTests {
         [1, 0xC9, 1, 3], [0, 0xC8, 1, 7, 0xC8, 1, 0],
         [7, 0xC8, 1] + goldenMembers + [10, 4, 2, 1, 2, 9], [7, 0xC8, 1, 6, 9], [],
     ]
-    static let goldenOne: [UInt8] = [1] + [2, 1, 0, 0, 0, 0, 0, 0] + [4, 3, 0, 0, 0, 0, 0, 0]
-    static let goldenTwo: [UInt8] = [0xAC, 2] + [5, 0, 0, 0, 0, 0, 0, 0] + [6, 0, 0, 0, 0, 0, 0, 0]
-    static let goldenMembers: [UInt8] = [1] + goldenOne + [1] + goldenTwo
+    static let member1Bytes: [UInt8] = [1] + [2, 1, 0, 0, 0, 0, 0, 0] + [4, 3, 0, 0, 0, 0, 0, 0]
+    static let member2Bytes: [UInt8] = [0xAC, 2] + [5, 0, 0, 0, 0, 0, 0, 0] + [6, 0, 0, 0, 0, 0, 0, 0]
+    static let goldenMembers: [UInt8] = [1] + member1Bytes + [1] + member2Bytes
 
     @Test("Messages match their golden bytes")
     func messagesHaveGoldenBytes() {
         let kinds: [UInt8] = [1, 2, 3, 4, 5, 6, 6, 7, 8, 9]
         for (index, message) in Self.messages.enumerated() {
-            let head = [1, kinds[index]] + Self.goldenOne + Self.goldenTwo + [8]
+            let head = [1, kinds[index]] + Self.member1Bytes + Self.member2Bytes + [8]
             #expect(message.encoded() == head + Self.goldenTails[index], "\(message.text)")
         }
     }
@@ -62,13 +62,13 @@ struct CodingTests {
             let crc = CRC32C.checksum(body)
             return body + (0..<4).map { UInt8(truncatingIfNeeded: crc >> ($0 * 8)) }
         }
-        let voted = Raft.HardState(term: 300, vote: Self.one)
-        #expect(voted.encoded() == sealed([1, 0xAC, 2, 1] + Self.goldenOne))
+        let voted = Raft.HardState(term: 300, vote: Self.member1)
+        #expect(voted.encoded() == sealed([1, 0xAC, 2, 1] + Self.member1Bytes))
         #expect(try Raft.HardState.decode(voted.encoded()) == voted)
         #expect(Raft.HardState(term: 2).encoded() == [1, 2, 0, 0xEA, 0x01, 0x60, 0xE2])
         #expect(Self.entries[1].encoded() == sealed([1, 7, 0xCA, 1, 1, 2, 0xAA, 0xBB]))
         for entry in Self.entries { #expect(try Raft.Entry.decode(entry.encoded()) == entry) }
-        let snapshot = Raft.Snapshot(position: Self.last, configuration: Self.members, state: [9])
+        let snapshot = Raft.Snapshot(position: Self.lastPosition, configuration: Self.members, state: [9])
         #expect(snapshot.encoded() == sealed([1, 7, 0xC8, 1] + Self.goldenMembers + [1, 9]))
         #expect(try Raft.Snapshot.decode(snapshot.encoded()) == snapshot)
     }
@@ -86,9 +86,9 @@ struct CodingTests {
 
     @Test("Every flipped bit of a record is detected")
     func everyFlippedBitOfARecordIsDetected() {
-        let snapshot = Raft.Snapshot(position: Self.last, configuration: Self.members, state: [9])
+        let snapshot = Raft.Snapshot(position: Self.lastPosition, configuration: Self.members, state: [9])
         let records: [([UInt8], ([UInt8]) throws -> Void)] = [
-            (Raft.HardState(term: 300, vote: Self.one).encoded(), { _ = try Raft.HardState.decode($0) }),
+            (Raft.HardState(term: 300, vote: Self.member1).encoded(), { _ = try Raft.HardState.decode($0) }),
             (Self.entries[2].encoded(), { _ = try Raft.Entry.decode($0) }),
             (snapshot.encoded(), { _ = try Raft.Snapshot.decode($0) }),
         ]
@@ -116,7 +116,7 @@ struct CodingTests {
         #expect(throws: WireError.unknown(what: "raft message", value: 10)) {
             try Raft.Message.decode(bytes)
         }
-        let head = [1, 5] + Self.goldenOne + Self.goldenTwo
+        let head = [1, 5] + Self.member1Bytes + Self.member2Bytes
         let huge: [UInt8] = Array(repeating: 0xFF, count: 9) + [1]
         #expect(throws: WireError.self, "a term that would overflow") {
             try Raft.Message.decode(head + huge)
@@ -124,10 +124,10 @@ struct CodingTests {
         #expect(throws: WireError.self, "more entries than bytes") {
             try Raft.Message.decode(head + [8, 1, 1, 1, 1] + huge)
         }
-        let twice = [1] + Self.goldenOne + [1] + Self.goldenOne
+        let twice = [1] + Self.member1Bytes + [1] + Self.member1Bytes
         #expect(throws: WireError.invalid("a raft configuration names a node twice or has too many members"))
         {
-            try Raft.Message.decode([1, 7] + Self.goldenOne + Self.goldenTwo + [8, 7, 9] + twice)
+            try Raft.Message.decode([1, 7] + Self.member1Bytes + Self.member2Bytes + [8, 7, 9] + twice)
         }
     }
 

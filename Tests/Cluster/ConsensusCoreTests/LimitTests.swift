@@ -33,18 +33,18 @@ struct LimitTests {
             Raft.Proposal(token: UInt64($0.offset), command: Array(repeating: 7, count: $0.element))
         }
         let output = raft.handle(.propose(proposals))
-        #expect(output.accepted.map(\.token) == [1, 2])
-        #expect(output.refused.map(\.token) == [0, 3])
-        #expect(output.refused.map(\.reason) == [.commandTooLong, .tooMuchUncommitted])
+        #expect(output.acceptances.map(\.token) == [1, 2])
+        #expect(output.rejections.map(\.token) == [0, 3])
+        #expect(output.rejections.map(\.reason) == [.commandTooLong, .tooMuchUncommitted])
     }
 
     @Test("Reads above the limit are rejected")
     func readsAboveLimitAreRejected() throws {
         var raft = try leader { $0.readsMax = 2 }
         for token in 1...2 as ClosedRange<UInt64> {
-            #expect(raft.handle(.read(token: token)).refused.isEmpty)
+            #expect(raft.handle(.read(token: token)).rejections.isEmpty)
         }
-        #expect(raft.handle(.read(token: 3)).refused.map(\.reason) == [.tooManyReads])
+        #expect(raft.handle(.read(token: 3)).rejections.map(\.reason) == [.tooManyReads])
     }
 
     @Test("Message size and in-flight messages are bounded")
@@ -98,13 +98,13 @@ struct LimitTests {
         var due = 0
         func drive(_ event: Raft.Event) {
             let output = raft.handle(event)
-            if output.compactionDue { due += 1 }
+            if output.isCompactionDue { due += 1 }
             if let write = output.write { drive(.persisted(write.number)) }
         }
         while raft.role != .leader { drive(.tick) }
         for token in 1...20 { drive(.propose([Raft.Proposal(token: UInt64(token), command: [1])])) }
         #expect(due == 1)
-        drive(.compact(through: raft.applied, state: [1]))
+        drive(.compact(through: raft.appliedIndex, state: [1]))
         for token in 1...9 { drive(.propose([Raft.Proposal(token: UInt64(token), command: [1])])) }
         #expect(due == 2)
     }
@@ -124,7 +124,7 @@ struct LimitTests {
                 Raft.Message(from: members[1], to: members[0], term: term, body: .append(append)))
         }
         #expect(raft.handle(append(2)).fault == nil)
-        #expect(raft.commit == 2)
+        #expect(raft.commitIndex == 2)
         let output = raft.handle(append(3))
         #expect(output.fault == .committedEntryContradicted(2))
         #expect(output.write == nil && output.messages.isEmpty)

@@ -6,7 +6,7 @@ import ApusClusterCore
 struct Machine: Equatable {
     /// Larger than one chunk, so that snapshots need several messages.
     static let encodedBytes = 40
-    static let founding = Machine(index: 1)
+    static let initial = Machine(index: 1)
 
     var index: UInt64 = 0
     var digest: UInt64 = 0

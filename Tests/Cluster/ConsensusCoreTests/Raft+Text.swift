@@ -109,7 +109,7 @@ extension Raft.Change {
     }
 }
 
-extension Raft.Refusal {
+extension Raft.Rejection {
     var text: String {
         guard case .notLeader(let leader) = self else { return "\(self)" }
         return leader.map { "the leader is \($0.name)" } ?? "no leader"

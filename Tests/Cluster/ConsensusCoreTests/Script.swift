@@ -10,7 +10,7 @@ struct Script {
     private var cluster = Cluster(voters: 1, traced: true)
     private var mutations: Mutations = []
     /// Messages saved by `keep` for duplicate delivery.
-    private var kept: [Raft.Message] = []
+    private var savedMessages: [Raft.Message] = []
 
     static func run(_ text: String) -> String {
         var script = Script()
@@ -39,10 +39,10 @@ struct Script {
             execute(rest)
             cluster.trace = []
         case "elect":
-            timeout(number)
+            tickUntilElection(number)
             deliver(nil, silently: true)
             cluster.trace = ["\(number) \(cluster[number].raft?.roleText ?? "is down")"]
-        case "timeout": timeout(number)
+        case "timeout": tickUntilElection(number)
         case "tick": tick(rest[0], times: other)
         case "deliver":
             for link in rest { deliver(link, silently: false) }
@@ -50,24 +50,24 @@ struct Script {
         case "pass": for link in rest { deliver(link, silently: true) }
         case "settle": deliver(nil, silently: true)
         case "drop": cluster.network = cluster.network.filter { !matches($0, rest.first) }
-        case "keep": kept = cluster.network.filter { matches($0, rest.first) }
-        case "again": cluster.network += kept
+        case "keep": savedMessages = cluster.network.filter { matches($0, rest.first) }
+        case "again": cluster.network += savedMessages
         case "cut": cut(number, other)
         case "isolate":
             for peer in 1...cluster.nodes.count where peer != number { cut(number, peer) }
-        case "heal": cluster.cut = []
+        case "heal": cluster.cutLinks = []
         case "hold": cluster[number].holdsWrites = true
         case "flush":
             cluster[number].holdsWrites = false
-            while !cluster[number].pending.isEmpty { cluster.completeWrite(number) }
+            while !cluster[number].pendingWrites.isEmpty { cluster.completeWrite(number) }
         case "crash": for number in rest.compactMap(Int.init) { cluster.crash(number) }
         case "restart": for number in rest.compactMap(Int.init) { restart(number) }
         case "wipe": cluster.wipe(number)
         case "propose": cluster.propose(Array(rest.dropFirst()), at: number)
         case "read": cluster.read(rest[1], at: number)
-        case "add", "promote", "remove": change(words[0], number, rest[1])
+        case "add", "promote", "remove": changeMembership(words[0], number, rest[1])
         case "transfer":
-            let token = cluster.token("transfer to \(rest[1])")
+            let token = cluster.makeToken("transfer to \(rest[1])")
             cluster.handle(.transfer(token: token, to: member(rest[1])), at: number)
         case "compact": cluster.compact(number)
         case "show": show(number)
@@ -81,11 +81,11 @@ struct Script {
         cluster.start(number)
     }
 
-    private mutating func change(_ verb: String, _ number: Int, _ name: String) {
+    private mutating func changeMembership(_ verb: String, _ number: Int, _ name: String) {
         let member = member(name)
         let change: Raft.Change =
             verb == "add" ? .addLearner(member) : verb == "promote" ? .promote(member) : .remove(member)
-        let token = cluster.token(change.text)
+        let token = cluster.makeToken(change.text)
         cluster.handle(.change(token: token, change), at: number)
     }
 
@@ -97,7 +97,7 @@ struct Script {
     }
 
     /// Ticks until the node starts an election, or at most 40 times.
-    private mutating func timeout(_ number: Int) {
+    private mutating func tickUntilElection(_ number: Int) {
         let term = cluster[number].raft?.term
         for _ in 0..<40 {
             cluster.handle(.tick, at: number)
@@ -116,7 +116,7 @@ struct Script {
     }
 
     private mutating func cut(_ a: Int, _ b: Int) {
-        cluster.cut.formUnion([Cluster.Link(from: a, to: b), Cluster.Link(from: b, to: a)])
+        cluster.cutLinks.formUnion([Cluster.Link(from: a, to: b), Cluster.Link(from: b, to: a)])
     }
 
     /// Returns whether the message is on `link`, which has the form `1>2`. A nil link matches every message.
@@ -153,7 +153,7 @@ struct Script {
             let members = raft.configuration.name
             cluster.addTrace(
                 "\(node.member.name) \(raft.roleText) leader \(leader) last \(last)"
-                    + " durable \(raft.durableIndex) commit \(raft.commit) members(\(members))")
+                    + " durable \(raft.durableIndex) commit \(raft.commitIndex) members(\(members))")
         }
     }
 
@@ -161,18 +161,18 @@ struct Script {
         switch name {
         case "older-terms-rule": .commitsOlderTerms
         case "own-term-rule": .changesBeforeOwnTerm
-        case "asking": .changesUnasked
+        case "asking": .changesWithoutQuorum
         case "log-order": .votesForShorterLogs
         case "pre-vote": .noPreVote
-        case "stickiness": .heedsDisruption
+        case "stickiness": .votesDespiteLeader
         case "check-quorum": .noCheckQuorum
         case "read-round": .readsWithoutRound
         case "read-term": .readsBeforeOwnTerm
         case "store-identity": .ignoresStores
-        case "own-durability": .countsOwnUnwritten
-        case "held-answers": .answersBeforeWrite
+        case "own-durability": .countsUnsyncedEntries
+        case "held-answers": .respondsBeforeWrite
         case "match-rule": .truncatesMatching
-        case "proven-commit": .commitsUnproven
+        case "proven-commit": .commitsUnmatched
         case "one-change": .changesInParallel
         default: []
         }

@@ -15,11 +15,11 @@ struct Simulation {
 
     /// Event counts, used to check that the runs exercised the protocol.
     struct Tally: CustomStringConvertible {
-        var elections = 0, applied = 0, reads = 0, crashes = 0, wipes = 0, changes = 0, restores = 0
+        var elections = 0, appliedEntries = 0, reads = 0, crashes = 0, wipes = 0, changes = 0, restores = 0
 
         mutating func add(_ other: Tally) {
             elections += other.elections
-            applied += other.applied
+            appliedEntries += other.appliedEntries
             reads += other.reads
             crashes += other.crashes
             wipes += other.wipes
@@ -28,7 +28,7 @@ struct Simulation {
         }
 
         var description: String {
-            "\(elections) elections, \(applied) entries applied, \(reads) reads, \(crashes) crashes, "
+            "\(elections) elections, \(appliedEntries) entries applied, \(reads) reads, \(crashes) crashes, "
                 + "\(wipes) wipes, \(changes) changes of members, \(restores) snapshots installed"
         }
     }
@@ -40,7 +40,7 @@ struct Simulation {
     }
 
     private static let leaderFaults: [Action] = [.crash, .cut, .pause]
-    static let steps = 1500
+    static let stepCount = 1500
     private var random: SplitMix64
     private var cluster: Cluster
     private var tally = Tally()
@@ -52,7 +52,7 @@ struct Simulation {
 
     static func run(seed: UInt64, mutations: Mutations = [], traced: Bool = false) -> Result {
         var simulation = Simulation(seed: seed, mutations: mutations, traced: traced)
-        for _ in 0..<steps {
+        for _ in 0..<stepCount {
             simulation.step()
             if !simulation.cluster.checker.violations.isEmpty { return simulation.result }
         }
@@ -89,16 +89,16 @@ struct Simulation {
         var number = Int.random(in: 1...nodeCount, using: &random)
         let action = weightedActions.randomElement(using: &random) ?? .tick
         // Bias faults toward leaders, where they have the most effect.
-        if Self.leaderFaults.contains(action), Bool.random(using: &random) { number = someLeader() ?? number }
+        if Self.leaderFaults.contains(action), Bool.random(using: &random) { number = randomLeader() ?? number }
         let isAwake = cluster[number].raft != nil && !cluster[number].isPaused
         switch action {
         case .tick: if isAwake { handle(.tick, number) }
         case .skewClock: if isAwake { skewClock(number) }
         case .deliver: deliver()
         case .write: if isAwake { write(number) }
-        case .propose: if let leader = someLeader() { cluster.propose(["c\(cluster.nextToken)"], at: leader) }
+        case .propose: if let leader = randomLeader() { cluster.propose(["c\(cluster.nextToken)"], at: leader) }
         case .read:
-            if let leader = someLeader() {
+            if let leader = randomLeader() {
                 cluster.read("read", at: leader)
                 tally.reads += 1
             }
@@ -111,10 +111,10 @@ struct Simulation {
         case .cut: cut(number)
         case .heal:
             cluster.addTrace("heal")
-            cluster.cut = []
+            cluster.cutLinks = []
         case .wipe: if mayWipe(number) { wipe(number) }
-        case .change: if let leader = someLeader() { change(leader) }
-        case .transfer: if let leader = someLeader() { transfer(leader) }
+        case .change: if let leader = randomLeader() { changeMembership(leader) }
+        case .transfer: if let leader = randomLeader() { transferLeadership(leader) }
         case .compact:
             if isAwake {
                 cluster.addTrace("compact \(number)")
@@ -128,25 +128,25 @@ struct Simulation {
 
     private mutating func handle(_ event: Raft.Event, _ number: Int) {
         guard let role = cluster[number].raft?.role,
-            let commit = cluster[number].raft?.commit,
-            let applied = cluster[number].raft?.applied
+            let commit = cluster[number].raft?.commitIndex,
+            let applied = cluster[number].raft?.appliedIndex
         else { return }
         cluster.handle(event, at: number)
         if cluster[number].raft?.role == .leader, role != .leader { tally.elections += 1 }
-        if let after = cluster[number].raft?.applied { tally.applied += Int(after - applied) }
+        if let after = cluster[number].raft?.appliedIndex { tally.appliedEntries += Int(after - applied) }
         if let after = cluster[number].raft?.snapshotIndex, after > commit { tally.restores += 1 }
     }
 
     /// Returns a random unpaused node in the leader role, which may be a deposed leader.
-    private mutating func someLeader() -> Int? {
+    private mutating func randomLeader() -> Int? {
         cluster.nodes.filter { $0.raft?.role == .leader && !$0.isPaused }.randomElement(using: &random)?
             .member.number
     }
 
     private mutating func write(_ number: Int) {
-        guard let write = cluster[number].pending.first else { return }
+        guard let write = cluster[number].pendingWrites.first else { return }
         cluster[number].disk.apply(write)
-        cluster[number].pending.removeFirst()
+        cluster[number].pendingWrites.removeFirst()
         handle(.persisted(write.number), number)
     }
 
@@ -173,7 +173,7 @@ struct Simulation {
     // MARK: Faults
 
     private mutating func crash(_ number: Int) {
-        let pending = cluster[number].pending.count
+        let pending = cluster[number].pendingWrites.count
         let durable = Int.random(in: 0...pending, using: &random)
         cluster.addTrace("crash \(number), \(durable) of \(pending) writes are durable")
         cluster.crash(number, durableWrites: durable)
@@ -185,8 +185,8 @@ struct Simulation {
         let isInbound = Bool.random(using: &random)
         cluster.addTrace("cut \(number)")
         for peer in 1...nodeCount where peer != number && Int.random(in: 0..<4, using: &random) > 0 {
-            if !isOneWay || isInbound { cluster.cut.insert(Cluster.Link(from: peer, to: number)) }
-            if !isOneWay || !isInbound { cluster.cut.insert(Cluster.Link(from: number, to: peer)) }
+            if !isOneWay || isInbound { cluster.cutLinks.insert(Cluster.Link(from: peer, to: number)) }
+            if !isOneWay || !isInbound { cluster.cutLinks.insert(Cluster.Link(from: number, to: peer)) }
         }
     }
 
@@ -201,7 +201,7 @@ struct Simulation {
         var configurations = cluster.nodes.compactMap { $0.raft?.configuration }
         for node in cluster.nodes {
             var disk = node.disk
-            for write in node.pending { disk.apply(write) }
+            for write in node.pendingWrites { disk.apply(write) }
             for state in [node.disk, disk] {
                 configurations.append(state.snapshot.configuration)
                 for entry in state.entries {
@@ -219,7 +219,7 @@ struct Simulation {
 
     // MARK: Operators
 
-    private mutating func change(_ leader: Int) {
+    private mutating func changeMembership(_ leader: Int) {
         guard let configuration = cluster[leader].raft?.configuration else { return }
         let lost = configuration.members.filter { cluster[$0.number].member != $0 }
         let learner = configuration.learners.filter { !lost.contains($0) }.randomElement(using: &random)
@@ -238,16 +238,16 @@ struct Simulation {
             change = .remove(configuration.members.randomElement(using: &random) ?? configuration.members[0])
         default: return
         }
-        let token = cluster.token(change.text)
+        let token = cluster.makeToken(change.text)
         cluster.handle(.change(token: token, change), at: leader)
         tally.changes += 1
     }
 
-    private mutating func transfer(_ leader: Int) {
+    private mutating func transferLeadership(_ leader: Int) {
         guard let voters = cluster[leader].raft?.configuration.voters,
             let target = voters.randomElement(using: &random)
         else { return }
-        let token = cluster.token("transfer")
+        let token = cluster.makeToken("transfer")
         cluster.handle(.transfer(token: token, to: target), at: leader)
     }
 
@@ -257,7 +257,7 @@ struct Simulation {
     /// member.
     private mutating func recover() {
         cluster.addTrace("recover")
-        cluster.cut = []
+        cluster.cutLinks = []
         for number in 1...nodeCount {
             cluster[number].isPaused = false
             if cluster[number].raft == nil { cluster.start(number) }
@@ -275,7 +275,7 @@ struct Simulation {
     private mutating func settle() {
         for _ in 0..<200 {
             for number in 1...nodeCount {
-                while !cluster[number].pending.isEmpty { write(number) }
+                while !cluster[number].pendingWrites.isEmpty { write(number) }
             }
             let batch = cluster.network
             if batch.isEmpty { return }
@@ -286,8 +286,8 @@ struct Simulation {
 
     private var hasConverged: Bool {
         guard let number = cluster.leader, let leader = cluster[number].raft,
-            leader.applied == leader.lastPosition.index,
-            leader.term(at: leader.applied) == leader.term
+            leader.appliedIndex == leader.lastPosition.index,
+            leader.term(at: leader.appliedIndex) == leader.term
         else { return false }
         return leader.configuration.members.allSatisfy { member in
             let node = cluster[member.number]

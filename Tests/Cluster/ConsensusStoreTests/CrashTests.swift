@@ -7,7 +7,7 @@ import Testing
 
 /// Checks that acknowledged writes survive a crash at any point, and that every write is atomic.
 @Suite struct CrashTests {
-    private let scratch = Scratch()
+    private let scratch = TempDirectory()
 
     /// Stores the writes of a random group's first voter, and calls `visit` with the states before and after
     /// each write. The directories `before` and `after` contain the corresponding crash images.
@@ -17,7 +17,7 @@ import Testing
     ) throws {
         var group = try Group(seed: seed)
         let store = try ConsensusStore.open(
-            directory: scratch.sub("live"), replica: group.members[0], creating: group.disks[0],
+            directory: scratch.subpath("live"), replica: group.members[0], creating: group.disks[0],
             limits: ConsensusStore.Limits(logBytesMax: logBytesMax)
         ).store
         var disk = group.disks[0]
@@ -47,7 +47,7 @@ import Testing
         try forEachWrite(60, seed: 12, logBytesMax: 60_000) { _, new in
             scratch.copy("after", to: "crash")
             scratch.write(scratch.bytes("before/witness"), to: "crash/witness")
-            try #require(try contents(scratch.sub("crash")) == new)
+            try #require(try contents(scratch.subpath("crash")) == new)
             // Opening the store has updated the `witness` file.
             try #require(scratch.bytes("crash/witness") == scratch.bytes("after/witness"))
         }
@@ -60,7 +60,7 @@ import Testing
         try forEachWrite(40, seed: 13, logBytesMax: 1 << 30) { before, after in
             let log = scratch.bytes("after/control.db-wal")
             // No WAL exists before the first write.
-            let had = scratch.has("before/control.db-wal") ? scratch.bytes("before/control.db-wal").count : 0
+            let had = scratch.fileExists("before/control.db-wal") ? scratch.bytes("before/control.db-wal").count : 0
             let sound = min(had, log.count)
             for place in (0..<4).map({ _ in Int.random(in: sound...log.count, using: &random) }) + [log.count]
             {
@@ -68,12 +68,12 @@ import Testing
                 // The length of the file may have reached the disk before its contents.
                 let tail = [UInt8](repeating: 0, count: place % 2 == 0 ? 0 : log.count - place)
                 scratch.write(log[..<place] + tail, to: "crash/control.db-wal")
-                let state = try contents(scratch.sub("crash"))
+                let state = try contents(scratch.subpath("crash"))
                 try #require(state == before || state == after)
                 if state == after { new += 1 } else { old += 1 }
                 // The recovered store accepts further writes.
                 let store = try ConsensusStore.open(
-                    directory: scratch.sub("crash"), replica: one
+                    directory: scratch.subpath("crash"), replica: replica1
                 ).store
                 var (write, next) = (Raft.Write(number: 1), state)
                 write.hardState = Raft.HardState(term: state.hardState.term + 1)
@@ -102,7 +102,7 @@ import Testing
                     if range.upperBound <= mixed.count { mixed.replaceSubrange(range, with: old[range]) }
                 }
                 scratch.write(mixed, to: "crash/control.db")
-                try #require(try contents(scratch.sub("crash")) == new)
+                try #require(try contents(scratch.subpath("crash")) == new)
             }
         }
         #expect(checkpoints > 3)
@@ -110,17 +110,17 @@ import Testing
 
     @Test("File creation is atomic across a crash")
     func fileCreationIsAtomicAcrossCrash() throws {
-        _ = try ConsensusStore.open(directory: scratch.sub("data"), replica: one, creating: founding)
+        _ = try ConsensusStore.open(directory: scratch.subpath("data"), replica: replica1, creating: initialState)
         for missing in [["control.db", "witness", "control.db-wal"], ["control.db", "control.db-wal"]] {
             scratch.copy("data", to: "crash")
             scratch.write([1, 2, 3], to: "crash/control.db.new")
-            for file in missing where scratch.has("crash/\(file)") { scratch.remove("crash/\(file)") }
-            #expect(throws: ConsensusStoreError.self) { try contents(scratch.sub("crash")) }
+            for file in missing where scratch.fileExists("crash/\(file)") { scratch.remove("crash/\(file)") }
+            #expect(throws: ConsensusStoreError.self) { try contents(scratch.subpath("crash")) }
             let state = try ConsensusStore.open(
-                directory: scratch.sub("crash"), replica: one, creating: founding
+                directory: scratch.subpath("crash"), replica: replica1, creating: initialState
             ).state
-            #expect(state == founding)
-            #expect(try contents(scratch.sub("crash")) == founding)
+            #expect(state == initialState)
+            #expect(try contents(scratch.subpath("crash")) == initialState)
         }
     }
 
@@ -128,9 +128,9 @@ import Testing
     func fullDiskStopsStoreAndAcknowledgedWritesSurvive() throws {
         let limits = ConsensusStore.Limits(pagesMax: 40)
         let store = try ConsensusStore.open(
-            directory: scratch.sub("data"), replica: one, creating: founding, limits: limits
+            directory: scratch.subpath("data"), replica: replica1, creating: initialState, limits: limits
         ).store
-        var disk = founding
+        var disk = initialState
         var failure: ConsensusStoreError?
         while failure == nil {
             var write = Raft.Write(number: 1)
@@ -144,15 +144,15 @@ import Testing
                 failure = error
             }
         }
-        #expect(failure == .full(path: scratch.sub("data/control.db")))
+        #expect(failure == .full(path: scratch.subpath("data/control.db")))
         #expect(disk.entries.count > 10)
         // The store rejects even a write that would fit.
         var small = Raft.Write(number: 1)
         small.removeFrom = 2
         #expect(throws: try #require(failure)) { try store.apply(small) }
         scratch.copy("data", to: "crash")
-        #expect(try contents(scratch.sub("crash")) == disk)
-        let again = try ConsensusStore.open(directory: scratch.sub("crash"), replica: one, limits: limits)
+        #expect(try contents(scratch.subpath("crash")) == disk)
+        let again = try ConsensusStore.open(directory: scratch.subpath("crash"), replica: replica1, limits: limits)
         try again.store.apply(small)
         disk.apply(small)
         #expect(try contents(scratch.copy("crash", to: "last")) == disk)

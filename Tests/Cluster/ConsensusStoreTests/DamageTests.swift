@@ -9,18 +9,18 @@ import Testing
 /// Checks that a store with damaged files either opens with exactly the written state or fails with a
 /// descriptive error (D15, R13).
 @Suite struct DamageTests {
-    private let scratch = Scratch()
+    private let scratch = TempDirectory()
 
     /// Fills `data` with a snapshot and entries in several terms, and returns the stored state.
     private func fill(_ count: UInt64 = 20, logBytesMax: Int = 4 << 20) throws -> Raft.PersistentState {
         let limits = ConsensusStore.Limits(logBytesMax: logBytesMax)
         let store = try ConsensusStore.open(
-            directory: scratch.sub("data"), replica: one, creating: founding, limits: limits
+            directory: scratch.subpath("data"), replica: replica1, creating: initialState, limits: limits
         ).store
-        var disk = founding
+        var disk = initialState
         for number in 1...count {
             var write = Raft.Write(number: number)
-            write.hardState = Raft.HardState(term: number, vote: number % 3 == 0 ? one : nil)
+            write.hardState = Raft.HardState(term: number, vote: number % 3 == 0 ? replica1 : nil)
             let command = [UInt8](repeating: UInt8(number), count: 700)
             write.entries = [
                 Raft.Entry(position: .init(term: number, index: number + 1), payload: .command(command))
@@ -28,7 +28,7 @@ import Testing
             if number == count / 2 {
                 let position = Raft.Position(term: number - 1, index: number)
                 write.snapshot = Raft.Snapshot(
-                    position: position, configuration: founding.snapshot.configuration,
+                    position: position, configuration: initialState.snapshot.configuration,
                     state: [UInt8](repeating: 5, count: 9_000))
                 write.removeThrough = number - 3
             }
@@ -39,9 +39,9 @@ import Testing
     }
 
     /// Opens `crash`. Returns true if the state is intact, or false if damage was reported.
-    private func open(_ disk: Raft.PersistentState, _ what: Comment) -> Bool {
+    private func opensIntact(_ disk: Raft.PersistentState, _ what: Comment) -> Bool {
         do throws(ConsensusStoreError) {
-            #expect(try contents(scratch.sub("crash")) == disk, what)
+            #expect(try contents(scratch.subpath("crash")) == disk, what)
             return true
         } catch {
             switch error {
@@ -52,7 +52,7 @@ import Testing
         }
     }
 
-    private func flip(_ file: String, at offset: Int) {
+    private func flipBit(_ file: String, at offset: Int) {
         var bytes = scratch.bytes("data/\(file)")
         bytes[offset] ^= 1 << UInt8(offset & 7)
         scratch.copy("data", to: "crash")
@@ -67,8 +67,8 @@ import Testing
         var damaged = 0
         let offsets = Array(0..<56) + (0..<250).map { _ in Int.random(in: 0..<count, using: &random) }
         for offset in offsets {
-            flip("control.db-wal", at: offset)
-            if !open(disk, "byte \(offset) of the log") { damaged += 1 }
+            flipBit("control.db-wal", at: offset)
+            if !opensIntact(disk, "byte \(offset) of the log") { damaged += 1 }
         }
         #expect(damaged > offsets.count / 2, "\(damaged)")
     }
@@ -84,8 +84,8 @@ import Testing
         let offsets =
             Array(0..<100) + headers + (0..<250).map { _ in Int.random(in: 0..<count, using: &random) }
         for offset in offsets {
-            flip("control.db", at: offset)
-            if !open(disk, "byte \(offset) of the database") { damaged += 1 }
+            flipBit("control.db", at: offset)
+            if !opensIntact(disk, "byte \(offset) of the database") { damaged += 1 }
         }
         #expect(damaged > offsets.count / 4, "\(damaged)")
     }
@@ -94,8 +94,8 @@ import Testing
     func everyFlippedBitInWitnessIsReported() throws {
         let disk = try fill()
         for offset in 0..<Seal.byteCount {
-            flip("witness", at: offset)
-            let isOpen = open(disk, "byte \(offset) of the witness")
+            flipBit("witness", at: offset)
+            let isOpen = opensIntact(disk, "byte \(offset) of the witness")
             #expect(!isOpen, "byte \(offset) of the witness")
         }
     }
@@ -105,7 +105,7 @@ import Testing
         let disk = try fill(10)
         scratch.copy("data", to: "older")
         let write = Raft.Write(number: 1, hardState: Raft.HardState(term: 99))
-        let store = try ConsensusStore.open(directory: scratch.sub("data"), replica: one).store
+        let store = try ConsensusStore.open(directory: scratch.subpath("data"), replica: replica1).store
         try store.apply(write)
         try store.apply(Raft.Write(number: 2, hardState: Raft.HardState(term: 100)))
         var last = disk
@@ -117,27 +117,27 @@ import Testing
                 scratch.write(Array(bytes[..<count]), to: "crash/\(file)")
                 // Some truncations are harmless: the WAL still has the database's pages and ends with stale
                 // frames.
-                let isOpen = open(last, "\(count) bytes of \(file)")
+                let isOpen = opensIntact(last, "\(count) bytes of \(file)")
                 let isNeeded = file == "witness" || file == "control.db-wal" && count < 34
                 #expect(!isOpen || !isNeeded, "\(count) bytes of \(file)")
             }
             scratch.copy("data", to: "crash")
             scratch.remove("crash/\(file)")
-            let isOpen = open(last, "without \(file)")
+            let isOpen = opensIntact(last, "without \(file)")
             #expect(!isOpen, "without \(file)")
             // The damaged store is not mistaken for a new store.
             #expect(throws: ConsensusStoreError.self) {
                 _ = try ConsensusStore.open(
-                    directory: scratch.sub("crash"), replica: one, creating: founding)
+                    directory: scratch.subpath("crash"), replica: replica1, creating: initialState)
             }
         }
         scratch.copy("older", to: "crash")
         scratch.write(scratch.bytes("data/witness"), to: "crash/witness")
-        var isOpen = open(last, "an older database")
+        var isOpen = opensIntact(last, "an older database")
         #expect(!isOpen)
         scratch.copy("data", to: "crash")
         scratch.write(scratch.bytes("older/witness"), to: "crash/witness")
-        isOpen = open(last, "an older witness")
+        isOpen = opensIntact(last, "an older witness")
         #expect(!isOpen)
     }
 
@@ -160,10 +160,10 @@ import Testing
         let disk = try fill()
         scratch.copy("data", to: "crash")
         do {
-            let connection = try Connection(path: scratch.sub("crash/control.db"), create: false)
+            let connection = try Connection(path: scratch.subpath("crash/control.db"), create: false)
             try connection.execute(sql)
         }
-        let isOpen = open(disk, "\(sql)")
+        let isOpen = opensIntact(disk, "\(sql)")
         #expect(!isOpen, "\(sql)")
     }
 
@@ -171,12 +171,12 @@ import Testing
     func fileWhoseSchemaIsDamagedIsReportedAndKeepsItsLog() throws {
         let disk = try fill()
         scratch.copy("data", to: "crash")
-        try Connection(durable: scratch.sub("crash/control.db")).execute(
+        try Connection(durable: scratch.subpath("crash/control.db")).execute(
             "PRAGMA writable_schema=ON; UPDATE sqlite_schema SET sql = 'CREATE TABLE t('")
         let log = scratch.bytes("crash/control.db-wal")
-        let isOpen = open(disk, "a damaged schema")
+        let isOpen = opensIntact(disk, "a damaged schema")
         #expect(!isOpen)
-        #expect(FileManager.default.contents(atPath: scratch.sub("crash/control.db-wal")) == Data(log))
+        #expect(FileManager.default.contents(atPath: scratch.subpath("crash/control.db-wal")) == Data(log))
     }
 
     /// A lost page write leaves stale contents whose checksums are still valid.
@@ -185,7 +185,7 @@ import Testing
         let disk = try fill()
         let cases: [(String, [UInt8])] = [
             ("UPDATE hard_state SET record = ?2", Raft.HardState(term: 19).encoded()),
-            ("UPDATE snapshot SET bytes = ?2", founding.snapshot.encoded()),
+            ("UPDATE snapshot SET bytes = ?2", initialState.snapshot.encoded()),
             (
                 "UPDATE entries SET record = ?2 WHERE \"index\" = 15",
                 Raft.Entry(position: .init(term: 14, index: 15), payload: .noop).encoded()
@@ -194,12 +194,12 @@ import Testing
         for (sql, record) in cases {
             scratch.copy("data", to: "crash")
             do {
-                let connection = try Connection(path: scratch.sub("crash/control.db"), create: false)
+                let connection = try Connection(path: scratch.subpath("crash/control.db"), create: false)
                 let statement = try connection.statement(sql)
                 try statement.bind(copying: record, at: 2)
                 try statement.run()
             }
-            let isOpen = open(disk, "\(sql)")
+            let isOpen = opensIntact(disk, "\(sql)")
             #expect(!isOpen, "\(sql)")
         }
     }
@@ -207,18 +207,18 @@ import Testing
     @Test("Another replica's files are rejected (R12)")
     func anotherReplicasFilesAreRejected() throws {
         _ = try fill()
-        for other in [ReplicaID(2), ReplicaID(node: one.node, store: StoreID(high: 8, low: 8))] {
-            #expect(throws: ConsensusStoreError.foreign(path: scratch.sub("data/control.db"), owner: one)) {
-                try contents(scratch.sub("data"), other)
+        for other in [ReplicaID(2), ReplicaID(node: replica1.node, store: StoreID(high: 8, low: 8))] {
+            #expect(throws: ConsensusStoreError.foreign(path: scratch.subpath("data/control.db"), owner: replica1)) {
+                try contents(scratch.subpath("data"), other)
             }
         }
     }
 
     @Test("One store at a time has the files open (D30)")
     func oneStoreAtTimeHasFilesOpen() throws {
-        let open = try ConsensusStore.open(directory: scratch.sub("data"), replica: one, creating: founding)
-        #expect(throws: ConsensusStoreError.locked(path: scratch.sub("data/control.db"))) {
-            try contents(scratch.sub("data"))
+        let open = try ConsensusStore.open(directory: scratch.subpath("data"), replica: replica1, creating: initialState)
+        #expect(throws: ConsensusStoreError.locked(path: scratch.subpath("data/control.db"))) {
+            try contents(scratch.subpath("data"))
         }
         try open.store.apply(Raft.Write(number: 1, hardState: Raft.HardState(term: 9)))
     }

@@ -17,24 +17,24 @@ final class DiskHarness {
     var random: SplitMix64
     /// The last acknowledged state, or nil before the first successful open.
     var state: Raft.PersistentState?
-    var attempted: Raft.PersistentState?
-    let founding: Raft.PersistentState
+    var attemptedState: Raft.PersistentState?
+    let initialState: Raft.PersistentState
     private var store: ConsensusStore?
     private let directory: String
     private var limits = ConsensusStore.Limits()
     var ignoresSyncs = false
 
-    var writes = 0
-    var crashes = 0
-    var faults = 0
+    var writeCount = 0
+    var crashCount = 0
+    var faultCount = 0
     var bitFlips = 0
-    var damagesFound = 0
+    var detectedCorruptions = 0
     var trace: [String] = []
 
     init(seed: UInt64, replica: ReplicaID, founding: Raft.PersistentState) {
         random = SplitMix64(seed: seed)
         self.replica = replica
-        self.founding = founding
+        self.initialState = founding
         directory = disk.root + "/control"
         limits.logBytesMax = [1, 30_000, 4 << 20][Int.random(in: 0..<3, using: &random)]
     }
@@ -43,7 +43,7 @@ final class DiskHarness {
         GuaranteeViolation(description: sentence + "\n  " + trace.suffix(20).joined(separator: "\n  "))
     }
 
-    func end() { store = nil }
+    func closeStore() { store = nil }
 
     func run(incarnations: Int) throws {
         for incarnation in 0..<incarnations {
@@ -52,7 +52,7 @@ final class DiskHarness {
         }
         disk.setLying(false)
         guard Bool.random(using: &random) else { return }
-        try rot()
+        try injectBitFlip()
     }
 
     private func runIncarnation() throws {
@@ -69,9 +69,9 @@ final class DiskHarness {
                 guard try write() else { break }
             }
         }
-        if kind == 1, disk.hasFailed { faults += 1 }
+        if kind == 1, disk.hasFailed { faultCount += 1 }
         store = nil
-        crashes += 1
+        crashCount += 1
         // Kind 3 is a process crash without a power loss.
         if kind != 3 { disk.crash(seed: random.next()) }
         disk.heal()
@@ -83,7 +83,7 @@ final class DiskHarness {
         let found: Raft.PersistentState
         do throws(ConsensusStoreError) {
             (store, found) = try ConsensusStore.open(
-                directory: directory, replica: replica, creating: state == nil ? founding : nil,
+                directory: directory, replica: replica, creating: state == nil ? initialState : nil,
                 limits: limits)
         } catch {
             trace.append("cannot open: \(error)".replacing(disk.root, with: ""))
@@ -91,11 +91,11 @@ final class DiskHarness {
             if case .damaged = error { throw makeViolation("a disk that fails is taken for damaged") }
             return false
         }
-        guard found == state ?? founding || found == attempted else {
+        guard found == state ?? initialState || found == attemptedState else {
             throw makeViolation("what was reported as written is not there")
         }
         trace.append("found \(found.entries.count) entries, term \(found.hardState.term)")
-        (state, attempted) = (found, nil)
+        (state, attemptedState) = (found, nil)
         return true
     }
 
@@ -104,7 +104,7 @@ final class DiskHarness {
         let write = makeWrite(after: state)
         var next = state
         next.apply(write)
-        attempted = next
+        attemptedState = next
         do throws(ConsensusStoreError) {
             try store.apply(write)
         } catch {
@@ -114,9 +114,9 @@ final class DiskHarness {
             if (try? store.apply(write)) != nil { throw makeViolation("continues after an error") }
             return false
         }
-        writes += 1
+        writeCount += 1
         self.state = next
-        attempted = nil
+        attemptedState = nil
         return true
     }
 
@@ -152,7 +152,7 @@ final class DiskHarness {
     }
 
     /// Flips a bit while the store is closed, and checks that the damage is detected or harmless.
-    private func rot() throws {
+    private func injectBitFlip() throws {
         guard try open() else { return }
         for _ in 0..<4 { _ = try write() }
         store = nil
@@ -165,7 +165,7 @@ final class DiskHarness {
         do throws(ConsensusStoreError) {
             (store, found) = try ConsensusStore.open(directory: directory, replica: replica, limits: limits)
         } catch {
-            damagesFound += 1
+            detectedCorruptions += 1
             return
         }
         guard found == state else { throw makeViolation("a flipped bit changed what is read") }

@@ -4,21 +4,21 @@ import Testing
 @testable import ApusMesh
 
 @Suite struct ConsensusDiskHarnessTests {
-    private static func number(_ name: String) -> Int? {
+    private static func environmentNumber(_ name: String) -> Int? {
         ProcessInfo.processInfo.environment[name].flatMap { Int($0) }
     }
     private static func harness(_ seed: Int) -> DiskHarness {
-        DiskHarness(seed: UInt64(seed), replica: one, founding: founding)
+        DiskHarness(seed: UInt64(seed), replica: replica1, founding: initialState)
     }
 
     @Test("R13, R14, D15, D16, D20: a voter's writes survive crashes, and faults are reported")
     func votersWritesSurviveCrashesAndFaultsAreReported() {
-        let first = Self.number("APUS_DISK_FROM") ?? 0
-        let count = Self.number("APUS_DISK_SEEDS") ?? 40
+        let first = Self.environmentNumber("APUS_DISK_FROM") ?? 0
+        let count = Self.environmentNumber("APUS_DISK_SEEDS") ?? 40
         var (writes, crashes, faults, bitFlips, found) = (0, 0, 0, 0, 0)
         for seed in first..<first + count {
             let harness = Self.harness(seed)
-            defer { harness.end() }
+            defer { harness.closeStore() }
             do {
                 try harness.run(incarnations: 12)
             } catch {
@@ -30,11 +30,11 @@ import Testing
                     """)
                 return
             }
-            writes += harness.writes
-            crashes += harness.crashes
-            faults += harness.faults
+            writes += harness.writeCount
+            crashes += harness.crashCount
+            faults += harness.faultCount
             bitFlips += harness.bitFlips
-            found += harness.damagesFound
+            found += harness.detectedCorruptions
         }
         print(
             "\(count) seeds from \(first): \(writes) writes, \(crashes) crashes, \(faults) faults, "
@@ -45,7 +45,7 @@ import Testing
     func diskThatIgnoresSyncsIsDetected() {
         let caught = (0..<20).filter { seed in
             let harness = Self.harness(seed)
-            defer { harness.end() }
+            defer { harness.closeStore() }
             harness.ignoresSyncs = true
             return (try? harness.run(incarnations: 8)) == nil
         }

@@ -8,18 +8,18 @@ import Testing
 @Suite struct EqualityTests {
     @Test("The stored state matches after random writes and restarts (R14)")
     func storedStateMatchesAfterRandomWritesAndRestarts() throws {
-        var seen: Group.Kinds = []
+        var seen: Group.WriteKinds = []
         for seed in 1...4 as ClosedRange<UInt64> { seen.formUnion(try runScenario(seed: seed)) }
         #expect(seen == .all)
     }
 
-    private func runScenario(seed: UInt64) throws -> Group.Kinds {
-        let scratch = Scratch()
+    private func runScenario(seed: UInt64) throws -> Group.WriteKinds {
+        let scratch = TempDirectory()
         var group = try Group(seed: seed)
         let limits = ConsensusStore.Limits(logBytesMax: 100_000)
         var stores: [ConsensusStore?] = try group.members.indices.map { number in
             try ConsensusStore.open(
-                directory: scratch.sub("\(number)"), replica: group.members[number],
+                directory: scratch.subpath("\(number)"), replica: group.members[number],
                 creating: group.disks[number], limits: limits
             ).store
         }
@@ -29,30 +29,30 @@ import Testing
             let number = Int.random(in: stores.indices, using: &group.random)
             stores[number] = nil
             let (store, state) = try ConsensusStore.open(
-                directory: scratch.sub("\(number)"), replica: group.members[number], limits: limits)
+                directory: scratch.subpath("\(number)"), replica: group.members[number], limits: limits)
             try #require(state == group.disks[number])
             stores[number] = store
             try group.restart(number)
         }
         stores.removeAll()
         for (number, disk) in group.disks.enumerated() {
-            #expect(try contents(scratch.sub("\(number)"), group.members[number]) == disk)
+            #expect(try contents(scratch.subpath("\(number)"), group.members[number]) == disk)
         }
-        return group.seen
+        return group.coveredKinds
     }
 
     @Test("A snapshot of many chunks is replaced as a whole")
     func snapshotOfManyChunksIsReplacedAsWhole() throws {
-        let scratch = Scratch()
-        var disk = founding
+        let scratch = TempDirectory()
+        var disk = initialState
         let store = try ConsensusStore.open(
-            directory: scratch.sub("data"), replica: one, creating: founding
+            directory: scratch.subpath("data"), replica: replica1, creating: initialState
         ).store
         for length in [3_500_000, 1 << 20, 2_100_000, 0] {
             var write = Raft.Write(number: 1)
             write.snapshot = Raft.Snapshot(
                 position: Raft.Position(term: 1, index: disk.snapshot.position.index + 1),
-                configuration: founding.snapshot.configuration,
+                configuration: initialState.snapshot.configuration,
                 state: (0..<length).map { UInt8(truncatingIfNeeded: $0 >> 8 ^ $0) })
             disk.apply(write)
             try store.apply(write)
@@ -64,14 +64,14 @@ import Testing
     func gapOrDuplicateEntryIsRejectedAsAreAllLaterWrites() throws {
         let entry = { Raft.Entry(position: Raft.Position(term: 1, index: $0), payload: .noop) }
         for wrong in [[entry(4)], [entry(2)], [entry(0)], [entry(3), entry(5)]] {
-            let scratch = Scratch()
+            let scratch = TempDirectory()
             let store = try ConsensusStore.open(
-                directory: scratch.sub("data"), replica: one, creating: founding
+                directory: scratch.subpath("data"), replica: replica1, creating: initialState
             ).store
             var write = Raft.Write(number: 1)
             write.entries = [entry(2)]
             try store.apply(write)
-            var disk = founding
+            var disk = initialState
             disk.apply(write)
             write.entries = wrong
             let refusal = try #require(

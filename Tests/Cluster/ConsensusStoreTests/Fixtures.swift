@@ -5,7 +5,7 @@ import Foundation
 @testable import ApusMesh
 
 /// A temporary directory that is deleted when the test ends.
-final class Scratch: Sendable {
+final class TempDirectory: Sendable {
     let path: String
 
     init() {
@@ -15,22 +15,22 @@ final class Scratch: Sendable {
 
     deinit { try? FileManager.default.removeItem(atPath: path) }
 
-    func sub(_ name: String) -> String { path + "/" + name }
+    func subpath(_ name: String) -> String { path + "/" + name }
 
     /// Copies a subdirectory to capture the state that a crash would leave now.
     @discardableResult
     func copy(_ from: String, to: String) -> String {
-        try? FileManager.default.removeItem(atPath: sub(to))
-        try! FileManager.default.copyItem(atPath: sub(from), toPath: sub(to))
-        return sub(to)
+        try? FileManager.default.removeItem(atPath: subpath(to))
+        try! FileManager.default.copyItem(atPath: subpath(from), toPath: subpath(to))
+        return subpath(to)
     }
 
-    func bytes(_ file: String) -> [UInt8] { [UInt8](FileManager.default.contents(atPath: sub(file))!) }
-    func has(_ file: String) -> Bool { FileManager.default.fileExists(atPath: sub(file)) }
+    func bytes(_ file: String) -> [UInt8] { [UInt8](FileManager.default.contents(atPath: subpath(file))!) }
+    func fileExists(_ file: String) -> Bool { FileManager.default.fileExists(atPath: subpath(file)) }
     func write(_ bytes: [UInt8], to file: String) {
-        try! Data(bytes).write(to: URL(fileURLWithPath: sub(file)))
+        try! Data(bytes).write(to: URL(fileURLWithPath: subpath(file)))
     }
-    func remove(_ file: String) { try! FileManager.default.removeItem(atPath: sub(file)) }
+    func remove(_ file: String) { try! FileManager.default.removeItem(atPath: subpath(file)) }
 }
 
 extension ReplicaID {
@@ -47,12 +47,12 @@ extension ConsensusStore.Limits {
     }
 }
 
-let one = ReplicaID(1)
-let founding = Raft.PersistentState(founding: Raft.Configuration(voters: [one])!, state: [1, 2, 3])
+let replica1 = ReplicaID(1)
+let initialState = Raft.PersistentState(founding: Raft.Configuration(voters: [replica1])!, state: [1, 2, 3])
 
 /// Opens the store in `directory` and returns its state.
 func contents(
-    _ directory: String, _ replica: ReplicaID = one
+    _ directory: String, _ replica: ReplicaID = replica1
 ) throws(ConsensusStoreError) -> Raft.PersistentState {
     try ConsensusStore.open(directory: directory, replica: replica).state
 }

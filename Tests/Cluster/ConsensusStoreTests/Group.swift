@@ -7,26 +7,26 @@ import ApusClusterCore
 /// message loss, isolation and compaction.
 struct Group {
     /// The kinds of write that the random runs must cover.
-    struct Kinds: OptionSet {
+    struct WriteKinds: OptionSet {
         let rawValue: Int
-        static let hardState = Kinds(rawValue: 1)
-        static let snapshot = Kinds(rawValue: 2)
-        static let removeFrom = Kinds(rawValue: 4)
-        static let removeThrough = Kinds(rawValue: 8)
-        static let entries = Kinds(rawValue: 16)
-        static let configuration = Kinds(rawValue: 32)
-        static let installed = Kinds(rawValue: 64)
-        static let all = Kinds(rawValue: 127)
+        static let hardState = WriteKinds(rawValue: 1)
+        static let snapshot = WriteKinds(rawValue: 2)
+        static let removeFrom = WriteKinds(rawValue: 4)
+        static let removeThrough = WriteKinds(rawValue: 8)
+        static let entries = WriteKinds(rawValue: 16)
+        static let configuration = WriteKinds(rawValue: 32)
+        static let installedSnapshot = WriteKinds(rawValue: 64)
+        static let all = WriteKinds(rawValue: 127)
     }
 
     let members = (1...4).map { ReplicaID($0) }
     var random: SplitMix64
     /// The expected state of each disk, computed by `Raft.PersistentState.apply`.
     var disks: [Raft.PersistentState]
-    var seen: Kinds = []
+    var coveredKinds: WriteKinds = []
     private var rafts: [Raft] = []
     private var network: [Raft.Message] = []
-    private var isolated: Int?
+    private var isolatedNode: Int?
     private var token: UInt64 = 0
 
     init(seed: UInt64) throws {
@@ -57,7 +57,7 @@ struct Group {
         let number = Int.random(in: members.indices, using: &random)
         let roll = Int.random(in: 0..<100, using: &random)
         token += 1
-        if roll == 0 { isolated = isolated == nil ? number : nil }
+        if roll == 0 { isolatedNode = isolatedNode == nil ? number : nil }
         switch roll {
         case 0..<20: handle(.tick, at: number, &writes)
         case 20..<40:
@@ -66,7 +66,7 @@ struct Group {
             handle(.propose([Raft.Proposal(token: token, command: command)]), at: number, &writes)
         case 40 where token % 3 == 0:
             let state = [UInt8](repeating: UInt8(truncatingIfNeeded: token), count: 500)
-            handle(.compact(through: rafts[number].applied, state: state), at: number, &writes)
+            handle(.compact(through: rafts[number].appliedIndex, state: state), at: number, &writes)
         case 41:
             let change = [Raft.Change.addLearner(members[3]), .promote(members[3]), .remove(members[3])]
                 .randomElement(using: &random)!
@@ -79,8 +79,8 @@ struct Group {
     private mutating func deliver(_ writes: inout [(number: Int, write: Raft.Write)]) {
         guard !network.isEmpty else { return }
         let message = network.remove(at: Int.random(in: 0..<min(4, network.count), using: &random))
-        guard let to = members.firstIndex(of: message.to), to != isolated,
-            members.firstIndex(of: message.from) != isolated, Int.random(in: 0..<20, using: &random) > 0
+        guard let to = members.firstIndex(of: message.to), to != isolatedNode,
+            members.firstIndex(of: message.from) != isolatedNode, Int.random(in: 0..<20, using: &random) > 0
         else { return }
         handle(.message(message), at: to, &writes)
     }
@@ -91,22 +91,22 @@ struct Group {
         let output = rafts[number].handle(event)
         network += output.messages
         guard let write = output.write else { return }
-        note(write)
+        recordCoverage(write)
         disks[number].apply(write)
         writes.append((number, write))
         handle(.persisted(write.number), at: number, &writes)
     }
 
-    private mutating func note(_ write: Raft.Write) {
-        if write.hardState != nil { seen.insert(.hardState) }
-        if write.snapshot != nil { seen.insert(write.removeFrom == 1 ? .installed : .snapshot) }
-        if write.removeFrom ?? 1 > 1 { seen.insert(.removeFrom) }
-        if write.removeThrough != nil { seen.insert(.removeThrough) }
+    private mutating func recordCoverage(_ write: Raft.Write) {
+        if write.hardState != nil { coveredKinds.insert(.hardState) }
+        if write.snapshot != nil { coveredKinds.insert(write.removeFrom == 1 ? .installedSnapshot : .snapshot) }
+        if write.removeFrom ?? 1 > 1 { coveredKinds.insert(.removeFrom) }
+        if write.removeThrough != nil { coveredKinds.insert(.removeThrough) }
         for entry in write.entries {
             if case .configuration = entry.payload {
-                seen.insert(.configuration)
+                coveredKinds.insert(.configuration)
             } else {
-                seen.insert(.entries)
+                coveredKinds.insert(.entries)
             }
         }
     }

@@ -11,22 +11,22 @@ import Testing
         var now = Duration.zero
         var attempts: [CallAttempt] = []
         var probes: [CallAttempt] = []
-        var abandoned = 0
+        var abandonedCount = 0
         var replies: [String: Result<ActorReply, ActorError>] = [:]
         /// The response to every probe, or nil to leave probes unanswered.
         var probeResult: Result<ActorReply, ActorError>?
 
         init(owner: UInt64) { self.owner = NodeID(rawValue: owner) }
 
-        mutating func act(_ event: (inout CallRouter<String>, inout [CallRouter<String>.Effect]) -> Void) {
+        mutating func handle(_ event: (inout CallRouter<String>, inout [CallRouter<String>.Effect]) -> Void) {
             var effects: [CallRouter<String>.Effect] = []
             event(&router, &effects)
             for effect in effects {
                 switch effect {
                 case .reply(let name, let result): replies[name] = result
-                case .abandon: abandoned += 1
+                case .abandon: abandonedCount += 1
                 case .submit(let attempt, let request), .forward(let attempt, let request, _):
-                    act { $0.started(attempt, as: .peer(1), &$1) }
+                    handle { $0.attemptStarted(attempt, as: .peer(1), &$1) }
                     guard case .describe = request.operation else {
                         attempts.append(attempt)
                         break
@@ -38,80 +38,80 @@ import Testing
         }
 
         mutating func end(_ attempt: CallAttempt, _ result: Result<ActorReply, ActorError>) {
-            act { [now] in $0.ended(attempt, .answered(result), now: now, &$1) }
+            handle { [now] in $0.attemptEnded(attempt, .answered(result), now: now, &$1) }
         }
 
         mutating func begin(_ name: String, _ operation: ActorRequest.Operation) throws {
             let target = try ActorAddress(kind: ActorKind("cart"), key: ActorKey([name]))
             let request = ActorRequest(target: target, operation: operation)
-            act { [now, owner] in
+            handle { [now, owner] in
                 _ = $0.begin(request, in: PartitionID(0), ownedBy: owner, for: name, now: now, &$1)
             }
         }
 
-        mutating func wait(seconds: Int) {
+        mutating func advance(seconds: Int) {
             for _ in 0..<seconds * 4 {
                 now += .milliseconds(250)
-                act { [now, owner] in $0.retry(now: now, owner: { _ in owner }, &$1) }
+                handle { [now, owner] in $0.retry(now: now, owner: { _ in owner }, &$1) }
             }
         }
     }
 
     @Test("Requests fail after the timeout, and a mutation reports an unknown outcome", arguments: [1, 2])
-    func silentOwner(owner: UInt64) throws {
+    func silentOwnerTimesOutRequests(owner: UInt64) throws {
         var harness = CallRouterHarness(owner: owner)
         try harness.begin("read", .history)
         try harness.begin("change", .destroy)
-        harness.wait(seconds: 9)
+        harness.advance(seconds: 9)
         #expect(harness.replies.isEmpty && harness.probes.count == 1)
-        harness.wait(seconds: 2)
-        #expect(harness.replies == ["read": .failure(.unserved), "change": .failure(.uncommitted)])
-        #expect(harness.abandoned == 3 && harness.router.isEmpty)
+        harness.advance(seconds: 2)
+        #expect(harness.replies == ["read": .failure(.ownerUnavailable), "change": .failure(.uncommitted)])
+        #expect(harness.abandonedCount == 3 && harness.router.isEmpty)
         harness.end(harness.attempts[1], .success(.destroyed))
         #expect(harness.replies["change"] == .failure(.uncommitted))
     }
 
     @Test("Long waits continue while the owner responds, and share one probe per partition")
-    func responsiveOwner() throws {
+    func waitsContinueWhileOwnerResponds() throws {
         var harness = CallRouterHarness(owner: 2)
         harness.probeResult = .failure(ActorError("not_found", "", group: "actor"))
         for number in 0..<50 { try harness.begin("\(number)", .awaitRun) }
-        harness.wait(seconds: 60)
+        harness.advance(seconds: 60)
         #expect(harness.replies.isEmpty && harness.probes.count == 30)
         harness.probeResult = nil
-        harness.wait(seconds: 11)
+        harness.advance(seconds: 11)
         #expect(harness.replies.count == 50)
     }
 
-    @Test("A probe that is rejected for overload does not count as progress") func overloadedOwner() throws {
+    @Test("A probe that is rejected for overload does not count as progress") func overloadedProbeIsNotProgress() throws {
         var harness = CallRouterHarness(owner: 1)
         harness.probeResult = .failure(.overloaded)
         try harness.begin("change", .destroy)
-        harness.wait(seconds: 11)
+        harness.advance(seconds: 11)
         #expect(harness.replies == ["change": .failure(.uncommitted)])
     }
 
-    @Test("A mutation's outcome remains unknown if its retry is rejected") func rejectedRetry() throws {
+    @Test("A mutation's outcome remains unknown if its retry is rejected") func rejectedRetryLeavesOutcomeUnknown() throws {
         var harness = CallRouterHarness(owner: 1)
         try harness.begin("change", .request(queue: "q", body: .null, timeoutMillis: nil))
         harness.end(harness.attempts[0], .failure(.moved(as: "key")))
-        harness.wait(seconds: 1)
+        harness.advance(seconds: 1)
         harness.end(harness.attempts[1], .failure(.overloaded))
         #expect(harness.replies == ["change": .failure(.moved)])
     }
 
-    @Test("An outage shorter than the timeout fails no request") func shortOutage() throws {
+    @Test("An outage shorter than the timeout fails no request") func shortOutageFailsNoRequest() throws {
         var harness = CallRouterHarness(owner: 1)
         try harness.begin("wait", .awaitRun)
-        harness.wait(seconds: 7)
+        harness.advance(seconds: 7)
         harness.probeResult = .success(.document(.null))
         harness.end(harness.probes[0], .success(.document(.null)))
-        harness.wait(seconds: 20)
+        harness.advance(seconds: 20)
         #expect(harness.replies.isEmpty)
     }
 
     @Test("A call that is abandoned before its handle is known is abandoned at the owner afterwards")
-    func earlyAbandon() throws {
+    func earlyAbandonReachesOwner() throws {
         var router = CallRouter<String>(me: NodeID(rawValue: 1))
         var effects: [CallRouter<String>.Effect] = []
         let target = try ActorAddress(kind: ActorKind("cart"), key: ActorKey(["a"]))
@@ -123,7 +123,7 @@ import Testing
             return
         }
         router.abandon(id, &effects)
-        router.started(attempt, as: .peer(7), &effects)
+        router.attemptStarted(attempt, as: .peer(7), &effects)
         var handles: [CallHandle] = []
         for case .abandon(let handle) in effects { handles.append(handle) }
         #expect(handles == [.peer(7)] && router.isEmpty)

@@ -5,7 +5,7 @@ import Testing
 @Suite("Commands and the map") struct CommandTests {
     static let peer = InMemoryVoterGroup.peer(0)
 
-    private func down(_ instance: NodeIncarnation) -> Command {
+    private func nodeDownCommand(_ instance: NodeIncarnation) -> Command {
         .nodeDown(instance.node, instance.incarnation, .operator)
     }
 
@@ -21,7 +21,7 @@ import Testing
         client.setVoters([InMemoryVoterGroup.peer(leader)])
         client.setVoters((0..<3).map { InMemoryVoterGroup.peer((leader + 1 + $0) % 3) })
         let emitted = voterGroup.run(
-            client.handle(.propose(token: 7, [down(instance)])), of: &client, at: Self.peer)
+            client.handle(.propose(token: 7, [nodeDownCommand(instance)])), of: &client, at: Self.peer)
         #expect(emitted.contains(.outcomes(token: 7, [.accepted])))
     }
 
@@ -36,7 +36,7 @@ import Testing
         client.setVoters((0..<3).map { InMemoryVoterGroup.peer((old + 1 + $0) % 3) })
         // The other voters still consider the isolated node the leader. Commands sent to it end with an
         // unknown outcome and are proposed again.
-        var effects = client.handle(.propose(token: 1, [down(instance)]))
+        var effects = client.handle(.propose(token: 1, [nodeDownCommand(instance)]))
         var outcome: [Outcome]?
         for round in 0..<300 where outcome == nil {
             var emitted = voterGroup.run(effects, of: &client, at: Self.peer)
@@ -46,7 +46,7 @@ import Testing
             for effect in emitted {
                 switch effect {
                 case .outcomes(_, let outcomes): outcome = outcomes
-                case .unknown: effects += client.handle(.propose(token: UInt64(round + 2), [down(instance)]))
+                case .unknown: effects += client.handle(.propose(token: UInt64(round + 2), [nodeDownCommand(instance)]))
                 default: break
                 }
             }
@@ -103,7 +103,7 @@ import Testing
         let instance = NodeIncarnation(
             node: InMemoryVoterGroup.node(0), incarnation: Incarnation(rawValue: 2),
             store: InMemoryVoterGroup.store(1))
-        #expect(client.handle(.propose(token: 5, [down(instance)])).count == 1)
+        #expect(client.handle(.propose(token: 5, [nodeDownCommand(instance)])).count == 1)
         #expect(client.isProposing)
         let emitted = (0..<100).flatMap { _ in client.handle(.tick) }
         #expect(emitted.count { $0 == .unknown(token: 5) } == 1)
@@ -116,11 +116,11 @@ import Testing
         let instance = NodeIncarnation(
             node: InMemoryVoterGroup.node(0), incarnation: Incarnation(rawValue: 2),
             store: InMemoryVoterGroup.store(1))
-        _ = client.handle(.propose(token: 5, [down(instance)]))
+        _ = client.handle(.propose(token: 5, [nodeDownCommand(instance)]))
         #expect(client.handle(.gone(InMemoryVoterGroup.peer(1))).isEmpty)
         #expect(client.handle(.gone(InMemoryVoterGroup.peer(0))) == [.unknown(token: 5)])
         // The next request is sent to another voter.
-        let next = client.handle(.propose(token: 6, [down(instance)]))
+        let next = client.handle(.propose(token: 6, [nodeDownCommand(instance)]))
         guard case .send(_, let peer) = try #require(next.first) else { return }
         #expect(peer != InMemoryVoterGroup.peer(0))
     }
@@ -152,7 +152,7 @@ import Testing
         if isLeader { _ = client.handle(.elected(InMemoryVoterGroup.node(1))) }
         _ = client.handle(.propose(token: 5, []))
 
-        let verdict = other.handle(.propose(token: 1, [down(try #require(other.instance))]))
+        let verdict = other.handle(.propose(token: 1, [nodeDownCommand(try #require(other.instance))]))
         _ = voterGroup.run(verdict, of: &other, at: InMemoryVoterGroup.peer(1))
         let emitted = client.handle(.applied(try #require(voterGroup.servers[leader].state.map)))
         #expect(emitted.contains(.mapChanged))

@@ -40,7 +40,7 @@ struct ControlMessageCodingTests {
         ),
     ]
 
-    private static let refusals: [(Refusal, [UInt8])] = [
+    private static let rejections: [(CommandRejection, [UInt8])] = [
         (.notInitialized, [1]), (.alreadyInitialized, [2]),
         (.otherCluster(ClusterID(high: 0x0102, low: 0x0304)), [3] + storeBytes), (.oldProgram, [4]),
         (.invalid, [5]), (.full, [6]), (.unknownNode, [7]), (.unknownPartition, [8]), (.notUp, [9]),
@@ -55,7 +55,7 @@ struct ControlMessageCodingTests {
         (.notVoter, [28]),
     ]
 
-    private static let raftRefusals: [(Raft.Refusal, [UInt8])] = [
+    private static let raftRejections: [(Raft.Rejection, [UInt8])] = [
         (.notLeader(leader: nil), [1, 0]), (.notLeader(leader: member), [1, 1] + memberBytes),
         (.commandTooLong, [2]), (.tooMuchUncommitted, [3]), (.tooManyReads, [4]),
         (.leadershipInTransfer, [5]), (.termNotCommitted, [6]), (.changeInFlight, [7]), (.notAMember, [8]),
@@ -63,7 +63,7 @@ struct ControlMessageCodingTests {
         (.tooManyMembers, [13]), (.isLeader, [14]), (.quorumSilent, [15]),
     ]
 
-    private static let left = MapUpdate.delta(
+    private static let nodeLeftUpdate = MapUpdate.delta(
         MapDelta(from: MapVersion(rawValue: 3), to: MapVersion(rawValue: 4), changes: [.left(node)]))
 
     private static let replies: [(body: ControlReply.Body, bytes: [UInt8])] =
@@ -74,14 +74,14 @@ struct ControlMessageCodingTests {
                 [1, 2, 1, 2] + instanceBytes + [1]
             ),
             (.map([]), [2, 0]),
-            (.map([left]), [2, 1, 7, 1, 1, 3, 4, 1, 4, 5]),
+            (.map([nodeLeftUpdate]), [2, 1, 7, 1, 1, 3, 4, 1, 4, 5]),
             (.votersChanged, [3]), (.notLeader(nil), [4, 0]), (.notLeader(node), [4, 1, 5]),
             (.unavailable(nil), [5, 0]),
         ]
-        + refusals.map {
+        + rejections.map {
             (.outcomes([.refused($0)], version: MapVersion(rawValue: 2)), [1, 1, 3] + $1 + [2])
         }
-        + raftRefusals.map { (.unavailable($0), [5, 1] + $1) }
+        + raftRejections.map { (.unavailable($0), [5, 1] + $1) }
 
     @Test("Requests match their golden bytes")
     func requestsHaveGoldenBytes() throws {

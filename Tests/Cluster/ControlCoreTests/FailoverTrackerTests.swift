@@ -3,8 +3,8 @@ import ApusClusterCore
 import Testing
 
 @Suite("The node that takes over reports a failover") struct FailoverTrackerTests {
-    private let first = NodeID(rawValue: 1)
-    private let second = NodeID(rawValue: 2)
+    private let firstNode = NodeID(rawValue: 1)
+    private let secondNode = NodeID(rawValue: 2)
     private let partitions = [PartitionID(0), PartitionID(1)]
     private var state = ClusterState()
     private var index: UInt64 = 0
@@ -19,16 +19,16 @@ import Testing
         let (one, two) = (registration(store: 1), registration(store: 2))
         let constants = ClusterConstants(cluster: one.cluster, ring: ring, formats: one.formats)
         run(.initialize(constants, ClusterSettings(), store: one.store, one.profile))
-        run(.confirm(try instance(first)))
+        run(.confirm(try instance(firstNode)))
         run(.register(two))
-        run(.confirm(try instance(second)))
+        run(.confirm(try instance(secondNode)))
         for id in partitions {
-            try promote(id, to: first, at: 0)
-            run(.addLearner(id, try partition(id).revision, try instance(second).replica))
+            try promote(id, to: firstNode, at: 0)
+            run(.addLearner(id, try partition(id).revision, try instance(secondNode).replica))
             let entry = try partition(id)
-            run(.changeInSync(id, entry.epoch, entry.revision, .add(try instance(second))))
+            run(.changeInSync(id, entry.epoch, entry.revision, .add(try instance(secondNode))))
         }
-        tracker.noteContact(from: first, at: .seconds(10))
+        tracker.recordContact(from: firstNode, at: .seconds(10))
     }
 
     private func registration(store: UInt64, node: NodeID? = nil, last: UInt32 = 0) -> Registration {
@@ -51,7 +51,7 @@ import Testing
             Issue.record("\(refusal)")
         }
         guard let map = state.map else { return }
-        tracker.follow(map, isLinked: { [isLinked] _ in isLinked }, at: .seconds(seconds))
+        tracker.applyMap(map, isLinked: { [isLinked] _ in isLinked }, at: .seconds(seconds))
     }
 
     private mutating func promote(_ id: PartitionID, to node: NodeID, at seconds: Int) throws {
@@ -61,36 +61,36 @@ import Testing
     @Test("Partitions of one lost owner are reported together", arguments: [true, false])
     mutating func partitionsOfOneLostOwnerAreReportedTogether(isLinked: Bool) throws {
         self.isLinked = isLinked
-        run(.nodeDown(first, try instance(first).incarnation, .silent), at: 12)
-        for id in partitions { try promote(id, to: second, at: 13) }
-        tracker.served(partitions[0], at: .seconds(14))
+        run(.nodeDown(firstNode, try instance(firstNode).incarnation, .silent), at: 12)
+        for id in partitions { try promote(id, to: secondNode, at: 13) }
+        tracker.recordServing(partitions[0], at: .seconds(14))
         #expect(tracker.takeFailovers(at: .seconds(14)).isEmpty)
-        tracker.served(partitions[1], at: .milliseconds(14_500))
+        tracker.recordServing(partitions[1], at: .milliseconds(14_500))
         let failovers = tracker.takeFailovers(at: .milliseconds(14_500))
         #expect(failovers.map(\.cause) == [isLinked ? .unresponsive : .disconnected])
         let failover = try #require(failovers.first)
-        #expect(failover.from == first && failover.partitions == partitions)
-        #expect(failover.detection == .seconds(2) && failover.duration == .milliseconds(4_500))
+        #expect(failover.previousOwner == firstNode && failover.partitions == partitions)
+        #expect(failover.detectionTime == .seconds(2) && failover.duration == .milliseconds(4_500))
         #expect(tracker.takeFailovers(at: .seconds(60)).isEmpty)
     }
 
     @Test("A partition that is not served delays the report only briefly")
     mutating func aPartitionThatIsNotServedDelaysTheReportOnlyBriefly() throws {
-        run(.nodeDown(first, try instance(first).incarnation, .silent), at: 12)
-        try promote(partitions[0], to: second, at: 13)
-        tracker.served(partitions[0], at: .seconds(13))
+        run(.nodeDown(firstNode, try instance(firstNode).incarnation, .silent), at: 12)
+        try promote(partitions[0], to: secondNode, at: 13)
+        tracker.recordServing(partitions[0], at: .seconds(13))
         #expect(tracker.takeFailovers(at: .seconds(14)).map(\.partitions) == [[partitions[0]]])
     }
 
     @Test("A restart is measured from the last contact with the old process")
     mutating func aRestartIsMeasuredFromTheLastContactWithTheOldProcess() throws {
-        tracker.disconnected(from: first)
-        tracker.noteContact(from: first, at: .seconds(11))
-        let last = try instance(first).incarnation.rawValue
-        run(.register(registration(store: 1, node: first, last: last)), at: 11)
+        tracker.recordDisconnect(from: firstNode)
+        tracker.recordContact(from: firstNode, at: .seconds(11))
+        let last = try instance(firstNode).incarnation.rawValue
+        run(.register(registration(store: 1, node: firstNode, last: last)), at: 11)
         for id in partitions {
-            try promote(id, to: second, at: 12)
-            tracker.served(id, at: .seconds(12))
+            try promote(id, to: secondNode, at: 12)
+            tracker.recordServing(id, at: .seconds(12))
         }
         let failovers = tracker.takeFailovers(at: .seconds(12))
         #expect(failovers.map(\.cause) == [.restarted] && failovers.map(\.duration) == [.seconds(2)])
@@ -98,10 +98,10 @@ import Testing
 
     @Test("An owner that declares itself down is not unresponsive")
     mutating func anOwnerThatDeclaresItselfDownIsNotUnresponsive() throws {
-        run(.nodeDown(first, try instance(first).incarnation, .reported), at: 10)
+        run(.nodeDown(firstNode, try instance(firstNode).incarnation, .reported), at: 10)
         for id in partitions {
-            try promote(id, to: second, at: 11)
-            tracker.served(id, at: .seconds(11))
+            try promote(id, to: secondNode, at: 11)
+            tracker.recordServing(id, at: .seconds(11))
         }
         #expect(tracker.takeFailovers(at: .seconds(11)).map(\.cause) == [.removed])
     }
@@ -109,10 +109,10 @@ import Testing
     @Test("A handover is not a failover")
     mutating func aHandoverIsNotAFailover() throws {
         for id in partitions {
-            try promote(id, to: second, at: 11)
-            tracker.served(id, at: .seconds(11))
+            try promote(id, to: secondNode, at: 11)
+            tracker.recordServing(id, at: .seconds(11))
         }
-        run(.nodeDown(first, try instance(first).incarnation, .reported), at: 12)
+        run(.nodeDown(firstNode, try instance(firstNode).incarnation, .reported), at: 12)
         #expect(tracker.takeFailovers(at: .seconds(60)).isEmpty)
     }
 }

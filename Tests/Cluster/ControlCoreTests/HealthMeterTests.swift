@@ -7,7 +7,7 @@ import Testing
         syncs: [Int] = [], late: [Int] = [], waiting: Int? = nil
     ) -> HealthMeter {
         var meter = HealthMeter()
-        for sync in syncs { meter.synced(after: .milliseconds(sync)) }
+        for sync in syncs { meter.recordSync(latency: .milliseconds(sync)) }
         for late in late { meter.tick(late: .milliseconds(late), waiting: nil) }
         meter.tick(late: .zero, waiting: waiting.map { .milliseconds($0) })
         return meter

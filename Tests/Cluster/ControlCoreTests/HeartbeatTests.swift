@@ -26,7 +26,7 @@ import Testing
             for index in 0..<3 where !paused.contains(index) {
                 voterGroup.handle(.tick, at: index)
                 guard !silent.contains(index) else { continue }
-                clients[index].silences = voterGroup.servers[index].silences
+                clients[index].overdueNodes = voterGroup.servers[index].overdueNodes
                 _ = voterGroup.run(
                     clients[index].handle(.tick), of: &clients[index], at: InMemoryVoterGroup.peer(index))
             }
@@ -56,13 +56,13 @@ import Testing
         let (victim, other) = ((leader + 1) % 3, (leader + 2) % 3)
         let map = try #require(voterGroup.servers[leader].state.map)
         let incarnation = try #require(map[InMemoryVoterGroup.node(victim)]).incarnation
-        clients[other].complaints = [.init(node: InMemoryVoterGroup.node(victim), incarnation: incarnation)]
+        clients[other].unreachableNodes = [.init(node: InMemoryVoterGroup.node(victim), incarnation: incarnation)]
         run(ticks: 20, silent: [victim])
         #expect(evidence[InMemoryVoterGroup.node(victim)]?.reporters == [InMemoryVoterGroup.node(other)])
-        clients[other].complaints[0].incarnation = Incarnation(rawValue: incarnation.rawValue - 1)
+        clients[other].unreachableNodes[0].incarnation = Incarnation(rawValue: incarnation.rawValue - 1)
         run(ticks: 10, silent: [victim])
         #expect(evidence[InMemoryVoterGroup.node(victim)]?.reporters == [])
-        clients[other].complaints[0].incarnation = incarnation
+        clients[other].unreachableNodes[0].incarnation = incarnation
         run(ticks: 10, silent: [victim])
         // The reporter also falls silent, so its report expires.
         run(ticks: 60, silent: [victim, other])
@@ -82,16 +82,16 @@ import Testing
         let (sick, leaving) = ((leader + 1) % 3, (leader + 2) % 3)
         clients[sick].condition = .init(health: 6)
         run(ticks: 190)
-        #expect(voterGroup.servers[leader].unfit.isEmpty)
+        #expect(voterGroup.servers[leader].unfitNodes.isEmpty)
         clients[leaving].condition.isLeaving = true
         run(ticks: 20)
         #expect(
-            voterGroup.servers[leader].unfit == [
+            voterGroup.servers[leader].unfitNodes == [
                 InMemoryVoterGroup.node(sick), InMemoryVoterGroup.node(leaving),
             ])
         clients[sick].condition.health = 5
         run(ticks: 10)
-        #expect(voterGroup.servers[leader].unfit == [InMemoryVoterGroup.node(leaving)])
+        #expect(voterGroup.servers[leader].unfitNodes == [InMemoryVoterGroup.node(leaving)])
         clients[sick].isStalled = true
         run(ticks: 30)
         #expect(evidence.keys.map { $0 } == [InMemoryVoterGroup.node(sick)])
@@ -129,7 +129,7 @@ import Testing
                     seemsDown: { $0 == suspect && $1 == suspects })
                 _ = client.handle(.tick)
             }
-            return client.complaints.map(\.node)
+            return client.unreachableNodes.map(\.node)
         }
         #expect(complaints(ticks: 10, suspects: nil) == [])
         #expect(complaints(ticks: 1, suspects: nil) == [lost])
@@ -137,7 +137,7 @@ import Testing
         #expect(Set(complaints(ticks: 1, suspects: present)) == [lost, suspect])
         // Reconnecting resets the timer.
         client.observe(silences: [], isLinked: { _ in true }, seemsDown: { _, _ in false })
-        #expect(client.complaints.isEmpty)
+        #expect(client.unreachableNodes.isEmpty)
         #expect(complaints(ticks: 10, suspects: nil) == [])
     }
 

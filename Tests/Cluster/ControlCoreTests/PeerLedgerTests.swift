@@ -14,7 +14,7 @@ struct PeerLedgerTests {
     }
 
     private mutating func add(_ id: UInt64, isConnection: Bool) {
-        ledger.sent(id, to: node, for: 0, isConnection: isConnection)
+        ledger.addOutgoing(id, to: node, for: 0, isConnection: isConnection)
         ledger.serve(id, for: node, as: RequestToken(rawValue: id), isConnection: isConnection)
     }
 
@@ -28,7 +28,7 @@ struct PeerLedgerTests {
         _ = (ledger.abandon(1), ledger.endServing(1, for: node))
         #expect(room == [false, true, false, true])
         add(4, isConnection: true)
-        let loss = ledger.lose(node)
+        let loss = ledger.dropPeer(node)
         #expect(loss.outgoing.count == 3 && loss.incoming.count == 3 && room == [true, true, true, true])
     }
 }

@@ -69,18 +69,18 @@ import Testing
             }
         }
         passTicks(500, isReceived: true)
-        #expect(!client.isCutOff)
+        #expect(!client.isIsolated)
         passTicks(150, isReceived: false)
-        #expect(!client.isCutOff)
+        #expect(!client.isIsolated)
         passTicks(100, isReceived: false)
-        #expect(client.isCutOff)
+        #expect(client.isIsolated)
         passTicks(100, isReceived: true)
-        #expect(!client.isCutOff)
+        #expect(!client.isIsolated)
     }
 
     struct Refused: Sendable {
         var registration: Registration
-        var refusal: Refusal
+        var refusal: CommandRejection
     }
 
     /// R15, D9: a rolled-back, unknown or foreign store is rejected, and the client stops retrying.

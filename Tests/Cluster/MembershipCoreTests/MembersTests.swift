@@ -84,7 +84,7 @@ struct MembersTests {
         #expect(harness.swim.members.count == 3)
         #expect(harness.swim.suspicions.isEmpty && harness.swim.queue.isEmpty && harness.swim.probes.isEmpty)
         #expect(
-            !harness.swim.round.contains(SwimHarness.node(2))
+            !harness.swim.probeOrder.contains(SwimHarness.node(2))
                 && !harness.swim.activeView.contains(SwimHarness.node(2)))
     }
 

@@ -192,7 +192,7 @@ struct RumourTests {
     @Test("The least-sent updates go first, with limits on retransmissions and updates per message")
     func leastSentUpdatesGoFirst() {
         var settings = SwimSettings()
-        settings.rumoursPerMessage = 2
+        settings.updatesPerMessage = 2
         var harness = SwimHarness(12, settings: settings)
         for number in 3...7 as ClosedRange<UInt64> {
             harness.receive(2, .gossip, [SwimHarness.rumour(number, .left)])

@@ -19,8 +19,8 @@ struct SwimHarness {
 
     static func node(_ number: UInt64) -> NodeID { NodeID(rawValue: number) }
 
-    static func listed(_ numbers: ClosedRange<UInt64>) -> [Swim.Listed] {
-        numbers.map { Swim.Listed(node($0), Incarnation(rawValue: 1), isUp: true) }
+    static func listed(_ numbers: ClosedRange<UInt64>) -> [Swim.ListedNode] {
+        numbers.map { Swim.ListedNode(node($0), Incarnation(rawValue: 1), isUp: true) }
     }
 
     @discardableResult
@@ -72,7 +72,7 @@ struct SwimHarness {
     ) -> [(body: SwimMessage.Body, to: NodeID, rumours: [GossipUpdate])] {
         effects.compactMap { effect in
             if case .send(let message, let node) = effect {
-                (message.body, node, message.rumours)
+                (message.body, node, message.updates)
             } else {
                 nil
             }

@@ -32,12 +32,12 @@ import Testing
         var mesh = Self.mesh(incarnation: incarnation)
         mesh.connect(2, to: 1, lanes: [lane])
         mesh.run()
-        #expect(Self.refusals(mesh).map(\.code) == [.occupied])
+        #expect(Self.refusals(mesh).map(\.code) == [.identityInUse])
         #expect(Self.refusals(mesh)[0].needsOperator == false)
         mesh.advance(by: .seconds(60))
         let last = try #require(Self.refusals(mesh).dropFirst().first)
         #expect(last.code == .runsElsewhere && last.needsOperator)
-        #expect(last.sentence.contains("start the peer with an empty directory"))
+        #expect(last.message.contains("start the peer with an empty directory"))
         #expect(!Self.isConnected(mesh, 2) && Self.isConnected(mesh, 0))
         #expect(mesh.wire(2, 1, lane) == nil)
         // The first process can still send, and can reconnect after losing its connection.
@@ -59,7 +59,7 @@ import Testing
         let rejected = mesh.events[2].compactMap { event in
             if case .rejected(_, .refusedByPeer(let refusal)) = event { refusal.code } else { nil }
         }
-        #expect(rejected == [.occupied])
+        #expect(rejected == [.identityInUse])
     }
 
     @Test("If the first process does not respond, the second is admitted after the deadline")
@@ -75,7 +75,7 @@ import Testing
         mesh.advance(by: .seconds(20))
         let isConnected = Self.isConnected(mesh, 2)
         #expect(isConnected)
-        #expect(Set(Self.refusals(mesh).map(\.code)) == [.occupied])
+        #expect(Set(Self.refusals(mesh).map(\.code)) == [.identityInUse])
     }
 
     @Test("A successor is admitted immediately after a disconnect, or if it sends no process ID")

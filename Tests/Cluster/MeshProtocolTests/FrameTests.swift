@@ -145,12 +145,12 @@ struct FrameTests {
         let own = FrameCatalog.Entry(.ping, "mine", on: [.data])
         #expect(throws: FrameCatalog.Conflict.reserved(own)) { try FrameCatalog([own]) }
         let catalog = try FrameCatalog([append])
-        #expect(catalog.rejectionReason(to: append.kind, on: .control) == nil)
+        #expect(catalog.rejectionReason(for: append.kind, on: .control) == nil)
         #expect(
-            catalog.rejectionReason(to: append.kind, on: .bulk)
+            catalog.rejectionReason(for: append.kind, on: .bulk)
                 == "frames of consensus.append are not allowed on lane bulk")
         #expect(
-            catalog.rejectionReason(to: FrameKind(rawValue: 41), on: .bulk)
+            catalog.rejectionReason(for: FrameKind(rawValue: 41), on: .bulk)
                 == "frames of kind 41 are not registered")
     }
 }

@@ -43,17 +43,17 @@ struct HandshakeTests {
         var right = Handshake(acceptor, as: .acceptor, certificate: diallersCertificate)
         (left.comparesConstants, right.comparesConstants) = (comparesConstants, comparesConstants)
         var result = Result()
-        var toRight = left.opening
-        var toLeft = right.opening
+        var toRight = left.initialFrames
+        var toLeft = right.initialFrames
         while !toRight.isEmpty || !toLeft.isEmpty {
             for frame in toRight {
-                let outcome = right.received(frame, directory: acceptorKnows) { _ in isDuplicate }
+                let outcome = right.receive(frame, directory: acceptorKnows) { _ in isDuplicate }
                 toLeft += frames(of: outcome)
                 result.acceptor = outcome
             }
             toRight = []
             for frame in toLeft {
-                let outcome = left.received(frame, directory: diallerKnows) { _ in false }
+                let outcome = left.receive(frame, directory: diallerKnows) { _ in false }
                 toRight += frames(of: outcome)
                 result.dialler = outcome
                 if case .refuse = outcome { break }
@@ -63,7 +63,7 @@ struct HandshakeTests {
             if case .refused = result.dialler { break }
             // The dialer has rejected the handshake. Deliver its close frame and stop.
             if case .refuse(let refusal) = result.dialler {
-                result.acceptor = right.received(refusal.frame, directory: acceptorKnows) { _ in false }
+                result.acceptor = right.receive(refusal.frame, directory: acceptorKnows) { _ in false }
                 break
             }
         }
@@ -119,9 +119,9 @@ struct HandshakeTests {
         func versions(_ oldest: UInt32, _ newest: UInt32) -> ProtocolVersions {
             ProtocolVersions(oldest: oldest, newest: newest)
         }
-        #expect(versions(1, 3).common(with: versions(2, 9)) == 3)
-        #expect(versions(2, 9).common(with: versions(1, 3)) == 3)
-        #expect(versions(1, 1).common(with: versions(2, 9)) == nil)
+        #expect(versions(1, 3).newestCommon(with: versions(2, 9)) == 3)
+        #expect(versions(2, 9).newestCommon(with: versions(1, 3)) == 3)
+        #expect(versions(1, 1).newestCommon(with: versions(2, 9)) == nil)
         var newer = Self.dialler
         newer.versions = versions(1, 4)
         guard case .established(_, let peer)? = Self.run(newer).dialler else {
@@ -141,17 +141,17 @@ struct HandshakeTests {
         var other = Self.dialler
         other.versions = ProtocolVersions(oldest: 2, newest: 3)
         expect(
-            Self.run(other), .otherVersion, "versions 1 to 1, but the peer supports 2 to 3: upgrade the older"
+            Self.run(other), .versionMismatch, "versions 1 to 1, but the peer supports 2 to 3: upgrade the older"
         )
     }
 
     @Test("R16: different map constants are rejected") func otherConstants() {
         var other = Self.dialler
         other.constants.partitionCount = 64
-        expect(Self.run(other), .otherConstants, "(256 partitions on this node, 64 on the peer)")
+        expect(Self.run(other), .constantsMismatch, "(256 partitions on this node, 64 on the peer)")
         other = Self.dialler
         other.constants.seedDigest = 8
-        expect(Self.run(other), .otherConstants, "(the hash seeds differ)")
+        expect(Self.run(other), .constantsMismatch, "(the hash seeds differ)")
         let rings = [(1, 2), (1, 3), (2, 2)].compactMap { seed in
             HashRing(partitionCount: 256, seed: (UInt64(seed.0), UInt64(seed.1)))
         }
@@ -164,7 +164,7 @@ struct HandshakeTests {
         let rings = try [UInt64(2), 3].map { try #require(HashRing(partitionCount: 256, seed: (1, $0))) }
         var identities = [Self.dialler, Self.acceptor]
         for index in 0..<2 { identities[index].constants = MapConstants(rings[index]) }
-        expect(Self.run(identities[0], identities[1]), .otherConstants, "(the hash seeds differ)")
+        expect(Self.run(identities[0], identities[1]), .constantsMismatch, "(the hash seeds differ)")
         let result = Self.run(identities[0], identities[1], comparesConstants: false)
         guard case .established? = result.dialler, case .established? = result.acceptor else {
             Issue.record("\(result)")
@@ -179,50 +179,50 @@ struct HandshakeTests {
 
     @Test("R12: a node with a store other than its registered store is rejected") func copiedDirectory() {
         var known = PeerDirectory()
-        known.learn(
+        known.update(
             Self.dialler.node, .init(store: StoreID(high: 4, low: 4), incarnation: .init(rawValue: 1)))
-        expect(Self.run(acceptorKnows: known), .otherStore, "its identity was copied or its disk replaced")
+        expect(Self.run(acceptorKnows: known), .storeMismatch, "its identity was copied or its disk replaced")
         // The dialer applies the same rules to the acceptor.
         known = PeerDirectory()
-        known.learn(
+        known.update(
             Self.acceptor.node, .init(store: StoreID(high: 4, low: 4), incarnation: .init(rawValue: 1)))
-        expect(Self.run(diallerKnows: known), .otherStore, "with an empty data directory")
+        expect(Self.run(diallerKnows: known), .storeMismatch, "with an empty data directory")
     }
 
     @Test("R15: an outdated incarnation is rejected") func oldIncarnation() {
         var known = PeerDirectory()
-        known.learn(Self.dialler.node, .init(store: Self.dialler.store, incarnation: .init(rawValue: 6)))
+        known.update(Self.dialler.node, .init(store: Self.dialler.store, incarnation: .init(rawValue: 6)))
         expect(
             Self.run(acceptorKnows: known), .oldIncarnation,
             "node 1 is at incarnation 6, but the peer presents incarnation 5")
         // A stale update does not restore the old incarnation.
-        known.learn(Self.dialler.node, .init(store: Self.dialler.store, incarnation: .init(rawValue: 5)))
+        known.update(Self.dialler.node, .init(store: Self.dialler.store, incarnation: .init(rawValue: 5)))
         expect(Self.run(acceptorKnows: known), .oldIncarnation, "its disk was reverted")
         known = PeerDirectory()
-        known.learn(Self.dialler.node, .init(store: Self.dialler.store, incarnation: .init(rawValue: 5)))
+        known.update(Self.dialler.node, .init(store: Self.dialler.store, incarnation: .init(rawValue: 5)))
         #expect(Self.run(acceptorKnows: known).refusal == nil)
     }
 
     @Test("A removed node is rejected despite a valid certificate, and a joining node is accepted")
     func removed() {
         var known = PeerDirectory()
-        known.learn(members: [NodeID(rawValue: 2), NodeID(rawValue: 3)])
+        known.update(members: [NodeID(rawValue: 2), NodeID(rawValue: 3)])
         let certificate = CertificateIdentity(cluster: Self.cluster, node: Self.dialler.node)
         expect(
             Self.run(acceptorKnows: known, diallersCertificate: certificate), .removed,
             "with an empty directory")
         // Outgoing connections to a removed node are also rejected.
-        known.learn(members: [NodeID(rawValue: 1), NodeID(rawValue: 3)])
+        known.update(members: [NodeID(rawValue: 1), NodeID(rawValue: 3)])
         expect(Self.run(diallerKnows: known), .removed, "node 2 was removed")
         #expect(Self.run(Self.identity(4), acceptorKnows: known).refusal == nil)
-        known.learn(members: (1...3).map { NodeID(rawValue: $0) })
+        known.update(members: (1...3).map { NodeID(rawValue: $0) })
         #expect(Self.run(acceptorKnows: known).refusal == nil)
-        known.learn(members: (1...3).map { NodeID(rawValue: $0) }, issued: NodeID(rawValue: 4))
+        known.update(members: (1...3).map { NodeID(rawValue: $0) }, issued: NodeID(rawValue: 4))
         expect(Self.run(Self.identity(4), acceptorKnows: known), .removed, "node 4 was removed")
     }
 
     @Test("A node's connection to itself is rejected") func oneself() {
-        expect(Self.run(Self.dialler, Self.dialler), .oneself, "remove its own address from its peers")
+        expect(Self.run(Self.dialler, Self.dialler), .selfConnection, "remove its own address from its peers")
     }
 
     @Test("D30: another process with this node's identity is rejected") func copiedIdentity() {
@@ -242,9 +242,9 @@ struct HandshakeTests {
             Self.run(diallersCertificate: certificate(1), acceptorsCertificate: certificate(2)).refusal == nil
         )
         expect(
-            Self.run(diallersCertificate: certificate(3)), .otherCertificate,
+            Self.run(diallersCertificate: certificate(3)), .certificateMismatch,
             "claims to be node 1, but its certificate was issued to node 3")
-        expect(Self.run(acceptorsCertificate: certificate(3)), .otherCertificate, "claims to be node 2")
+        expect(Self.run(acceptorsCertificate: certificate(3)), .certificateMismatch, "claims to be node 2")
         let foreign = certificate(1, ClusterID(high: 8, low: 8))
         expect(Self.run(diallersCertificate: foreign), .wrongCluster, "correct the peer's seed addresses")
     }
@@ -267,12 +267,12 @@ struct HandshakeTests {
     ) {
         #expect(result.refusal?.code == code, sourceLocation: location)
         #expect(
-            result.refusal?.sentence.contains(part) == true, "\(result.refusal?.sentence ?? "none")",
+            result.refusal?.message.contains(part) == true, "\(result.refusal?.message ?? "none")",
             sourceLocation: location)
         #expect(result.refusal?.needsOperator == true, sourceLocation: location)
         // The rejected side receives the same message.
         #expect(result.reportedPeer == result.refusal, sourceLocation: location)
-        #expect(result.refusal.map { $0.sentence.utf8.count <= HandshakeRejection.closeTextBytesMax } == true)
+        #expect(result.refusal.map { $0.message.utf8.count <= HandshakeRejection.closeTextBytesMax } == true)
     }
 
     @Test("Frames in the wrong order are rejected")
@@ -280,7 +280,7 @@ struct HandshakeTests {
         let none = PeerDirectory()
         for kind in [FrameKind.accept, .ping, .pong, FrameKind(rawValue: 20)] {
             var acceptor = Handshake(Self.acceptor, as: .acceptor, certificate: nil)
-            let outcome = acceptor.received(Frame(kind), directory: none) { _ in false }
+            let outcome = acceptor.receive(Frame(kind), directory: none) { _ in false }
             guard case .refuse(let refusal) = outcome else {
                 Issue.record("\(kind) was accepted as first frame")
                 continue
@@ -289,11 +289,11 @@ struct HandshakeTests {
         }
         var acceptor = Handshake(Self.acceptor, as: .acceptor, certificate: nil)
         let hello = Frame(.hello, Hello(Self.dialler, lane: .data).payload)
-        _ = acceptor.received(hello, directory: none) { _ in false }
+        _ = acceptor.receive(hello, directory: none) { _ in false }
         for frame in [hello, Frame(.accept, [9, 0, 0, 0]), Frame(.accept)] {
             var copy = acceptor
             guard
-                case .refuse(let refusal) = copy.received(frame, directory: none, isDuplicate: { _ in false })
+                case .refuse(let refusal) = copy.receive(frame, directory: none, isDuplicate: { _ in false })
             else {
                 Issue.record("\(frame) was accepted after hello")
                 continue
@@ -306,8 +306,8 @@ struct HandshakeTests {
     func peerTextIsSanitized() throws {
         let evil = HandshakeRejection(.stopping, "a\n\u{1B}[31m\0b" + String(repeating: "ü", count: 400))
         let read = try HandshakeRejection(decoding: evil.frame.payload)
-        #expect(read.sentence.hasPrefix("a  [31m bü"))
-        #expect(read.sentence.utf8.count <= HandshakeRejection.closeTextBytesMax)
+        #expect(read.message.hasPrefix("a  [31m bü"))
+        #expect(read.message.utf8.count <= HandshakeRejection.closeTextBytesMax)
         let unknown = HandshakeRejection(HandshakeRejection.Code(rawValue: 200), "from the future")
         #expect(try HandshakeRejection(decoding: unknown.frame.payload) == unknown)
     }

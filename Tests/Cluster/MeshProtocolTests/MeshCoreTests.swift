@@ -103,7 +103,7 @@ import Testing
         _ = mesh.send([8], from: 1, to: 0)
         mesh.run()
         #expect(mesh.payloads(at: 1) == [[7]] && mesh.payloads(at: 0) == [[8]])
-        for case .rejected(_, let reason) in mesh.events.joined() { #expect(reason.isOrdinary, "\(reason)") }
+        for case .rejected(_, let reason) in mesh.events.joined() { #expect(reason.isExpected, "\(reason)") }
     }
 
     @Test("After random faults, the mesh converges to one connection per pair and lane", arguments: 0..<150)
@@ -264,7 +264,7 @@ import Testing
             Issue.record("\(mesh.events[1])")
             return
         }
-        #expect(refusal.code == .otherStore)
+        #expect(refusal.code == .storeMismatch)
     }
 
     @Test("An idle peer is pinged, and is disconnected only if it does not respond")
@@ -290,7 +290,7 @@ import Testing
             bytesMax: 1 << 20, framesMax: 100, highBytes: 1 << 18, lowBytes: 1 << 16)
         settings.deadlines.writeProgress = .seconds(3)
         var mesh = connectedPair(settings: settings)
-        let link = mesh.cores[0].table[LinkKey(node: mesh.id(1), lane: .data)] ?? LinkID(rawValue: 0)
+        let link = mesh.cores[0].establishedLinks[LinkKey(node: mesh.id(1), lane: .data)] ?? LinkID(rawValue: 0)
         mesh.clogged = [VirtualMesh.End(node: 0, link: link)]
         let payload = [UInt8](repeating: 1, count: 1 << 16)
         var outcomes: [SendOutcome] = []

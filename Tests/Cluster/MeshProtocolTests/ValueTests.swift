@@ -27,11 +27,11 @@ import Testing
             }
             guard !part.isEmpty else { break }
             #expect(queue.inFlightBytes == part.count)
-            _ = queue.wrote(part.count)
+            _ = queue.recordWrite(part.count)
             bytes += part
         }
         #expect(bytes == frames.flatMap { $0.encoded(on: .data) })
-        #expect(queue.isEmpty && queue.pendingFrames == 0)
+        #expect(queue.isEmpty && queue.pendingFrameCount == 0)
     }
 
     @Test("Byte and frame limits are enforced, but an empty queue accepts any frame")
@@ -53,11 +53,11 @@ import Testing
         var queue = OutgoingQueue(limits: Self.limits, lane: .data)
         expect(queue.offer(frame(880)) == .takenToHighMark)
         withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 8) { expect(queue.fill($0) == 892) }
-        #expect(queue.pendingBytes == 892 && queue.pendingFrames == 0)
+        #expect(queue.pendingBytes == 892 && queue.pendingFrameCount == 0)
         expect(queue.offer(frame(200)) == .full)
-        expect(!queue.wrote(700))
-        expect(queue.wrote(150))
-        expect(!queue.wrote(42))
+        expect(!queue.recordWrite(700))
+        expect(queue.recordWrite(150))
+        expect(!queue.recordWrite(42))
         #expect(queue.isEmpty)
     }
 
@@ -68,9 +68,9 @@ import Testing
         expect(queue.offer(frame(100)) == .takenToHighMark)
         expect(queue.offer(frame(100)) == .taken)
         withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 8) { _ = queue.fill($0) }
-        expect(!queue.wrote(435))
-        expect(queue.wrote(1))
-        expect(!queue.wrote(1))
+        expect(!queue.recordWrite(435))
+        expect(queue.recordWrite(1))
+        expect(!queue.recordWrite(1))
         expect(queue.offer(frame(300)) == .takenToHighMark)
     }
 }
@@ -81,10 +81,10 @@ import Testing
     @Test("Traffic does not extend the handshake deadline")
     func handshake() {
         var deadlines = LinkDeadlines(Self.settings, .connecting, now: .zero)
-        #expect(deadlines.next == Self.settings.connect)
+        #expect(deadlines.nextDeadline == Self.settings.connect)
         deadlines.enter(.handshaking, now: .seconds(1))
-        deadlines.received(now: .seconds(5))
-        #expect(deadlines.next == .seconds(1) + Self.settings.handshake)
+        deadlines.recordRead(now: .seconds(5))
+        #expect(deadlines.nextDeadline == .seconds(1) + Self.settings.handshake)
         var early = deadlines.check(now: .seconds(5))
         #expect(early == .wait)
         early = deadlines.check(now: .seconds(6))
@@ -94,10 +94,10 @@ import Testing
     @Test("An idle connection is pinged, and closed if no response arrives")
     func idle() {
         var deadlines = LinkDeadlines(Self.settings, .open, now: .zero)
-        var verdicts: [LinkDeadlines.Verdict] = []
+        var verdicts: [LinkDeadlines.CheckResult] = []
         verdicts.append(deadlines.check(now: .seconds(2)))
         verdicts.append(deadlines.check(now: .seconds(4)))
-        deadlines.received(now: .seconds(4))
+        deadlines.recordRead(now: .seconds(4))
         verdicts.append(deadlines.check(now: .seconds(6)))
         verdicts.append(deadlines.check(now: .seconds(9)))
         #expect(verdicts == [.ping, .wait, .ping, .close(.noPong)])
@@ -106,12 +106,12 @@ import Testing
     @Test("The idle timeout is suspended while reading is paused")
     func pausedReadingSuspendsIdleTimeout() {
         var deadlines = LinkDeadlines(Self.settings, .open, now: .zero)
-        deadlines.readingPaused(true, now: .zero)
+        deadlines.setReadingPaused(true, now: .zero)
         for second in 1...20 {
             let verdict = deadlines.check(now: .seconds(second))
             #expect(verdict == .wait)
         }
-        deadlines.readingPaused(false, now: .seconds(20))
+        deadlines.setReadingPaused(false, now: .seconds(20))
         let verdict = deadlines.check(now: .seconds(22))
         #expect(verdict == .ping)
     }
@@ -121,17 +121,17 @@ import Testing
         var deadlines = LinkDeadlines(Self.settings, .open, now: .zero)
         deadlines.writingBegan(now: .seconds(1))
         deadlines.writingBegan(now: .seconds(5))
-        deadlines.received(now: .seconds(10))
-        #expect(deadlines.next == .seconds(11))
+        deadlines.recordRead(now: .seconds(10))
+        #expect(deadlines.nextDeadline == .seconds(11))
         var copy = deadlines
         let end = copy.check(now: .seconds(11))
         #expect(end == .close(.notReading))
-        deadlines.wrote(isDone: false, now: .seconds(10))
-        deadlines.received(now: .seconds(19))
+        deadlines.recordWrite(isDone: false, now: .seconds(10))
+        deadlines.recordRead(now: .seconds(19))
         let progress = deadlines.check(now: .seconds(19))
         #expect(progress == .wait)
-        deadlines.wrote(isDone: true, now: .seconds(19))
-        deadlines.received(now: .seconds(100))
+        deadlines.recordWrite(isDone: true, now: .seconds(19))
+        deadlines.recordRead(now: .seconds(100))
         let done = deadlines.check(now: .seconds(100))
         #expect(done == .wait)
     }
@@ -141,8 +141,8 @@ import Testing
     @Test("Delays double up to the limit, with jitter determined by the seed")
     func delaysDoubleUpToLimit() {
         var settings = Backoff.Settings()
-        settings.first = .milliseconds(100)
-        settings.longest = .seconds(2)
+        settings.initialDelay = .milliseconds(100)
+        settings.delayMax = .seconds(2)
         func waits(_ seed: UInt64) -> [Duration] {
             var random = SplitMix64(seed: seed)
             var backoff = Backoff(settings)

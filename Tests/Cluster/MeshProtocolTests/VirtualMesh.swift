@@ -145,7 +145,7 @@ struct VirtualMesh {
         }
         wires[wire]?.bytes[side].removeFirst(bytes.count)
         let effects = bytes.withUnsafeBytes {
-            cores[end.node].received($0, on: end.link, now: now, random: &random)
+            cores[end.node].receive($0, on: end.link, now: now, random: &random)
         }
         perform(effects, at: end.node)
         return true
@@ -189,7 +189,7 @@ struct VirtualMesh {
     /// Returns the established connection to `other`, as seen by `node`.
     func wire(_ node: Int, _ other: Int, _ lane: MeshLane = .data) -> Int? {
         let key = LinkKey(node: id(other), lane: lane)
-        return cores[node].table[key].flatMap { wireOf[End(node: node, link: $0)] }
+        return cores[node].establishedLinks[key].flatMap { wireOf[End(node: node, link: $0)] }
     }
 
     func payloads(at node: Int) -> [[UInt8]] {

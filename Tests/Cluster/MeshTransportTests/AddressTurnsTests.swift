@@ -9,11 +9,11 @@ struct AddressTurnsTests {
         var turns = AddressRotation()
         let addresses = ["::1", "127.0.0.1"]
         #expect(turns.choose(addresses, of: "a") == "::1")
-        turns.failed("a")
+        turns.recordFailure("a")
         #expect(turns.choose(addresses, of: "a") == "127.0.0.1")
         #expect(turns.choose(addresses, of: "a") == "127.0.0.1")
         #expect(turns.choose(addresses, of: "b") == "::1")
-        turns.failed("a")
+        turns.recordFailure("a")
         #expect(turns.choose(addresses, of: "a") == "::1")
         #expect(turns.choose([String](), of: "a") == nil)
     }

@@ -69,12 +69,12 @@ import Darwin
             let joined = Lab.time + .seconds(years * 365 * 86_400)
             let credentials = try authority.credentials(for: Self.node, at: joined)
             #expect(credentials.certificate.notAfter == end)
-            #expect(credentials.warning(at: joined) == nil)
+            #expect(credentials.expiryWarning(at: joined) == nil)
         }
         let credentials = try authority.credentials(for: Self.node, at: Lab.time)
         try credentials.certificate.check(issuedBy: authority.certificate, at: end)
-        #expect(credentials.warning(at: credentials.renewAt)?.contains("expires") == true)
-        #expect(credentials.warning(at: end + .seconds(1))?.contains("has expired") == true)
+        #expect(credentials.expiryWarning(at: credentials.renewAt)?.contains("expires") == true)
+        #expect(credentials.expiryWarning(at: end + .seconds(1))?.contains("has expired") == true)
     }
 
     @Test("Only the canonical form of an identity URI is accepted")
@@ -148,7 +148,7 @@ import Darwin
         // The member knows the token's id and key only.
         let request = try JoinRequest(decoding: sent.encoded)
         #expect(request == sent && request.tokenID == token.id)
-        try request.check(memberKey: token.memberKey)
+        try request.verify(memberKey: token.memberKey)
         let issued = try authority.issue(to: Self.node, for: request.request, at: Lab.time)
         let answer = JoinResponse(
             issued, from: authority.certificate, to: request, memberKey: token.memberKey)
@@ -157,7 +157,7 @@ import Darwin
         #expect(credentials.identity.node == Self.node)
 
         let otherToken = try JoinToken(for: authority.certificate)
-        #expect(throws: CertificateError.badRequest) { try request.check(memberKey: otherToken.memberKey) }
+        #expect(throws: CertificateError.badRequest) { try request.verify(memberKey: otherToken.memberKey) }
         let forged = JoinResponse(
             issued, from: authority.certificate, to: request, memberKey: otherToken.memberKey)
         #expect(throws: CertificateError.invalidJoinResponse) {
@@ -187,7 +187,7 @@ import Darwin
             var bytes = request.encoded
             bytes[index] ^= 0x10
             #expect(throws: (any Error).self, "byte \(index)") {
-                try JoinRequest(decoding: bytes).check(memberKey: token.memberKey)
+                try JoinRequest(decoding: bytes).verify(memberKey: token.memberKey)
             }
         }
         let issued = try authority.issue(to: Self.node, for: request.request, at: Lab.time)

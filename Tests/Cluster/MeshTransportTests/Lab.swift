@@ -150,7 +150,7 @@ struct Lab {
             if plain { .plainTCP } else { .mutualTLS(try credentials ?? self.credentials(node)) }
         var configuration = MeshConfiguration(identity, security: security, catalog: Self.catalog, seed: node)
         configuration.settings = settings
-        configuration.dialFrom = dialFrom
+        configuration.sourceAddress = dialFrom
         let log = EventLog()
         let transport = try MeshTransport(configuration, on: loop ?? self.loop) { transport, event in
             handler?(transport, event)
@@ -163,8 +163,8 @@ struct Lab {
     /// Settings with a reconnection backoff of a few milliseconds.
     static var quick: MeshSettings {
         var settings = MeshSettings()
-        settings.backoff.first = .milliseconds(5)
-        settings.backoff.longest = .milliseconds(50)
+        settings.backoff.initialDelay = .milliseconds(5)
+        settings.backoff.delayMax = .milliseconds(50)
         return settings
     }
 }

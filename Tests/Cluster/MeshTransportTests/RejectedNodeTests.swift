@@ -130,7 +130,7 @@ struct RejectedNodeTests {
         }
         let acceptor = try await lab.node(2)
         let record = PeerDirectory.Record(store: StoreID(high: 7, low: 7), incarnation: .init(rawValue: 1))
-        await acceptor.transport.learn(NodeID(rawValue: 1), record)
+        await acceptor.transport.updatePeer(NodeID(rawValue: 1), record)
         let part = "its identity was copied or its disk replaced"
         expect(await failures(try await lab.node(1), acceptor), dialler: part, acceptor: part)
     }
@@ -139,10 +139,10 @@ struct RejectedNodeTests {
     func nodeRejectsConnectionFromItself() async throws {
         let lab = try Lab()
         let node = try await lab.node(1)
-        await node.transport.introduce(node.address)
+        await node.transport.discoverNode(node.address)
         #expect("\(await node.failure())".contains("has connected to itself"))
         let copy = try await lab.node(1, identity: Lab.identity(1, incarnation: 2))
-        await copy.transport.introduce(node.address)
+        await copy.transport.discoverNode(node.address)
         #expect("\(await copy.failure())".contains("two processes run with copies of one data directory"))
         await node.transport.close()
         await copy.transport.close()

@@ -235,7 +235,7 @@ struct TransportTests {
         }
         for spoke in spokes { _ = await spoke.payloads(from: hub, count: 3) }
         await hub.transport.close()
-        #expect(await hub.transport.openHandles == 0)
+        #expect(await hub.transport.openHandleCount == 0)
         for spoke in spokes {
             await spoke.log.wait(3) { if case .disconnected = $0 { true } else { false } }
             await spoke.transport.close()
@@ -259,11 +259,11 @@ struct TransportTests {
                 NodeID(rawValue: 7), at: [MeshAddress(host: "127.0.0.1", port: 1)], lanes: [.data])
             await node.transport.connect(
                 NodeID(rawValue: 8), at: [MeshAddress(host: "127.0.0.1", port: full.port)], lanes: [.data])
-            await node.transport.introduce(MeshAddress(host: "name..invalid", port: 1))
+            await node.transport.discoverNode(MeshAddress(host: "name..invalid", port: 1))
             await node.transport.schedule(after: .seconds(100), every: .seconds(1)) { _ in }
             await node.transport.send(frame([UInt8](repeating: 1, count: 1 << 20)), to: right.id, on: .bulk)
             await node.transport.close()
-            #expect(await node.transport.openHandles == 0)
+            #expect(await node.transport.openHandleCount == 0)
             #expect(node.log.events.last == .stopped)
             await node.transport.close()
             #expect(await node.transport.schedule(after: .zero) { _ in } == nil)
@@ -299,7 +299,7 @@ struct TransportTests {
         let ticks = AsyncStream<(timer: Int, millis: UInt64)>.makeStream()
         func start(_ number: Int, every period: Duration) async {
             await node.transport.schedule(after: .milliseconds(number), every: period) { transport in
-                ticks.continuation.yield((number, transport.loop.thread.millis))
+                ticks.continuation.yield((number, transport.loop.thread.elapsedMillis))
             }
         }
         await start(1, every: .milliseconds(7))
@@ -330,13 +330,13 @@ struct TransportTests {
         }
         let node = try await lab.node(1)
         let address = MeshAddress(host: "localhost", port: echo.address.port)
-        await node.transport.introduce(address)
+        await node.transport.discoverNode(address)
         let found = await node.log.first { if case .connected(let peer) = $0 { peer } else { nil } }
         #expect(found.node == echo.id)
         #expect(await node.transport.send(frame([5]), to: echo.id, on: .control) == .queued)
         #expect(await node.payloads(from: echo, count: 1) == [[5]])
         // The resolver rejects an empty label without sending a query.
-        await node.transport.introduce(MeshAddress(host: "name..invalid", port: 1))
+        await node.transport.discoverNode(MeshAddress(host: "name..invalid", port: 1))
         let sentence = await node.log.first { event -> String? in
             if case .dialFailed(nil, _, _, .transport(let sentence), _) = event { sentence } else { nil }
         }

@@ -26,10 +26,10 @@ struct AccessGrantTests {
 
     @Test("Access grants reach every node")
     func accessGrantsReachEveryNode() throws {
-        var state = Self.founded(mapFormat: FormatVersions.mapWithAccess)
+        var state = Self.founded(mapFormat: FormatVersions.mapWithAccessTokens)
         var follower = MapFollower()
         let first = MapUpdate.snapshot(try #require(state.map))
-        #expect(follower.follow(try MapUpdate.decode(first.encoded())) == .followed)
+        #expect(follower.applyUpdate(try MapUpdate.decode(first.encoded())) == .followed)
         let steps: [(time: UInt64, Command, names: [String])] = [
             (2, .grantAccess(Self.grant(9, expiresAt: 100)), ["n9"]),
             (3, .grantAccess(Self.grant(4)), ["n4", "n9"]),
@@ -43,7 +43,7 @@ struct AccessGrantTests {
             let applied = state.apply(try ClusterEntry.decode(entry.encoded()), at: UInt64(index + 2))
             #expect(applied.outcomes == [.accepted])
             if let update = applied.update {
-                #expect(follower.follow(try MapUpdate.decode(update.encoded())) == .followed)
+                #expect(follower.applyUpdate(try MapUpdate.decode(update.encoded())) == .followed)
             }
             #expect(state.map?.access.grants.map(\.name) == names)
             #expect(follower.map == state.map)

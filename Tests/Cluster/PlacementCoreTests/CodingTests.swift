@@ -108,7 +108,7 @@ struct CodingTests {
         #expect(try ClusterState.decode(ClusterState().encoded()) == ClusterState())
         #expect(ClusterState().encoded() == [1, 0, 0, 0, 0])
         var withoutRule = state
-        withoutRule.disabled = .noGoingBack
+        withoutRule.disabledRules = .rejectRolledBackDisks
         #expect(withoutRule.encoded() == state.encoded())
     }
 

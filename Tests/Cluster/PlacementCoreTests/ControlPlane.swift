@@ -62,7 +62,7 @@ struct ControlPlane {
         check(after: commands, applied, from: before)
         if let update = applied.update {
             log.append(update)
-            #expect(follower.follow(update) == .followed)
+            #expect(follower.applyUpdate(update) == .followed)
         }
         // Compare outside `#expect`, which would print both maps.
         let isFollowed = follower.map == state.map
@@ -132,15 +132,15 @@ struct ControlPlane {
     // MARK: Invariants
 
     private func check(
-        after commands: [Command], _ applied: ClusterState.Applied, from before: ClusterState
+        after commands: [Command], _ applied: ClusterState.ApplyResult, from before: ClusterState
     ) {
         let sentence: Comment = "after \(commands.prefix(5))"
-        if let breach = state.map?.firstViolation(), state.disabled.isEmpty {
+        if let breach = state.map?.firstViolation(), state.disabledRules.isEmpty {
             Issue.record("\(breach) \(sentence)")
         }
         let refused = applied.outcomes.allSatisfy { if case .refused = $0 { true } else { false } }
         if refused {
-            let isUnchanged = state.map == before.map && state.audit == before.audit
+            let isUnchanged = state.map == before.map && state.auditLog == before.auditLog
             #expect(isUnchanged && applied.update == nil, sentence)
         }
         guard let old = before.map, let new = state.map else { return }
@@ -159,7 +159,7 @@ struct ControlPlane {
         for (number, (old, new)) in zip(old.partitions, new.partitions).enumerated() where old != new {
             #expect(new.isNewer(than: old), "I9: partition \(number) \(sentence)")
             #expect(!new.inSync.isEmpty, "partition \(number) \(sentence)")
-            if let owner = new.owner, new.owner != old.owner, state.disabled.isEmpty {
+            if let owner = new.owner, new.owner != old.owner, state.disabledRules.isEmpty {
                 #expect(new.epoch > old.epoch, "R5: partition \(number) \(sentence)")
                 if new.dataLossGeneration == old.dataLossGeneration, commands.count == 1 {
                     #expect(

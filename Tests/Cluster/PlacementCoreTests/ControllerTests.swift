@@ -20,7 +20,7 @@ struct ControllerTests {
         init(nodes: Int, partitions: Int = 4, settings: ClusterSettings = ClusterSettings()) {
             plane = ControlPlane(nodes: nodes, partitions: partitions, settings: settings)
             var times = Controller.Settings()
-            (times.retryTicks, times.planTicks, times.awaitTicks, times.stableTicks) = (5, 2, 20, 10)
+            (times.retryTicks, times.planTicks, times.downGraceTicks, times.stableTicks) = (5, 2, 20, 10)
             (times.handoverTicks, times.handoverDelayTicksMax) = (8, 50)
             controller = Controller(me: plane.instance(1).replica, settings: times)
             group = Controller.Group(voters: [plane.instance(1).replica], learners: [])
@@ -56,7 +56,7 @@ struct ControllerTests {
                 group.learners.removeAll { $0 == member }
                 group.voters.insertSorted(member)
             case .changeVoters(.remove(let member)):
-                #expect(member != controller.me, "a leader cannot be removed")
+                #expect(member != controller.localReplica, "a leader cannot be removed")
                 group.learners.removeAll { $0 == member }
                 group.voters.removeAll { $0 == member }
             case .spare(let nodes): Issue.record("no node is suspected, and \(nodes) are spared")
@@ -69,7 +69,7 @@ struct ControllerTests {
         /// Simulates the owners, which drop departing replicas and add learners to the in-sync set.
         private mutating func catchUp() {
             for (number, partition) in plane.map.partitions.enumerated() where partition.owner != nil {
-                let leaving = plane.map.leaving(partition)
+                let leaving = plane.map.leavingReplicas(partition)
                 if let member = partition.inSync.first(where: leaving.contains) {
                     plane.change(number, .drop(member))
                 } else if let learner = partition.learners.first(where: {
@@ -193,7 +193,7 @@ struct ControllerTests {
         cluster.plane.join(store: 2, last: 1)
         cluster.tick()
         for (number, owner) in cluster.owners().enumerated() {
-            let isHeld = cluster.plane.partition(number).inSync.holds(NodeID(rawValue: 2))
+            let isHeld = cluster.plane.partition(number).inSync.includes(NodeID(rawValue: 2))
             #expect(owner == (isHeld ? 2 : nil))
         }
     }
@@ -313,7 +313,7 @@ struct ControllerTests {
         let one = cluster.plane.instance(1)
         cluster.plane.run(.drain(one.node, one.incarnation, true))
         cluster.tick(200)
-        #expect(cluster.voters == [2, 3, 4] && cluster.isRecorded && cluster.controller.me.node != one.node)
+        #expect(cluster.voters == [2, 3, 4] && cluster.isRecorded && cluster.controller.localReplica.node != one.node)
         cluster.plane.run(.drain(one.node, one.incarnation, false))
         cluster.tick(100)
         #expect(cluster.voters == [2, 3, 4])

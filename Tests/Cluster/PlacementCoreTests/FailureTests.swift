@@ -142,7 +142,7 @@ struct FailureTests {
     @Test("With failure detection disabled, only an operator declares nodes down")
     mutating func disabledDetectionDeclaresNoNodeDown() {
         var settings = Controller.Settings()
-        settings.failures = nil
+        settings.failureDetection = nil
         controller = Controller(me: plane.instance(1).replica, settings: settings)
         #expect(decide(evidence(3, reporters: [1, 2], silent: [900, 900])).down.isEmpty)
     }

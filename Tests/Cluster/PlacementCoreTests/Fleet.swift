@@ -25,7 +25,7 @@ struct Fleet {
     ) {
         random = SplitMix64(seed: seed)
         planner.limits.promotionsMax = 16
-        planner.limits.copiesPerNodeMax = 4
+        planner.limits.transfersPerNodeMax = 4
         let settings = ClusterSettings(replicationFactor: replicationFactor)
         run([ControlPlane.initialization(partitions: partitions, settings: settings, zone: nodes[0].zone)])
         run([.confirm(map.nodes[0].instance)])
@@ -113,7 +113,7 @@ struct Fleet {
         var commands: [Command] = []
         var pending = false
         for (number, partition) in map.partitions.enumerated() where partition.owner != nil {
-            let leaving = map.leaving(partition)
+            let leaving = map.leavingReplicas(partition)
             if let member = partition.inSync.first(where: leaving.contains) {
                 pending = true
                 commands.append(
@@ -169,8 +169,8 @@ struct Fleet {
         // itself.
         for move in plan.moves {
             guard case .addLearner(let replica) = move.kind else { continue }
-            #expect(copiesTo[replica.node, default: 0] <= limits.copiesPerNodeMax)
-            #expect(copiesTo.values.reduce(0, +) <= limits.copiesMax)
+            #expect(copiesTo[replica.node, default: 0] <= limits.transfersPerNodeMax)
+            #expect(copiesTo.values.reduce(0, +) <= limits.transfersMax)
         }
         let promotions = plan.moves.count { if case .promote = $0.kind { true } else { false } }
         #expect(promotions <= limits.promotionsMax)
@@ -178,7 +178,7 @@ struct Fleet {
 
     // MARK: Results
 
-    func load(_ node: NodeID) -> Int { map.partitions.count { $0.inSync.holds(node) } }
+    func load(_ node: NodeID) -> Int { map.partitions.count { $0.inSync.includes(node) } }
     func owned(_ node: NodeID) -> Int { map.partitions.count { $0.owner?.node == node } }
 
     /// Returns the placement and balance violations of the settled cluster.
@@ -198,13 +198,13 @@ struct Fleet {
         }
         let placement = Placement(map, limits: planner.limits, hints: hints)
         for (index, node) in map.nodes.enumerated() {
-            let share = placement.shares.copies[index]
-            if !placement.bounds(share).contains(load(node.id)) {
+            let share = placement.shares.replicasPerNode[index]
+            if !placement.balancedRange(share).contains(load(node.id)) {
                 placementViolations.append(
                     "node \(node.id.rawValue) has \(load(node.id)) copies of a share of \(share)")
             }
             let owns = placement.ownerShares[index]
-            if !placement.bounds(owns).contains(owned(node.id)) {
+            if !placement.balancedRange(owns).contains(owned(node.id)) {
                 placementViolations.append(
                     "node \(node.id.rawValue) owns \(owned(node.id)) of a share of \(owns)")
             }
@@ -217,14 +217,14 @@ struct Fleet {
         let shares = Placement(map, limits: planner.limits, hints: hints).shares
         return map.partitions.count { partition in
             let zones = partition.inSync.compactMap { map[$0.node]?.profile.zone }
-            return zones.contains { zone in zones.count { $0 == zone } > shares.copiesPerZoneMax }
+            return zones.contains { zone in zones.count { $0 == zone } > shares.replicasPerZoneMax }
         }
     }
 
     /// Returns, for each running node, the number of other nodes with which it shares partitions.
     func scatterWidths() -> [Int] {
         map.nodes.filter(\.isUp).map { node in
-            Set(map.partitions.filter { $0.inSync.holds(node.id) }.flatMap { $0.inSync.map(\.node) }).count
+            Set(map.partitions.filter { $0.inSync.includes(node.id) }.flatMap { $0.inSync.map(\.node) }).count
                 - 1
         }
     }

@@ -39,11 +39,11 @@ struct FormatUpgradeTests {
             case .send(let status, let peer):
                 #expect(nodes[peer.rawValue] != nil, "an older release cannot read a status")
                 let link = link(node)
-                nodes[peer.rawValue]?.received(status, from: NodeID(rawValue: node), over: link)
+                nodes[peer.rawValue]?.receive(status, from: NodeID(rawValue: node), over: link)
             case .mark(let version):
                 guard !slowDisks.contains(node) else { return }
                 marked.insert(node)
-                nodes[node]?.marked(version)
+                nodes[node]?.recordMarkedVersion(version)
             case .propose(let command):
                 #expect(marked == [1, 2, 3], "every directory is marked before the log has the command")
                 plane.run(command)
@@ -64,7 +64,7 @@ struct FormatUpgradeTests {
         #expect(cluster.marked == [1, 2] && cluster.plane.map.formatVersion == .v1)
         cluster.slowDisks = []
         cluster.run()
-        #expect(cluster.plane.map.formatVersion == .v3 && cluster.plane.map.constants.formats.hasAccess)
+        #expect(cluster.plane.map.formatVersion == .v3 && cluster.plane.map.constants.formats.supportsAccessTokens)
     }
 
     @Test("A node that is down or was rolled back prevents the format upgrade")
@@ -111,7 +111,7 @@ struct FormatUpgradeTests {
         #expect(plane.run(.raiseFormatVersion(.v2, members: members)) == .accepted)
         #expect(plane.map.formatVersion == .v3)
         #expect(plane.register(store: 4) == .refused(.oldProgram))
-        #expect(lagging.follow(.snapshot(plane.map)) == .followed)
+        #expect(lagging.applyUpdate(.snapshot(plane.map)) == .followed)
         #expect(try ClusterState.decode(plane.state.encoded()) == plane.state)
     }
 

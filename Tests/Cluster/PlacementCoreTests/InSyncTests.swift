@@ -30,7 +30,7 @@ struct InSyncTests {
         let (one, two, three) = (plane.instance(1), plane.instance(2), plane.instance(3))
         let partition = plane.partition(0)
         let (epoch, revision) = (partition.epoch, partition.revision)
-        let table: [(Int, Epoch, Revision, InSyncChange, Refusal)] = [
+        let table: [(Int, Epoch, Revision, InSyncChange, CommandRejection)] = [
             (9, epoch, revision, .add(two), .unknownPartition),
             (0, Epoch(rawValue: 0), revision, .add(two), .staleEpoch(epoch)),
             (0, Epoch(rawValue: 2), revision, .add(two), .staleEpoch(epoch)),
@@ -61,7 +61,7 @@ struct InSyncTests {
         #expect(plane.partition(0).learners == [caughtUp.replica])
         var withoutRule = plane
         #expect(plane.change(0, .add(caughtUp)) == .refused(.staleIncarnation(plane.instance(2))))
-        withoutRule.state.disabled = .identitiesInChanges
+        withoutRule.state.disabledRules = .identitiesInChanges
         #expect(withoutRule.change(0, .add(caughtUp)) == .accepted)
 
         // The disk was replaced, and the controller made the empty one a learner again.
@@ -121,7 +121,7 @@ struct InSyncTests {
         var plane = withLearner()
         plane.change(0, .add(plane.instance(2)))
         plane.addLearner(0, 3)
-        func leaving() -> [UInt64] { plane.map.leaving(plane.partition(0)).map(\.node.rawValue) }
+        func leaving() -> [UInt64] { plane.map.leavingReplicas(plane.partition(0)).map(\.node.rawValue) }
         #expect(leaving() == [])
         let targets = [1, 3].map { NodeID(rawValue: $0) }
         plane.run(.setTargets([.init(partition: PartitionID(0), nodes: targets)], plane.map.version))
@@ -138,12 +138,12 @@ struct InSyncTests {
         #expect(leaving() == [])
         let former = plane.instance(3).replica
         plane.join(node: 3, store: 33)
-        #expect(plane.map.leaving(plane.partition(0)) == [former])
+        #expect(plane.map.leavingReplicas(plane.partition(0)) == [former])
         // The owner's replica is never marked as leaving.
         plane.down(1)
         plane.join(store: 1, last: 1)
         plane.promote(0, to: 1)
-        #expect(plane.map.leaving(plane.partition(0)) == [former])
+        #expect(plane.map.leavingReplicas(plane.partition(0)) == [former])
     }
 
     @Test("R19: a replaced disk stays in sync until the owner drops it; then the new disk can learn")

@@ -22,7 +22,7 @@ struct MapFollowingTests {
         let nothing = plane.log.updates(after: MapVersion(rawValue: 0), of: plane.map)
         #expect(nothing == [.snapshot(plane.map)])
         var follower = MapFollower()
-        #expect(follower.follow(nothing[0]) == .followed && follower.map == plane.map)
+        #expect(follower.applyUpdate(nothing[0]) == .followed && follower.map == plane.map)
         for version in 1..<plane.map.version.rawValue {
             let updates = plane.log.updates(after: MapVersion(rawValue: version), of: plane.map)
             #expect(updates.count == Int(plane.map.version.rawValue - version))
@@ -54,10 +54,10 @@ struct MapFollowingTests {
         let plane = plane()
         let all = plane.log.updates(after: MapVersion(rawValue: 1), of: plane.map)
         var behind = MapFollower()
-        #expect(behind.follow(all[0]) == .gap)
+        #expect(behind.applyUpdate(all[0]) == .gap)
         var follower = MapFollower()
-        #expect(follower.follow(.snapshot(plane.map)) == .followed)
-        for update in all + [.snapshot(plane.map)] { #expect(follower.follow(update) == .old) }
+        #expect(follower.applyUpdate(.snapshot(plane.map)) == .followed)
+        for update in all + [.snapshot(plane.map)] { #expect(follower.applyUpdate(update) == .old) }
         #expect(follower.map == plane.map)
 
         let next = MapVersion(rawValue: plane.map.version.rawValue + 1)
@@ -69,19 +69,19 @@ struct MapFollowingTests {
         ]
         for (change, sentence) in contradictions {
             let update = Self.delta(from: plane.map.version, to: next, change)
-            #expect(follower.follow(update) == .contradiction(sentence))
+            #expect(follower.applyUpdate(update) == .contradiction(sentence))
             #expect(follower.map == plane.map)
         }
         let gap = Self.delta(from: next, to: MapVersion(rawValue: next.rawValue + 1), contradictions[2].0)
-        #expect(follower.follow(gap) == .gap)
+        #expect(follower.applyUpdate(gap) == .gap)
     }
 
     @Test("D29: a map of another cluster is not followed")
     func otherCluster() {
         var follower = MapFollower()
-        #expect(follower.follow(.snapshot(ControlPlane(nodes: 1).map)) == .followed)
+        #expect(follower.applyUpdate(.snapshot(ControlPlane(nodes: 1).map)) == .followed)
         let other = ControlPlane(nodes: 3, partitions: 8)
-        #expect(follower.follow(.snapshot(other.map)) == .contradiction("another cluster"))
+        #expect(follower.applyUpdate(.snapshot(other.map)) == .contradiction("another cluster"))
     }
 
     /// Builds an arbitrary delta, which may be invalid.

@@ -23,7 +23,7 @@ struct NodeTests {
         #expect(plane.partition(0).owner == nil && plane.partition(1).owner == two)
         for number in 0..<2 { #expect(plane.partition(number).inSync == [one.replica, two.replica]) }
         #expect(plane.partition(2).inSync == [one.replica] && plane.map.isOffline(plane.partition(2)))
-        withoutRule.state.disabled = .ownerShrinks
+        withoutRule.state.disabledRules = .onlyOwnerShrinksInSync
         withoutRule.down(1)
         #expect(
             withoutRule.partition(0).inSync == [two.replica]
@@ -182,9 +182,9 @@ struct NodeTests {
     func audit() {
         var plane = ControlPlane(nodes: 1)
         for last in 1...300 { plane.join(store: 1, last: UInt32(last)) }
-        #expect(plane.state.audit.count == AuditEntry.tailMax)
-        #expect(plane.state.audit.last?.event == .registered(plane.instance(1)))
-        #expect(plane.state.audit.last?.index == plane.index - 1)
+        #expect(plane.state.auditLog.count == AuditEntry.retainedMax)
+        #expect(plane.state.auditLog.last?.event == .registered(plane.instance(1)))
+        #expect(plane.state.auditLog.last?.index == plane.index - 1)
     }
 
     @Test("Reapplying an entry has no effect")

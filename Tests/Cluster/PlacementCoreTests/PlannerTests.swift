@@ -60,7 +60,7 @@ struct PlannerTests {
         let (id, before) = (PartitionID(0), fleet.map.partitions[0])
         let follower = try #require(before.inSync.first { $0.node != before.owner?.node })
         fleet.down(follower.node)
-        for node in fleet.map.nodes where !before.holds(node.id) {
+        for node in fleet.map.nodes where !before.includes(node.id) {
             guard !fleet.map.partitions[0].isFull else { break }
             fleet.run([.addLearner(id, fleet.map.partitions[0].revision, node.replica)])
             fleet.down(node.id)
@@ -104,11 +104,11 @@ struct PlannerTests {
         let node = fleet.map.nodes[2]
         let held = fleet.load(node.id)
         fleet.down(node.id)
-        fleet.hints.awaited = [node.id]
+        fleet.hints.awaitedNodes = [node.id]
         #expect(fleet.settle().copies == 0)
         // The node returns with its data. Its learners catch up, and it later regains ownership.
-        fleet.hints.awaited = []
-        fleet.hints.withoutOwnership = [node.id]
+        fleet.hints.awaitedNodes = []
+        fleet.hints.ineligibleOwners = [node.id]
         var returned = fleet
         let registration = Registration(
             cluster: ControlPlane.cluster, node: node.id, store: node.store,
@@ -117,7 +117,7 @@ struct PlannerTests {
         returned.run([.confirm(returned.map[node.id]!.instance)])
         let return1 = returned.settle()
         #expect(return1.copies == 0 && returned.load(node.id) == held && returned.owned(node.id) == 0)
-        returned.hints.withoutOwnership = []
+        returned.hints.ineligibleOwners = []
         #expect(returned.settle().copies == 0)
         #expect(returned.placementViolations() == [])
         #expect(fleet.settle().copies == held)
@@ -159,8 +159,8 @@ struct PlannerTests {
             var fleet = Fleet(Array(repeating: ("", 1), count: 24), partitions: 512)
             fleet.planner.limits.scatterWidthMax = widthMax
             fleet.planner.limits.promotionsMax = 512
-            fleet.planner.limits.copiesPerNodeMax = 64
-            fleet.planner.limits.copiesMax = 512
+            fleet.planner.limits.transfersPerNodeMax = 64
+            fleet.planner.limits.transfersMax = 512
             fleet.settle()
             #expect(fleet.placementViolations() == [])
             return fleet
@@ -201,7 +201,7 @@ struct PlannerTests {
     func withoutOwnership() {
         var fleet = Fleet(nodes: 4, partitions: 32)
         let sick = fleet.map.nodes[1].id
-        fleet.hints.withoutOwnership = [sick]
+        fleet.hints.ineligibleOwners = [sick]
         let work = fleet.settle()
         #expect(fleet.owned(sick) == 0 && work.copies == 0 && fleet.placementViolations() == [])
     }
@@ -210,10 +210,10 @@ struct PlannerTests {
     func unfitOwners() {
         var fleet = Fleet(nodes: 3, partitions: 32)
         let (ending, returned) = (fleet.map.nodes[1].id, fleet.map.nodes[0].id)
-        fleet.hints.withoutOwnership = [ending, returned]
+        fleet.hints.ineligibleOwners = [ending, returned]
         fleet.settle()
         #expect(fleet.owned(ending) > 0)
-        fleet.hints.unfit = [ending]
+        fleet.hints.unfitNodes = [ending]
         let work = fleet.settle()
         #expect(fleet.owned(ending) == 0 && fleet.owned(returned) > 0 && work.copies == 0)
     }
@@ -234,7 +234,7 @@ struct PlannerTests {
     @Test("Fair shares follow weights, respect node and zone limits, and redistribute the excess")
     func shares() {
         func shares(_ weights: [Double], _ zones: [Int], _ copies: Int) -> [Double] {
-            FairShares(weights: weights, zones: zones, partitions: 12, replicationFactor: copies).copies
+            FairShares(weights: weights, zones: zones, partitions: 12, replicationFactor: copies).replicasPerNode
         }
         let table: [(weights: [Double], zones: [Int], copies: Int, shares: [Double])] = [
             ([1, 1, 1], [0, 0, 0], 2, [8, 8, 8]),

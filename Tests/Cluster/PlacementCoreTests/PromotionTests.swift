@@ -22,7 +22,7 @@ struct PromotionTests {
         #expect(plane.promote(0, to: 4) == .refused(.notInSync))
         #expect(plane.promote(0, to: 5) == .refused(.notInSync))
         var withoutRule = plane
-        withoutRule.state.disabled = .promoteFromInSyncOnly
+        withoutRule.state.disabledRules = .promoteFromInSyncOnly
         #expect(
             withoutRule.promote(0, to: 5) == .accepted)
         #expect(withoutRule.partition(0).owner == withoutRule.instance(5))
@@ -157,7 +157,7 @@ struct PromotionTests {
         #expect(plane.partition(0).learners == [1, 2, 3].map { plane.instance($0).replica })
         #expect(plane.partition(0).dataLossGeneration == 1)
         #expect(
-            plane.state.audit.last?.event
+            plane.state.auditLog.last?.event
                 == .dataLossAccepted(PartitionID(0), plane.instance(4), generation: 1))
     }
 

@@ -77,7 +77,7 @@ struct RandomCommandTests {
             let known = map.nodes.first { $0.record(of: ControlPlane.store(store)) != nil }
             let last =
                 happens(6)
-                ? number(0..<9) : Int(known?.record(of: ControlPlane.store(store))?.persisted.rawValue ?? 0)
+                ? number(0..<9) : Int(known?.record(of: ControlPlane.store(store))?.persistedIncarnation.rawValue ?? 0)
             let node = happens(2) ? nil : known?.id.rawValue ?? UInt64(number(1..<8))
             return .register(ControlPlane.registration(node: node, store: store, last: UInt32(last)))
         }
@@ -110,7 +110,7 @@ struct RandomCommandTests {
             if step % 40 == 0 {
                 #expect(try ClusterState.decode(plane.state.encoded()) == plane.state)
                 for update in plane.log.updates(after: stale.version, of: plane.map) {
-                    #expect(stale.follow(try MapUpdate.decode(update.encoded())) == .followed)
+                    #expect(stale.applyUpdate(try MapUpdate.decode(update.encoded())) == .followed)
                 }
                 #expect(stale.map == plane.map)
             }

@@ -23,9 +23,9 @@ struct ReadinessTests {
     func aNodeThatLeftTheInSyncSetsIsReadyAfterItHasCaughtUp(replicas: Int) throws {
         var fleet = Fleet(nodes: 3, partitions: 16, replicationFactor: replicas)
         fleet.down(first)
-        fleet.hints.awaited = [first]
+        fleet.hints.awaitedNodes = [first]
         fleet.settle()
-        fleet.hints.awaited = []
+        fleet.hints.awaitedNodes = []
         let instance = try restart(first, in: &fleet)
         #expect(!fleet.map.hasCaughtUp(instance))
         fleet.settle()

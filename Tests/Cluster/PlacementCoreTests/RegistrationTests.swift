@@ -57,7 +57,7 @@ struct RegistrationTests {
         }
         #expect(plane.register(store: 2, last: 4) == .refused(.unknownStore))
         var withoutRule = plane
-        withoutRule.state.disabled = .noGoingBack
+        withoutRule.state.disabledRules = .rejectRolledBackDisks
         #expect(withoutRule.join(store: 2, last: 1).incarnation.rawValue == 4)
         #expect(plane.join(store: 2, last: 3).incarnation.rawValue == 4)
     }
@@ -121,7 +121,7 @@ struct RegistrationTests {
     /// partition 1, which is in sync only on node 2. Node 1 owns partition 2, with node 2 as a learner.
     private static func withDisks(_ disabled: DisabledRules = []) -> ControlPlane {
         var plane = ControlPlane(nodes: 2)
-        plane.state.disabled = disabled
+        plane.state.disabledRules = disabled
         for number in 0..<3 { plane.promote(number, to: 1) }
         for number in 0..<2 {
             plane.replicate(number, to: 2)
@@ -162,7 +162,7 @@ struct RegistrationTests {
         var plane = Self.withDisks()
         plane.join(node: 2, store: 2, last: 1)
         plane.join(node: 2, store: 22)
-        #expect(plane.map[NodeID(rawValue: 2)]?.formerDisks.map(\.persisted.rawValue) == [2])
+        #expect(plane.map[NodeID(rawValue: 2)]?.formerDisks.map(\.persistedIncarnation.rawValue) == [2])
         #expect(
             plane.register(node: 2, store: 2, last: 1)
                 == .refused(.rolledBack(held: Incarnation(rawValue: 2))))
@@ -174,7 +174,7 @@ struct RegistrationTests {
 
     @Test("Without R11, an empty disk inherits ownership, which violates an invariant")
     func inheritedGrant() {
-        var plane = Self.withDisks(.grantsNameAStore)
+        var plane = Self.withDisks(.ownershipBoundToStore)
         plane.join(node: 2, store: 22)
         #expect(plane.partition(0).owner == plane.instance(2))
         #expect(plane.map.firstViolation() == "partition 0: the owner is not in sync")
@@ -182,7 +182,7 @@ struct RegistrationTests {
 
     @Test("Without R12, an empty disk counts as in sync and can be promoted")
     func inheritedMembership() {
-        var plane = Self.withDisks(.membersAreStores)
+        var plane = Self.withDisks(.inSyncBoundToStore)
         plane.join(node: 2, store: 22)
         #expect(plane.partition(0).inSync.contains(plane.instance(2).replica))
         #expect(plane.promote(0, to: 2) == .accepted)

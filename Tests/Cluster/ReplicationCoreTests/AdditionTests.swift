@@ -90,11 +90,11 @@ import Testing
         #expect(second.change == .add(Pair.instance(2, 2)))
 
         pair.handle(.changeRefused(first))
-        let committed = pair.owner.committed
+        let committed = pair.owner.commitPosition
         pair.append()
-        #expect(pair.owner.committed == committed, "R3: the second life may have been added by now")
+        #expect(pair.owner.commitPosition == committed, "R3: the second life may have been added by now")
         pair.acknowledge(as: Pair.instance(2, 2), pair.end.position)
-        #expect(pair.owner.committed == pair.end.position)
+        #expect(pair.owner.commitPosition == pair.end.position)
     }
 
     /// If the owner kept waiting, a learner that crashed just after its addition was requested would block
@@ -105,10 +105,10 @@ import Testing
         pair.acknowledge(as: Pair.instance(2, 1), pair.end.position)
         let request = try #require(pair.requests(after: 2_000).first)
         pair.append()
-        #expect(pair.owner.committed < pair.end.position)
+        #expect(pair.owner.commitPosition < pair.end.position)
         pair.handle(.changeRefused(request))
         pair.append()
-        #expect(pair.owner.committed == pair.end.position)
+        #expect(pair.owner.commitPosition == pair.end.position)
         // The addition is requested again only after the next incarnation acknowledges.
         #expect(pair.requests(after: 20_000).isEmpty)
         pair.acknowledge(as: Pair.instance(2, 2), pair.end.position)
@@ -127,7 +127,7 @@ import Testing
             pair.append()
             pair.acknowledge(as: Pair.instance(2, 1), last)
             isAsked = !pair.requests(after: 300).isEmpty
-            if isAsked { #expect(pair.owner.committed <= last, "R9: it has everything that is committed") }
+            if isAsked { #expect(pair.owner.commitPosition <= last, "R9: it has everything that is committed") }
             last = pair.end.position
         }
         #expect(isAsked)
@@ -142,7 +142,7 @@ import Testing
         pair.append()
         for _ in 0..<4 { #expect(pair.requests(after: 400_000).isEmpty) }
         pair.append()
-        #expect(pair.owner.committed == pair.end.position)
+        #expect(pair.owner.commitPosition == pair.end.position)
     }
 
     /// A delayed acknowledgment from a former replica arrives. All later records must still be sent.

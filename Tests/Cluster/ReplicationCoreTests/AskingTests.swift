@@ -133,18 +133,18 @@ import Testing
     @Test("The owner waits for a member that is down, but not for one whose disk was replaced")
     func replacedDiskIsNotAwaited() {
         var owner = Owner()
-        owner.configuration.leaving = [Owner.instance(2).replica, Owner.instance(3).replica]
+        owner.configuration.leavingReplicas = [Owner.instance(2).replica, Owner.instance(3).replica]
         owner.handle(.configured(owner.configuration))
         owner.advanceClock(2_000_000)
         #expect(owner.dropped.isEmpty)
-        owner.configuration.replaced = [Owner.instance(3).replica]
+        owner.configuration.replacedReplicas = [Owner.instance(3).replica]
         owner.handle(.configured(owner.configuration))
         #expect(owner.dropped == [Owner.instance(3).replica])
     }
 
     @Test("Without R20, the owner starts its epoch immediately")
     func epochStartsImmediatelyWithoutLogCheck() {
-        var owner = Owner(rules: .all.subtracting(.asksBeforeItBegins))
+        var owner = Owner(rules: .all.subtracting(.logCheckBeforeEpoch))
         owner.handle(.configured(owner.configuration))
         #expect(owner.hasStartedEpoch)
     }

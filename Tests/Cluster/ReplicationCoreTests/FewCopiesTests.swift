@@ -22,20 +22,20 @@ import Testing
         change(&pair, true)
         #expect(pair.owner.servingEpoch == pair.configuration.epoch)
         change(&pair, false)
-        let committed = pair.owner.committed
+        let committed = pair.owner.commitPosition
         pair.append()
-        #expect(pair.owner.committed == committed)
+        #expect(pair.owner.commitPosition == committed)
         pair.acknowledge(as: Pair.instance(2, 1), pair.end.position)
-        #expect(pair.owner.committed == committed, "it counts when the control plane has added it")
+        #expect(pair.owner.commitPosition == committed, "it counts when the control plane has added it")
         #expect(try #require(pair.requests(after: 2_000).first).change == .add(Pair.instance(2, 1)))
         change(&pair, true)
-        #expect(pair.owner.committed == pair.end.position)
+        #expect(pair.owner.commitPosition == pair.end.position)
     }
 
     @Test("A new owner below the minimum adds a replica before it starts serving")
     func takenOver() throws {
         var pair = Pair(inSyncMin: 2)
-        #expect(pair.owner.committed == .zero)
+        #expect(pair.owner.commitPosition == .zero)
         // The learner must have every record through the epoch's first record (R9).
         pair.acknowledge(as: Pair.instance(2, 1), .zero)
         #expect(pair.requests(after: 2_000).isEmpty)
@@ -44,7 +44,7 @@ import Testing
         #expect(pair.owner.servingEpoch == nil)
         change(&pair, true)
         #expect(pair.owner.servingEpoch == pair.configuration.epoch)
-        #expect(pair.owner.committed == pair.end.position)
+        #expect(pair.owner.commitPosition == pair.end.position)
     }
 
     @Test("The minimum can be changed while the owner is serving")
@@ -52,11 +52,11 @@ import Testing
         var pair = Pair()
         pair.configuration.inSyncMin = 2
         pair.handle(.configured(pair.configuration))
-        let committed = pair.owner.committed
+        let committed = pair.owner.commitPosition
         pair.append()
-        #expect(pair.owner.committed == committed)
+        #expect(pair.owner.commitPosition == committed)
         pair.configuration.inSyncMin = 1
         pair.handle(.configured(pair.configuration))
-        #expect(pair.owner.committed == pair.end.position)
+        #expect(pair.owner.commitPosition == pair.end.position)
     }
 }

@@ -98,18 +98,18 @@ import Testing
         var configuration = Self.configuration(epoch: 2, revision: 2, owner: 2, inSync: [1, 2, 3])
         Self.configure(&node, configuration, now: 1)
         #expect(Self.requests(&node, 1).isEmpty)
-        configuration.leaving = [Self.instance(3).replica]
+        configuration.leavingReplicas = [Self.instance(3).replica]
         Self.configure(&node, configuration, now: 2)
         #expect(
             Self.requests(&node, 2).map(\.change)
                 == Array(repeating: .drop(Self.instance(3).replica), count: 3))
-        configuration.leaving = []
+        configuration.leavingReplicas = []
         Self.configure(&node, configuration, now: 3)
         // Only the much later acknowledgment timeout could cause another request.
         node.handleAll(.tick, now: 1_400_000)
         #expect(Self.requests(&node, 1_400_000).isEmpty)
         // The earlier request does not delay the removal of another member.
-        configuration.leaving = [Self.instance(1).replica]
+        configuration.leavingReplicas = [Self.instance(1).replica]
         Self.configure(&node, configuration, now: 1_400_001)
         #expect(Self.requests(&node, 1_400_001).count == 3)
     }
@@ -144,11 +144,11 @@ import Testing
     @Test("A learner marked as leaving is not added, even if it has caught up")
     func unwantedLearner() throws {
         var pair = AdditionTests.Pair()
-        pair.configuration.leaving = [Self.instance(2).replica]
+        pair.configuration.leavingReplicas = [Self.instance(2).replica]
         pair.handle(.configured(pair.configuration))
         pair.acknowledge(as: Self.instance(2), pair.end.position)
         #expect(pair.requests(after: 20_000).isEmpty)
-        pair.configuration.leaving = []
+        pair.configuration.leavingReplicas = []
         pair.handle(.configured(pair.configuration))
         #expect(try #require(pair.requests(after: 20_000).first).change == .add(Self.instance(2)))
     }

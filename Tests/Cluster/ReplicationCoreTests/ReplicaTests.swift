@@ -37,9 +37,9 @@ import Testing
         Mutant(name: "R3", without: .maximalInSync), Mutant(name: "R4", promotesOutOfSyncNodes: true),
         Mutant(name: "R6", without: .acknowledgeSynced), Mutant(name: "R7", without: .truncateByMatch),
         // Also disable the new owner's log check, which would discover the missing records.
-        Mutant(name: "R8", without: .asksBeforeItBegins, checksRequests: false),
-        Mutant(name: "R10", without: .flushBeforeVouching),
-        Mutant(name: "R11", without: .grantNamesStore), Mutant(name: "R17", without: .outputGate),
+        Mutant(name: "R8", without: .logCheckBeforeEpoch, checksRequests: false),
+        Mutant(name: "R10", without: .syncBeforeDuplicateAck),
+        Mutant(name: "R11", without: .grantBoundToStore), Mutant(name: "R17", without: .outputGate),
         Mutant(name: "R19", promotionDropsFollowers: true),
     ]
 

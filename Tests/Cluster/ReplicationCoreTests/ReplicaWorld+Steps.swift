@@ -101,7 +101,7 @@ extension ReplicaWorld {
             let present = registered[Self.index(replica.node)].replica
             decide { map in
                 map.inSync.removeAll { $0 == replica }
-                map.leaving.removeAll { $0 == replica }
+                map.leavingReplicas.removeAll { $0 == replica }
                 map.learners.append(present)
             }
         case .add(let instance):
@@ -145,19 +145,19 @@ extension ReplicaWorld {
             registered[Self.index(replica.node)].replica == replica
         else { return }
         var next = config
-        if next.leaving.contains(replica) {
-            next.leaving.removeAll { $0 == replica }
+        if next.leavingReplicas.contains(replica) {
+            next.leavingReplicas.removeAll { $0 == replica }
         } else {
-            next.leaving.append(replica)
+            next.leavingReplicas.append(replica)
         }
         maps.append(next)
-        note("control plane: leaving \(next.leaving)")
+        note("control plane: leaving \(next.leavingReplicas)")
     }
 
     /// Trims committed and applied records from the journal.
     private mutating func trimJournal(_ index: Int) {
         guard let process = nodes[index].process else { return }
-        let safe = min(process.replica.committed, process.replica.durable, process.replica.log.base.position)
+        let safe = min(process.replica.commitPosition, process.replica.durablePosition, process.replica.log.base.position)
         while let first = nodes[index].disk.records.first, first.mark.position <= safe {
             let start = nodes[index].disk.baseEpochs.last?.epoch
             if start.map({ first.mark.epoch > $0 }) ?? true {
@@ -188,7 +188,7 @@ extension ReplicaWorld {
     mutating func converge() throws {
         for index in nodes.indices where nodes[index].process == nil { start(index) }
         var settled = config
-        settled.leaving.removeAll { registered[Self.index($0.node)].replica == $0 }
+        settled.leavingReplicas.removeAll { registered[Self.index($0.node)].replica == $0 }
         maps.append(settled)
         let goal = acknowledgedEnd
         for round in 0..<4_000 {
@@ -218,13 +218,13 @@ extension ReplicaWorld {
             try check()
             let owners = nodes.indices.filter { nodes[$0].process?.serving == config.epoch }
             guard let owner = owners.first, acknowledgedEnd > goal || appendOnce(owner) else { continue }
-            let ends = Set(nodes.map { $0.process?.replica.durable ?? .zero })
+            let ends = Set(nodes.map { $0.process?.replica.durablePosition ?? .zero })
             if acknowledgedEnd > goal, config.inSync.count == nodes.count, ends.count == 1 { return }
         }
         throw Violation(
             description: "no progress: acknowledged \(acknowledgedEnd.rawValue), map \(config), ends "
                 + nodes.map {
-                    $0.process.map { "\($0.replica.log.end) durable \($0.replica.durable.rawValue)" } ?? "-"
+                    $0.process.map { "\($0.replica.log.end) durable \($0.replica.durablePosition.rawValue)" } ?? "-"
                 }
                 .joined(separator: ", "))
     }

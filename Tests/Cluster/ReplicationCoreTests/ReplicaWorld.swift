@@ -158,14 +158,14 @@ struct ReplicaWorld {
         let rules = rules
         decide { map in
             let voids: ReplicationRules =
-                former.store == instance.store ? .oneIncarnationPerEpoch : .grantNamesStore
+                former.store == instance.store ? .oneIncarnationPerEpoch : .grantBoundToStore
             if map.owner?.node == instance.node, rules.contains(voids) { map.owner = nil }
             guard former.store != instance.store else { return }
             map.learners.removeAll { $0 == former.replica }
             // The old disk stays in sync until the owner drops it (R19). The new disk can then become a
             // learner.
             if map.inSync.contains(where: { $0.node == instance.node }) {
-                map.leaving.append(former.replica)
+                map.leavingReplicas.append(former.replica)
             } else {
                 map.learners.append(instance.replica)
             }
@@ -291,9 +291,9 @@ struct ReplicaWorld {
 
     private mutating func snapshot(from index: Int, to replica: ReplicaID) {
         guard let process = nodes[index].process, let epoch = process.replica.owner?.epoch else { return }
-        let committed = min(process.replica.committed, process.replica.durable)
+        let committed = min(process.replica.commitPosition, process.replica.durablePosition)
         if let mark = process.replica.log.mark(at: committed) {
-            let epochs = process.replica.log.epochs.filter { $0.first <= committed }
+            let epochs = process.replica.log.epochs.filter { $0.firstPosition <= committed }
             network.append((Self.index(replica.node), .snapshot(mark, epochs, epoch)))
             note("\(process.instance) sends a snapshot up to \(mark) to \(replica)")
         }

@@ -101,8 +101,8 @@ import Testing
             changed { ($0.byteCount, $0.chunkBytes) = (1 << 62, 1) },
             changed { $0.epoch = Epoch(rawValue: 3) }, changed { $0.mark.position = .zero },
             changed { $0.epochs.removeLast() },
-            changed { $0.epochs[1].first = LogPosition(rawValue: 10) },
-            changed { $0.epochs[0].first = LogPosition(rawValue: 8) },
+            changed { $0.epochs[1].firstPosition = LogPosition(rawValue: 10) },
+            changed { $0.epochs[0].firstPosition = LogPosition(rawValue: 8) },
         ]
         for bytes in contradictions {
             #expect(throws: WireError.self) { try SnapshotMessage.decode(bytes) }

@@ -7,8 +7,8 @@ private struct Transfer {
     static let settings: SnapshotSettings = {
         var settings = SnapshotSettings()
         settings.windowChunks = 3
-        settings.offerAgainTicks = 5
-        settings.giveUpTicks = 40
+        settings.offerRetryTicks = 5
+        settings.timeoutTicks = 40
         return settings
     }()
 
@@ -195,7 +195,7 @@ private struct Transfer {
         for _ in 0..<30 { transfer.step() }
         #expect(transfer.receiver != nil)
         transfer.link(false)
-        for _ in 0..<Transfer.settings.giveUpTicks { transfer.tick() }
+        for _ in 0..<Transfer.settings.timeoutTicks { transfer.tick() }
         #expect(transfer.ends == [.gaveUp])
         #expect(transfer.receiverEnds == [.abandoned])
         #expect(transfer.sender.handle(.linkUp).isEmpty)
@@ -224,14 +224,14 @@ private struct Transfer {
     @Test("A transfer is retried if the receiver is busy, but not if it rejects the snapshot")
     func transferIsRetriedIfReceiverIsBusy() {
         let header = SnapshotMessageTests.header
-        for reason in SnapshotReply.Refusal.allCases {
+        for reason in SnapshotReply.Rejection.allCases {
             var sender = SnapshotSender(header, settings: Transfer.settings)
             #expect(sender.handle(.linkUp) == [.send(.offer(header))])
             let answer = SnapshotReply(header.partition, id: header.id, .refused(reason))
             let isBusy = reason == .busy
             #expect(sender.handle(.answer(answer)) == (isBusy ? [] : [.ended(.refused(reason))]))
             var later: [SnapshotSender.Effect] = []
-            for _ in 0..<Transfer.settings.offerAgainTicks { later += sender.handle(.tick) }
+            for _ in 0..<Transfer.settings.offerRetryTicks { later += sender.handle(.tick) }
             #expect(later == (isBusy ? [.send(.offer(header))] : []))
         }
     }

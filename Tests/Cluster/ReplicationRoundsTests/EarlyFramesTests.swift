@@ -9,10 +9,10 @@ struct EarlyFramesTests {
         let sender = NodeIncarnation(
             node: NodeID(rawValue: 1), incarnation: Incarnation(rawValue: 1), store: StoreID(high: 0, low: 1))
         var early = EarlyFrames()
-        for number in 0...EarlyFrames.countMax { early.keep([UInt8(number)], from: sender) }
-        early.keep([UInt8](repeating: 0, count: EarlyFrames.frameBytesMax + 1), from: sender)
+        for number in 0...EarlyFrames.countMax { early.append([UInt8(number)], from: sender) }
+        early.append([UInt8](repeating: 0, count: EarlyFrames.frameBytesMax + 1), from: sender)
         #expect(early.take().map(\.bytes) == (1...EarlyFrames.countMax).map { [UInt8($0)] })
-        early.keep([1], from: sender)
+        early.append([1], from: sender)
         #expect(early.take().isEmpty)
     }
 }

@@ -24,7 +24,7 @@ struct SingleNodeProcess {
             time: Timestamp(rawValue: 1),
             commands: [.initialize(constants, settings, store: StoreID(high: 3, low: 4), profile)])
         guard case .registered(let instance) = state.apply(entry, at: 1).outcomes.first else {
-            throw Refusal.notInitialized
+            throw CommandRejection.notInitialized
         }
         self.instance = instance
         entries = 1
@@ -47,7 +47,7 @@ struct SingleNodeProcess {
     mutating func grant(_ partition: PartitionID) throws {
         let revision = try #require(state.map?[partition]?.revision)
         run(.promote(partition, revision, to: instance))
-        replicas.follow(try #require(state.map), now: 1)
+        replicas.applyMap(try #require(state.map), now: 1)
     }
 
     mutating func append(_ position: UInt64, epoch: UInt64, time: UInt8) {
@@ -61,7 +61,7 @@ struct SingleNodeProcess {
     mutating func settle() -> [String] {
         while let round = replicas.nextRound(now: 1) {
             round.perform(in: environment)
-            replicas.persisted(batch: round.batch, now: 1)
+            replicas.didPersist(batch: round.batch, now: 1)
         }
         return environment.take()
     }

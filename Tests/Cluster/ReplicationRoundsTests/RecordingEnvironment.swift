@@ -35,7 +35,7 @@ final class RecordingEnvironment: ReplicaEnvironment {
         for (partition, position) in committed { note("apply \(position.rawValue)", partition) }
     }
 
-    func damaged(_ partition: PartitionID, _ reason: String) { note("damaged", partition) }
+    func reportDamage(_ partition: PartitionID, _ reason: String) { note("damaged", partition) }
 
     func send(_ frame: ReplicationFrame, to node: NodeID) { calls.append("send to n\(node.rawValue)") }
 
@@ -55,20 +55,20 @@ final class RecordingEnvironment: ReplicaEnvironment {
         note("hand over", partition)
     }
 
-    func committed(_ position: LogPosition, of partition: PartitionID, isOwner: Bool) {
+    func didCommit(_ position: LogPosition, of partition: PartitionID, isOwner: Bool) {
         note("committed \(position.rawValue)\(isOwner ? " as owner" : "")", partition)
     }
 
-    func lead(_ partition: PartitionID, in epoch: Epoch, after end: LogMark, time: UInt64) {
+    func beginEpoch(_ partition: PartitionID, in epoch: Epoch, after end: LogMark, time: UInt64) {
         note("lead \(epoch.rawValue) after \(end) at \(time)", partition)
     }
 
     func serve(_ partition: PartitionID, in epoch: Epoch) { note("serve \(epoch.rawValue)", partition) }
-    func standDown(_ partition: PartitionID, in epoch: Epoch) {
+    func endOwnership(_ partition: PartitionID, in epoch: Epoch) {
         note("stand down \(epoch.rawValue)", partition)
     }
 
-    func answer(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool) {
+    func completeRead(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool) {
         note("read \(read) is \(isConfirmed ? "confirmed" : "lost")", partition)
     }
 }

@@ -23,7 +23,7 @@ extension FuzzTarget {
         }
         var cursor = ConnectionCursor(sampleConnection, after: "0", in: table, presence: nil)
         while cursor.nextEvent(in: table) != nil {}
-        if let trim = table.trimming(to: 1) { table.apply(trim) }
+        if let trim = table.trimChange(keeping: 1) { table.apply(trim) }
         return (try? ConnectionEvent.decode(event.encoded())) == event
             ? nil : "an event changed when it was stored again: \(event)"
     }
@@ -44,7 +44,7 @@ extension FuzzTarget {
         var full = sampleConnection
         (full.tags, full.state, full.presence) = (["red", "team"], Array("{}".utf8), Array("[1]".utf8))
         var ended = full
-        ended.ending = .closedByActor("banned")
+        ended.disconnectReason = .closedByActor("banned")
         return [sampleConnection, full, ended].map { $0.encoded() }
     }()
 

@@ -48,7 +48,7 @@ extension FuzzTarget {
     ]
 
     private static let replies: [ControlReply] = {
-        let refusals: [Refusal] = [
+        let refusals: [CommandRejection] = [
             .full, .staleIncarnation(instance), .rolledBack(held: instance.incarnation),
             .storeOfAnotherNode(instance.node),
         ]

@@ -11,7 +11,7 @@ extension FuzzTarget {
         }
         var swim = Swim(NodeID(rawValue: 1), Incarnation(rawValue: 1), seed: 1, now: .zero)
         let listed = (1...5).map {
-            Swim.Listed(NodeID(rawValue: $0), Incarnation(rawValue: 1), isUp: true)
+            Swim.ListedNode(NodeID(rawValue: $0), Incarnation(rawValue: 1), isUp: true)
         }
         _ = swim.handle(.members(listed), now: .zero)
         for second in 1...3 {

@@ -8,7 +8,7 @@ extension FuzzTarget {
             guard (try? JoinRequest(decoding: request.encoded)) == request else {
                 return "a join request changed on its way"
             }
-            if (try? request.check(memberKey: [1, 2, 3])) != nil { return "a join request was believed" }
+            if (try? request.verify(memberKey: [1, 2, 3])) != nil { return "a join request was believed" }
         }
         if let answer = try? JoinResponse(decoding: bytes),
             (try? JoinResponse(decoding: answer.encoded)) != answer

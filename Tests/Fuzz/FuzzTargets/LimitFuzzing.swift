@@ -25,7 +25,7 @@ extension FuzzTarget {
             guard var queue = (try? LimitQueue.restore(items))?.values.first else { continue }
             for time: UInt64 in [10, 1 << 50] {
                 _ = queue.advance(at: time) { _ in true }
-                let document = queue.document(at: time, naming: 5).bytes
+                let document = queue.document(at: time, stepsMax: 5).bytes
                 if (try? JSONScanner.validate(document.span)) == nil { return "a description is not JSON" }
             }
         }
@@ -45,7 +45,7 @@ extension FuzzTarget {
 
     private static let claimOfSeveralLimits: ClaimRecord = {
         var claim = ClaimRecord(.waiting, actor: .partition, address: limitUser, step: "ask", limit: "a")
-        claim.remaining = ["b", "c"].map { LimitRequest(key: $0, demand: limitDemand) }
+        claim.remainingLimits = ["b", "c"].map { LimitRequest(key: $0, demand: limitDemand) }
         _ = claim.advanceToNextLimit()
         return claim
     }()
@@ -73,7 +73,7 @@ extension FuzzTarget {
             queue.acquire(
                 LimitEntry(id, actor: .partition, address: limitUser, step: "ask", cost: 2, since: 5),
                 declaring: limitRule)
-            queue.remember(key: number, body: 1, at: 5)
+            queue.addReceipt(key: number, body: 1, at: 5)
             if number == 2 { queue.redeclare(id, limitDemand, at: 5) }
             return queue.advance(at: 5) { _ in true }.operations
         }.compactMap { if case .ofPartition(.put(_, let id, let value)) = $0 { (id, value) } else { nil } }

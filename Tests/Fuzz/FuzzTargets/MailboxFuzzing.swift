@@ -93,12 +93,12 @@ extension FuzzTarget {
 
     /// A decoded reply record round-trips.
     package static let replyRecord = FuzzTarget(
-        "ReplyRecord", corpus: replies.map { ReplyRecord.encode($0) } + [ReplyRecord.creation]
+        "ReplyRecord", corpus: replies.map { ReplyRecord.encode($0) } + [ReplyRecord.creationReply]
     ) { bytes in
         guard let reply = try? ReplyRecord.decode(bytes) else { return nil }
         // The creation reply has a fixed encoding.
         if case .success(.created) = reply {
-            return bytes == ReplyRecord.creation ? nil : "another form of a creation"
+            return bytes == ReplyRecord.creationReply ? nil : "another form of a creation"
         }
         return (try? ReplyRecord.decode(ReplyRecord.encode(reply))) == reply
             ? nil : "a reply changed on its way: \(reply)"

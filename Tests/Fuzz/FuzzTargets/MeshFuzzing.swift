@@ -25,7 +25,7 @@ extension FuzzTarget {
             for (index, part) in [bytes[..<cut], bytes[cut...]].enumerated() {
                 guard let kind = part.first else { continue }
                 let frame = Frame(FrameKind(rawValue: kind), Array(part.dropFirst()))
-                let outcome = handshake.received(frame, directory: PeerDirectory()) { _ in false }
+                let outcome = handshake.receive(frame, directory: PeerDirectory()) { _ in false }
                 if case .established = outcome, index == 0 { return "one frame was a whole handshake" }
                 if case .established(_, let peer) = outcome, peer.node == NodeID(rawValue: 1) {
                     return "a node is its own peer"
@@ -52,7 +52,7 @@ extension FuzzTarget {
 
     private static let greetings: [[UInt8]] = {
         let dialler = Handshake(identity(2), as: .dialler(.data, expected: nil), certificate: nil)
-        let hello = dialler.opening.flatMap { [$0.kind.rawValue] + $0.payload }
+        let hello = dialler.initialFrames.flatMap { [$0.kind.rawValue] + $0.payload }
         let farewell: [UInt8] = [3, 1, 5] + Array("sorry".utf8)
         return [hello, hello + [2, 1, 0, 0, 0], hello + farewell, farewell]
     }()

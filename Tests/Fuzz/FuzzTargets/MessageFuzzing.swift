@@ -18,11 +18,11 @@ extension FuzzTarget {
             return "a batch changed on its way: \(batch)"
         }
         var inbox = InboxCore()
-        _ = inbox.lost(before: batch)
-        guard case .perform(let index) = inbox.verdict(on: batch) else { return nil }
+        _ = inbox.lostCount(before: batch)
+        guard case .perform(let index) = inbox.decision(for: batch) else { return nil }
         guard batch.messages.indices.contains(index) else { return "a batch has no message \(index)" }
-        _ = inbox.note(batch.last, from: batch.source, batch.flow)
-        return inbox.verdict(on: batch) == .nothing ? nil : "a batch is performed twice"
+        _ = inbox.markApplied(batch.lastNumber, from: batch.source, batch.flow)
+        return inbox.decision(for: batch) == .nothing ? nil : "a batch is performed twice"
     }
 
     /// A decoded batch result round-trips.
@@ -38,8 +38,8 @@ extension FuzzTarget {
         var outbox = OutboxCore()
         let there = PartitionID(rawValue: 2)
         _ = outbox.post(messages[0], to: there, at: .zero)
-        for shipment in outbox.ship(from: PartitionID(rawValue: 1), committed: .zero, now: 0) {
-            _ = outbox.noteResult(result, of: shipment.stream, attempt: shipment.attempt, now: 1)
+        for shipment in outbox.takeBatches(from: PartitionID(rawValue: 1), committed: .zero, now: 0) {
+            _ = outbox.handleResult(result, of: shipment.stream, attempt: shipment.attempt, now: 1)
         }
         _ = outbox.post(messages[0], to: there, at: .zero)
         _ = outbox.trim()
@@ -55,10 +55,10 @@ extension FuzzTarget {
         try? inbox.restore(id: id, value: value)
         var outbox = OutboxCore()
         guard (try? outbox.restore(id: id, value: value)) != nil else { return nil }
-        let shipments = outbox.ship(from: PartitionID(rawValue: 1), committed: .zero, now: 0)
+        let shipments = outbox.takeBatches(from: PartitionID(rawValue: 1), committed: .zero, now: 0)
         for shipment in shipments {
-            let result = BatchResult.received(through: shipment.batch.last, isHeld: false)
-            _ = outbox.noteResult(result, of: shipment.stream, attempt: shipment.attempt, now: 1)
+            let result = BatchResult.received(through: shipment.batch.lastNumber, isHeld: false)
+            _ = outbox.handleResult(result, of: shipment.stream, attempt: shipment.attempt, now: 1)
         }
         guard outbox.isEmpty else { return "a message was not shipped" }
         return outbox.trim().count == 2 * shipments.count ? nil : "what has arrived is not deleted"
@@ -101,7 +101,7 @@ extension FuzzTarget {
         MessageBatch(
             source: PartitionID(rawValue: 1), destination: PartitionID(rawValue: 258),
             flow: isAnswer ? .answer : .request, acknowledged: 0, first: 1,
-            messages: messages.filter { $0.isAnswer == isAnswer })
+            messages: messages.filter { $0.isResponse == isAnswer })
     }
 
     private static let stored: [[UInt8]] = {
@@ -113,13 +113,13 @@ extension FuzzTarget {
         for message in messages {
             keep(outbox.post(message, to: PartitionID(rawValue: 258), at: .zero).operation)
         }
-        for shipment in outbox.ship(from: PartitionID(rawValue: 1), committed: .zero, now: 0) {
+        for shipment in outbox.takeBatches(from: PartitionID(rawValue: 1), committed: .zero, now: 0) {
             let result = BatchResult.received(through: 1, isHeld: false)
-            _ = outbox.noteResult(result, of: shipment.stream, attempt: shipment.attempt, now: 1)
+            _ = outbox.handleResult(result, of: shipment.stream, attempt: shipment.attempt, now: 1)
         }
         outbox.trim().forEach(keep)
         var inbox = InboxCore()
-        keep(inbox.note(1 << 40, from: PartitionID(rawValue: 3), .answer))
+        keep(inbox.markApplied(1 << 40, from: PartitionID(rawValue: 3), .answer))
         return items.map { [UInt8($0.id.count)] + $0.id + $0.value }
     }()
 

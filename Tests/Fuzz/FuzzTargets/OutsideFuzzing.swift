@@ -47,12 +47,12 @@ extension FuzzTarget {
             #"{"actor":null,"entries":[],"retained":[]}"#,
         ].map { Array($0.utf8) }
     ) { bytes in
-        var actor = KnownActor()
-        guard (try? actor.take(Payload(bytes))) != nil else {
-            return actor == KnownActor() ? nil : "half taken"
+        var actor = ActorMirror()
+        guard (try? actor.applyChange(Payload(bytes))) != nil else {
+            return actor == ActorMirror() ? nil : "half taken"
         }
         let first = actor
-        return (try? actor.take(Payload(bytes))) != nil && actor == first ? nil : "it was taken differently"
+        return (try? actor.applyChange(Payload(bytes))) != nil && actor == first ? nil : "it was taken differently"
     }
 
     /// A request line of the form `METHOD PATH`. A parsed actor address round-trips through its path.
@@ -85,7 +85,7 @@ extension FuzzTarget {
             let frame = MessageAssembler.Frame(
                 opcode: head & 15, isFinal: head & 0x80 != 0, isMasked: head & 0x40 != 0,
                 hasReservedBits: head & 0x30 == 0x30, byteCount: Int(bytes[place + 1]))
-            switch assembler.received(frame) {
+            switch assembler.receive(frame) {
             case .message: joined = frame.byteCount
             case .fragment: joined = frame.opcode == 0 ? joined + frame.byteCount : frame.byteCount
             case .lastFragment: joined += frame.byteCount

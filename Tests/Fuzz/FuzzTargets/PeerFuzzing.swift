@@ -17,10 +17,10 @@ extension FuzzTarget {
             ? nil : "an answer changed on its way"
     }
 
-    package static let mailFrame = FuzzTarget("MailFrame", corpus: [MailFrame(id: 300, [1, 2]).encoded()]) {
+    package static let mailFrame = FuzzTarget("MessageBatchFrame", corpus: [MessageBatchFrame(id: 300, [1, 2]).encoded()]) {
         bytes in
-        guard let mail = try? MailFrame.decode(bytes) else { return nil }
-        return (try? MailFrame.decode(mail.encoded())) == mail ? nil : "messages changed on their way"
+        guard let mail = try? MessageBatchFrame.decode(bytes) else { return nil }
+        return (try? MessageBatchFrame.decode(mail.encoded())) == mail ? nil : "messages changed on their way"
     }
 
     private static let calls: [[UInt8]] = {

@@ -15,8 +15,8 @@ extension FuzzTarget {
             let applied = next.apply(entry, at: state.appliedIndex + 1)
             if let breach = next.map?.firstViolation() { return "\(breach), after \(entry)" }
             var follower = MapFollower()
-            if let map = state.map { _ = follower.follow(.snapshot(map)) }
-            if let update = applied.update { _ = follower.follow(update) }
+            if let map = state.map { _ = follower.applyUpdate(.snapshot(map)) }
+            if let update = applied.update { _ = follower.applyUpdate(update) }
             if follower.map != next.map { return "a follower differs after \(entry)" }
         }
         return nil
@@ -65,8 +65,8 @@ extension FuzzTarget {
         for state in History.states {
             guard let map = state.map else { continue }
             var follower = MapFollower()
-            _ = follower.follow(.snapshot(map))
-            _ = follower.follow(update)
+            _ = follower.applyUpdate(.snapshot(map))
+            _ = follower.applyUpdate(update)
             if follower.version < map.version { return "a follower went back" }
         }
         return nil

@@ -7,9 +7,9 @@ extension FuzzTarget {
         for (id, _) in stored {
             var table = ScheduleTable()
             guard (try? table.restore(id: id, value: bytes)) != nil else { continue }
-            _ = (table.timer, table.wake, table.applyTimeZoneChanges(at: noon))
+            _ = (table.timerDeadline, table.wakeTime, table.applyTimeZoneChanges(at: noon))
             for _ in 0..<3 {
-                guard case .fire(let firing, _) = table.next(at: noon) else { break }
+                guard case .fire(let firing, _) = table.processNextDue(at: noon) else { break }
                 guard case .put(_, let value)? = table.end(firing, .completed(output: nil), at: noon).first
                 else { return "what came of a firing is not stored" }
                 var copy = ScheduleTable()
@@ -38,8 +38,8 @@ extension FuzzTarget {
                     name: "s\(index)", action: "report", input: Array("{}".utf8), rule: rule,
                     next: start + .seconds(60)))
         }
-        if case .fire(let firing, _)? = table.next(at: noon) {
-            changes += table.started(firing)
+        if case .fire(let firing, _)? = table.processNextDue(at: noon) {
+            changes += table.markStarted(firing)
             changes += table.end(firing, .failed("no"), at: noon)
         }
         return changes.compactMap { if case .put(let id, let value) = $0 { (id, value) } else { nil } }

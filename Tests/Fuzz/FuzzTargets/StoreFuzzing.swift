@@ -23,7 +23,7 @@ extension FuzzTarget {
         var again = row
         let sealed = BatchHeader.seal(
             &again, version: header.version, entryCount: Int(header.entryCount), sequence: header.sequence,
-            oldest: header.oldest, previousHash: header.previousHash)
+            oldest: header.oldestSequence, previousHash: header.previousHash)
         return again == row && sealed == header ? nil : "a header has a second form: \(header)"
     }
 
@@ -87,7 +87,7 @@ extension FuzzTarget {
     package static let logScan = FuzzTarget("LogScan", corpus: logs) { bytes in
         let scan = WALScan(bytes)
         let frames = max(0, bytes.count - 32) / (24 + 512)
-        return scan.validFrames + scan.commitsAfter <= frames ? nil : "more frames than fit: \(scan)"
+        return scan.validFrameCount + scan.trailingCommitCount <= frames ? nil : "more frames than fit: \(scan)"
     }
 
     private static let rows: [[UInt8]] = [1, 2, 3].flatMap { version in

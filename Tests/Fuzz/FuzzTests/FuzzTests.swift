@@ -40,7 +40,7 @@ struct FuzzTests {
         "ApusCluster/PeerCall+Coding": "PeerAnswer",
         "ApusCluster/PeerExchange": "PeerCall",
         "ApusClusterCore/Placement/FormatStatus": "FormatStatus",
-        "ApusCluster/MailFrame": "MailFrame",
+        "ApusCluster/MessageBatchFrame": "MessageBatchFrame",
         "ApusMesh/Membership/Files/MembershipFile": "MembershipFile",
         "ApusMesh/Membership/Files/PeersFile": "PeersFile",
         "ApusMesh/Membership/Files/JoinTokenTable+Coding": "TokenBook",
@@ -139,7 +139,7 @@ struct FuzzTests {
         "ApusRuntime/MemoryStore/MemoryStore": "JournalRecord",
         "ApusRuntime/MemoryStore/NodeStore": "JournalRecord",
         "ApusStorage/PartitionStore/Formats/RowEntries": "RecordRun",
-        "ApusStorage/PartitionStore/MessageNumbers": "JournalRecord",
+        "ApusStorage/PartitionStore/MessageNumberAligner": "JournalRecord",
         "ApusStorage/PartitionStore/State/StateFile": "JournalRecord",
     ]
 

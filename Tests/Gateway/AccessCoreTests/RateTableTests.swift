@@ -11,7 +11,7 @@ struct RateTableTests {
         var table = RateTable<String>()
         func count(_ key: String, at time: UInt64) -> Int {
             var taken = 0
-            while taken < 1000, table.take(key, rate: 10, now: time) { taken += 1 }
+            while taken < 1000, table.tryAcquire(key, rate: 10, now: time) { taken += 1 }
             return taken
         }
         #expect(count("a", at: 5 * second) == 10)
@@ -25,13 +25,13 @@ struct RateTableTests {
     @Test("Memory is bounded")
     func memoryIsBounded() {
         var table = RateTable<Int>(entriesMax: 100)
-        for key in 0..<1000 { _ = table.take(key, rate: 1, now: UInt64(key)) }
+        for key in 0..<1000 { _ = table.tryAcquire(key, rate: 1, now: UInt64(key)) }
         #expect(table.count <= 100)
         // Keys that have been idle for a second are evicted first.
         var calm = RateTable<Int>(entriesMax: 100)
-        for key in 0..<100 { _ = calm.take(key, rate: 1, now: UInt64(key) * second) }
-        _ = calm.take(1000, rate: 1, now: 99 * second)
-        let isForgiven = calm.take(99, rate: 1, now: 99 * second)
+        for key in 0..<100 { _ = calm.tryAcquire(key, rate: 1, now: UInt64(key) * second) }
+        _ = calm.tryAcquire(1000, rate: 1, now: 99 * second)
+        let isForgiven = calm.tryAcquire(99, rate: 1, now: 99 * second)
         #expect(!isForgiven)
     }
 }

@@ -210,7 +210,7 @@ struct AccessMatrixTests {
                 (request(5, .destroy), ["operate"]),
                 (request(6, .create(input: nil, ifAbsent: true)), ["call", "operate"]),
                 (.subscribe(id: 7, address, event: "changed"), ["call", "operate"]),
-                (.subscribe(id: 8, address, event: ClientWire.changes), ["follow", "read", "operate"]),
+                (.subscribe(id: 8, address, event: ClientWire.changesEvent), ["follow", "read", "operate"]),
                 (.map(id: 9, after: nil, waitMillis: 0), Self.anyScope),
             ]
             for scope in [nil] + AccessScopes.allNames as [String?] {

@@ -35,7 +35,7 @@ struct ActorRouteTests {
         "An unknown route is not read as a key",
         arguments: ["a/b", "a/history/b", "a/database/drop", "a/actions"])
     func anUnknownRouteIsNotReadAsAKey(path: String) {
-        let refusal = #expect(throws: HTTPRoute.Refusal.self) { try route(path, "POST") }
+        let refusal = #expect(throws: HTTPRoute.Rejection.self) { try route(path, "POST") }
         #expect(refusal?.error.is(.routeNotFound) == true)
     }
 }

@@ -195,11 +195,11 @@ struct CallerIdentityTests {
             let actor = #"{"state":1,"input":"private","run":{"status":"waiting","steering":["private"]}}"#
             let sockets = [try await socket(running, "ann.follow."), try await socket(running, "bob.read.")]
             for socket in sockets {
-                try await socket.send(.subscribe(id: 2, counter("a"), event: ClientWire.changes))
+                try await socket.send(.subscribe(id: 2, counter("a"), event: ClientWire.changesEvent))
                 for _ in 0..<2 { _ = try await socket.takeText() }
             }
             let changes = Payload(#"{"actor":\#(actor),"entries":["private"],"at":"1"}"#)
-            running.service.broadcast(ClientWire.changes, of: counter("a"), changes)
+            running.service.broadcast(ClientWire.changesEvent, of: counter("a"), changes)
             let followed = try await sockets[0].takeText()
             #expect(
                 followed.contains(#""actor":{"state":1,"run":{"status":"waiting"}},"entries":[]"#),

@@ -41,7 +41,7 @@ private final class EchoingAdministration: ClusterAdministration {
     @Test("An EventSource receives a retry delay while the node is starting")
     func eventSourceDuringStart() async throws {
         try await Self.with { http, service, _ in
-            service.wait(for: .startingInCluster)
+            service.rejectRequests(with: .startingInCluster)
             let path = "/actors/counter/a/events/changed"
             let answer = try await http.ask("GET", path, headers: ["Accept: text/event-stream"])
             #expect(answer.status == 200 && answer.headers["content-type"] == "text/event-stream")
@@ -114,10 +114,10 @@ private final class EchoingAdministration: ClusterAdministration {
                 let address = ActorAddress(kind: try ActorKind("counter"), key: try ActorKey(["a"]))
                 _ = try service.subscribe(to: "changed", of: address) { _ in }
             }
-            service.wait(for: ActorError("starting", "a moment", group: "node"))
+            service.rejectRequests(with: ActorError("starting", "a moment", group: "node"))
             #expect(try await http.ask("GET", "/healthz").body.contains(#""code":"starting""#))
             let actors = FakeActorService()
-            service.begin(actors)
+            service.setService(actors)
             #expect(try await http.ask("GET", "/healthz").body.hasPrefix(#"{"status":"ok""#))
             #expect(try await http.ask("POST", requests[5].1, "1").body == #"{"output":1}"#)
             #expect(service.kinds == actors.kinds && actors.executions == 1)

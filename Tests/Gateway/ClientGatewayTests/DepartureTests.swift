@@ -8,7 +8,7 @@ struct DepartureTests {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             #expect(try await http.ask("GET", "/healthz").status == 200)
-            running.gateway.beginDeparture()
+            running.gateway.beginDraining()
             let health = try await http.ask("GET", "/healthz")
             #expect(health.status == 503 && health.body.contains(#""code":"stopping""#))
             #expect(health.headers["connection"] == "close")
@@ -16,7 +16,7 @@ struct DepartureTests {
             let asked = ContinuousClock.now
             let called = try await next.ask("POST", "/actors/counter/a/actions/increment", "4")
             #expect(called.status == 200 && called.headers["connection"] == "close")
-            await running.gateway.awaitDeparture(within: .seconds(30))
+            await running.gateway.awaitDrain(within: .seconds(30))
             // A recent request prolongs draining, but health checks do not.
             #expect(ContinuousClock.now - asked > .milliseconds(500))
             var shortest = Duration.seconds(30)
@@ -24,7 +24,7 @@ struct DepartureTests {
                 let probe = try await running.connect()
                 #expect(try await probe.ask("GET", "/healthz").status == 503)
                 let quiet = ContinuousClock.now
-                await running.gateway.awaitDeparture(within: .seconds(30))
+                await running.gateway.awaitDrain(within: .seconds(30))
                 shortest = min(shortest, .now - quiet)
             }
             #expect(shortest < .milliseconds(500))

@@ -117,13 +117,13 @@ extension RawConnection {
             _ = try await observer.listen("/actors/counter/a/events/@changes")
             try await observer.stopReading()
             while running.service.subscriptionCount == 1 {
-                running.service.broadcast(ClientWire.changes, of: counter("a"), payload, at: "1")
+                running.service.broadcast(ClientWire.changesEvent, of: counter("a"), payload, at: "1")
                 await Task.yield()
             }
             try await observer.resumeReading()
             while running.service.subscriptionCount == 0 { await Task.yield() }
             #expect(running.service.starts.last == "1")
-            running.service.broadcast(ClientWire.changes, of: counter("a"), Payload("2"), at: "2")
+            running.service.broadcast(ClientWire.changesEvent, of: counter("a"), Payload("2"), at: "2")
             while try await !observer.takeChunk().hasSuffix("id: 2\ndata: 2\n\n") {}
         }
     }

@@ -197,7 +197,7 @@ func counter(_ key: String...) -> ActorAddress {
     func longHistoryArrivesInParts() async throws {
         try await RunningGateway.with { running in
             let socket = try await RawWebSocket(running)
-            let changes = ClientWire.changes
+            let changes = ClientWire.changesEvent
             try await socket.send(.subscribe(id: 1, counter("a"), event: changes, after: "1.2"))
             #expect(try await socket.takeFrame() == .subscribed(id: 1))
             running.service.broadcast(changes, of: counter("a"), Payload("1"), at: "3.4", isPartial: true)
@@ -219,7 +219,7 @@ func counter(_ key: String...) -> ActorAddress {
         configuration.session.pendingBytesMax = 256 << 10
         try await RunningGateway.with(configuration) { running in
             let socket = try await RawWebSocket(running)
-            let changes = ClientWire.changes
+            let changes = ClientWire.changesEvent
             try await socket.send(.subscribe(id: 1, counter("a"), event: changes))
             #expect(try await socket.takeFrame() == .subscribed(id: 1))
             try await socket.connection.stopReading()

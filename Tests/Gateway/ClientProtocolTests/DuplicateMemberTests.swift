@@ -23,7 +23,7 @@ struct DuplicateMemberTests {
         let bytes = Array(
             #"{"type":"call","id":4,"kind":"k","key":["a"],"action":"x","input":{"n":1,"n":2}}"#.utf8)
         let error = try #require(throws: FrameError.self) { try ClientFrame.decode(bytes) }
-        guard case .error(4, let refusal)? = ClientFrame.refusal(of: bytes, error) else {
+        guard case .error(4, let refusal)? = ClientFrame.rejectionFrame(for: bytes, error) else {
             Issue.record("the connection would be closed")
             return
         }

@@ -5,7 +5,7 @@ import Testing
 struct NodeMetricTests {
     @Test("Samples are grouped and escaped")
     func samplesAreGroupedAndEscaped() {
-        let text = NodeMetric.text([
+        let text = NodeMetric.prometheusText([
             NodeMetric("apus_actors", .gauge, "Actors,\nby kind.", 2, labels: ["kind": #"a"b\c"#]),
             NodeMetric("apus_steps_total", .counter, "Steps.", 1.5),
             NodeMetric("apus_actors", .gauge, "", 30_000_000_000, labels: ["kind": "b\n"]),
@@ -28,7 +28,7 @@ struct NodeMetricTests {
         var (first, second) = (LatencyHistogram(), LatencyHistogram())
         for micros: UInt64 in [100, 101, 1_000_000] { first.observe(micros: micros) }
         second.observe(micros: 400_000_000)
-        let text = NodeMetric.text(LatencyMetric.steps.metrics(["cart": first + second]))
+        let text = NodeMetric.prometheusText(LatencyMetric.steps.metrics(["cart": first + second]))
         let lines = text.split(separator: "\n").map { $0.replacing("apus_step_duration_seconds", with: "s") }
         let expected: [Substring] = [
             "# TYPE s histogram", #"s_bucket{kind="cart",le="0.0001"} 1"#,

@@ -54,7 +54,7 @@ import Testing
     @Test("A result has golden bytes")
     func resultEncodingIsStable() throws {
         var result = SearchResult()
-        (result.count, result.unindexed, result.partitions, result.partitionCount) = (2, 3, 4, 5)
+        (result.count, result.unindexedCount, result.searchedPartitions, result.partitionCount) = (2, 3, 4, 5)
         result.hits = [.init(position: try position("07~k/a"), description: Payload("1"))]
         result.groups = [[nil, AttributeValue(.boolean(true))]: .init(count: 2)]
         let golden: [UInt8] = [1, 2, 3, 4, 5, 0, 1, 1, 7, 1, 107, 1, 1, 97, 1, 49, 1, 2, 0, 1, 2, 4, 1, 2, 0]
@@ -73,7 +73,7 @@ import Testing
         #expect(
             search.filter.keyPrefix == "50% off" && search.filter.error == "a+b&c"
                 && search.filter.text == "x")
-        #expect(search.after?.value == [10, 255] && search.after?.address.key.parts == ["a+b"])
+        #expect(search.cursor?.value == [10, 255] && search.cursor?.address.key.parts == ["a+b"])
         #expect(try ActorSearch(query: search.query[...]) == search)
     }
 
@@ -82,7 +82,7 @@ import Testing
         func result(_ keys: [String], hasMore: Bool) throws -> SearchResult {
             var result = SearchResult()
             result.hits = try keys.map { .init(position: try position("k/" + $0), description: .null) }
-            result.next = hasMore ? result.hits.last?.position : nil
+            result.nextPosition = hasMore ? result.hits.last?.position : nil
             return result
         }
         let results = [try result(["a", "c"], hasMore: true), try result(["b", "d"], hasMore: false)]
@@ -90,7 +90,7 @@ import Testing
             let merged = SearchResult(merging: results, for: ActorSearch(limit: limit))
             #expect(
                 merged.hits.map(\.position.description) == expected
-                    && merged.next?.description == expected.last)
+                    && merged.nextPosition?.description == expected.last)
         }
     }
 }

@@ -16,7 +16,7 @@ struct TypedTextTests {
             (#"{"a":{"b":[1.5E+000]},"c":"ü"}"#, #"{"a":{"b":["2001-01-01T00:00:01.500Z"]},"c":"ü"}"#),
         ])
     func markedDatesBecomeText(json: String, text: String) {
-        #expect(String(decoding: WrittenDate.asText(Array(json.utf8)), as: UTF8.self) == text)
+        #expect(String(decoding: DateMarker.asText(Array(json.utf8)), as: UTF8.self) == text)
     }
 
     @Test(
@@ -42,12 +42,12 @@ struct TypedTextTests {
             [0xFE, 0xFF] + big,
             little, big,
         ]
-        for form in forms { #expect(TypedText.utf8(form) == Array(text.utf8)) }
+        for form in forms { #expect(UserJSON.utf8(form) == Array(text.utf8)) }
         // Invalid text is returned unchanged, so that validation rejects it.
         let broken: [UInt8] = [0xFF, 0xFE, 0x00, 0xD8]
-        #expect(TypedText.utf8(broken) == broken)
-        #expect(TypedText.utf8([]) == [])
-        #expect(TypedText.utf8([0x31]) == [0x31])
+        #expect(UserJSON.utf8(broken) == broken)
+        #expect(UserJSON.utf8([]) == [])
+        #expect(UserJSON.utf8([0x31]) == [0x31])
     }
 
     @Test(
@@ -62,7 +62,7 @@ struct TypedTextTests {
             _ = try JSONSlice.payload(checking: Array(json.utf8).span)
             Issue.record("\(json) is not JSON")
         } catch {
-            let text = TypedText.explain(error, in: Array(json.utf8))
+            let text = UserJSON.explain(error, in: Array(json.utf8))
             #expect(text.contains(hint), "\(text)")
         }
     }

@@ -13,14 +13,14 @@ import Testing
         let ids = (0..<4).map { _ in ledger.begin(counter("a"), .destroy, deadline: nil) { _ in } }
         let reading = ledger.begin(counter("a"), .get, deadline: nil) { _ in }
         #expect(ledger.finish(ids[1]) != nil && ledger.finish(ids[1]) == nil)
-        #expect(ledger.acknowledged == 0)
+        #expect(ledger.acknowledgedSequence == 0)
         #expect(ledger.finish(reading)?.frame.sequence == nil)
         _ = ledger.finish(ids[0])
-        #expect(ledger.acknowledged == 2)
+        #expect(ledger.acknowledgedSequence == 2)
         _ = ledger.finish(ids[3])
-        #expect(ledger.acknowledged == 2)
+        #expect(ledger.acknowledgedSequence == 2)
         _ = ledger.finish(ids[2])
-        #expect(ledger.acknowledged == 4)
+        #expect(ledger.acknowledgedSequence == 4)
     }
 
     @Test("Completed requests do not accumulate behind a slow request")
@@ -30,21 +30,21 @@ import Testing
         for _ in 0..<10_000 {
             let id = ledger.begin(counter("a"), .destroy, deadline: nil) { _ in }
             _ = ledger.finish(id)
-            #expect(ledger.acknowledged == 0 && ledger.sequencedRequests.count <= 67)
+            #expect(ledger.acknowledgedSequence == 0 && ledger.sequencedRequests.count <= 67)
         }
         _ = ledger.finish(first)
-        #expect(ledger.acknowledged == 10_001 && ledger.sequencedRequests.count <= 67)
+        #expect(ledger.acknowledgedSequence == 10_001 && ledger.sequencedRequests.count <= 67)
     }
 
     @Test("A63: backoff doubles from the minimum to the maximum")
     func backoff() {
         let backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(30))
         #expect(
-            (1...3).map { backoff.pause(attempts: $0, jitter: 1) } == [
+            (1...3).map { backoff.delay(attempts: $0, jitter: 1) } == [
                 .milliseconds(250), .milliseconds(500), .seconds(1),
             ])
-        #expect(backoff.pause(attempts: 3, jitter: 0) == .milliseconds(500))
-        #expect(backoff.pause(attempts: 1000, jitter: 1) == .seconds(30))
-        #expect(backoff.pause(attempts: 0, jitter: 0) == .milliseconds(250))
+        #expect(backoff.delay(attempts: 3, jitter: 0) == .milliseconds(500))
+        #expect(backoff.delay(attempts: 1000, jitter: 1) == .seconds(30))
+        #expect(backoff.delay(attempts: 0, jitter: 0) == .milliseconds(250))
     }
 }

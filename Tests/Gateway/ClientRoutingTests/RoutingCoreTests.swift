@@ -99,7 +99,7 @@ import Testing
     func callFailsAfterFiveLostConnections() throws {
         var harness = RoutingHarness(["n1:1"])
         harness.connect()
-        let limit = harness.core.settings.lossesMax
+        let limit = harness.core.settings.connectionLossesMax
         _ = harness.request(counter("a"), .call(action: "x", input: .null))
         _ = harness.request(counter("a"), .request(queue: "q", body: .null, timeoutMillis: nil))
         for _ in 1...limit {
@@ -122,11 +122,11 @@ import Testing
         let open = harness.request(try RoutingHarness.actor(in: 1))
         let done = harness.request(try RoutingHarness.actor(in: 0))
         harness.receive(.reply(id: done, .destroyed), from: first)
-        #expect(harness.core.ledger.acknowledged == 0)
+        #expect(harness.core.ledger.acknowledgedSequence == 0)
         harness.lose(second)
-        #expect(harness.core.ledger.acknowledged == 0)
+        #expect(harness.core.ledger.acknowledgedSequence == 0)
         harness.receive(.reply(id: open, .destroyed), from: first)
-        #expect(harness.core.ledger.acknowledged == 2)
+        #expect(harness.core.ledger.acknowledgedSequence == 2)
     }
 
     @Test("A7: a stopping node gets no new requests, and rejected ones are resent immediately")
@@ -205,7 +205,7 @@ import Testing
         _ = harness.request(actor, within: .seconds(1))
         harness.wait(.milliseconds(1_010))
         #expect(harness.answers.count == 3)
-        #expect(harness.core.waiting.isEmpty && harness.core.delayed.isEmpty)
+        #expect(harness.core.waitingIDs.isEmpty && harness.core.retryTimes.isEmpty)
     }
 
     @Test("A60 A63: two stale nodes cause no redirect loop, and the call times out")

@@ -118,17 +118,17 @@ struct RoutingHarness {
 
     /// Opens the connection and delivers `welcome`.
     mutating func welcome(_ link: ClientLinkID, version: UInt64 = 2) {
-        let isWanted = act { core, now, effects in core.opened(link, now: now, &effects) }
+        let isWanted = act { core, now, effects in core.linkOpened(link, now: now, &effects) }
         #expect(isWanted)
         receive(.welcome(version: version, node: "n"), from: link)
     }
 
     mutating func receive(_ frame: ServerFrame, from link: ClientLinkID) {
-        act { core, now, effects in core.received(frame, from: link, now: now, &effects) }
+        act { core, now, effects in core.receive(frame, from: link, now: now, &effects) }
     }
 
     mutating func lose(_ link: ClientLinkID) {
-        act { core, now, effects in core.closed(link, now: now, &effects) }
+        act { core, now, effects in core.linkClosed(link, now: now, &effects) }
     }
 
     /// Returns and clears the frames that were sent on a connection.

@@ -22,7 +22,7 @@ import Testing
         harness.receive(.opened(id: id), from: first)
         harness.wait(.milliseconds(1_200))
         harness.receive(.value(id: id, Payload("1"), at: "a"), from: first)
-        #expect(harness.core.ledger.acknowledged == 1)
+        #expect(harness.core.ledger.acknowledgedSequence == 1)
         harness.receive(.error(id: id, .stopping), from: first)
         #expect(harness.takeSent(second).contains(.request(id, sequence: nil, epoch: nil)))
         let frame = harness.core.ledger.pending[id]?.frame

@@ -17,7 +17,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
 
     private func greeted(_ limits: SessionLimits = .init()) -> ClientSession {
         var session = ClientSession(limits: limits, node: "n")
-        _ = session.received(.hello(version: 1, session: Self.sessionID))
+        _ = session.receive(.hello(version: 1, session: Self.sessionID))
         return session
     }
 
@@ -34,9 +34,9 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         _ session: inout ClientSession, id: UInt64, to event: String = "e", as subscription: UInt64
     ) {
         guard
-            case .subscribe(let asked) = session.received(.subscribe(id: id, Self.actor, event: event))
+            case .subscribe(let asked) = session.receive(.subscribe(id: id, Self.actor, event: event))
         else { return #expect(Bool(false), "not taken") }
-        session.subscriptions.subscribed(asked, as: SubscriptionID(rawValue: subscription))
+        session.subscriptions.add(asked, as: SubscriptionID(rawValue: subscription))
     }
 
     private func closes(_ directive: ClientSession.Directive) -> Bool {
@@ -46,19 +46,19 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     @Test("A61: hello must be the first frame, occurs once, and negotiates the lower version")
     func hello() {
         var session = ClientSession(limits: .init(), node: "n")
-        expect(closes(session.received(.ping(id: 1))))
+        expect(closes(session.receive(.ping(id: 1))))
         guard
-            case .send(.welcome(version: 2, node: "n")) = session.received(
+            case .send(.welcome(version: 2, node: "n")) = session.receive(
                 .hello(version: 3, session: Self.sessionID))
         else { return #expect(Bool(false), "no welcome") }
-        expect(closes(session.received(.hello(version: 1, session: Self.sessionID))))
+        expect(closes(session.receive(.hello(version: 1, session: Self.sessionID))))
     }
 
     @Test("A61: an older client gets its own protocol version")
     func olderClientKeepsItsVersion() {
         var session = ClientSession(limits: .init(), node: "n")
         guard
-            case .send(.welcome(version: 1, node: "n")) = session.received(
+            case .send(.welcome(version: 1, node: "n")) = session.receive(
                 .hello(version: 1, session: Self.sessionID))
         else { return #expect(Bool(false), "no welcome") }
     }
@@ -66,24 +66,24 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     @Test("A13: a request carries its session, sequence and acknowledgement")
     func identity() {
         var session = greeted()
-        guard case .submit(id: 5, let request) = session.received(.request(id: 5, Self.call)) else {
+        guard case .submit(id: 5, let request) = session.receive(.request(id: 5, Self.call)) else {
             return #expect(Bool(false), "not submitted")
         }
         #expect(request.identity == .session(Self.sessionID, sequence: 7, acknowledged: 6))
-        expect(closes(session.received(.request(id: 5, Self.call))), "an id under way is used again")
-        expect(session.replied(id: 5))
-        expect(!session.replied(id: 5), "a second reply is not wanted")
+        expect(closes(session.receive(.request(id: 5, Self.call))), "an id under way is used again")
+        expect(session.completeRequest(id: 5))
+        expect(!session.completeRequest(id: 5), "a second reply is not wanted")
     }
 
     @Test("A cancelled request is abandoned, and its late reply dropped")
     func cancelledRequestIsAbandoned() {
         var session = greeted()
-        _ = session.received(.request(id: 1, Self.call))
-        session.submitted(id: 1, token: RequestToken(rawValue: 9))
-        guard case .abandon(RequestToken(rawValue: 9)) = session.received(.cancel(id: 1)) else {
+        _ = session.receive(.request(id: 1, Self.call))
+        session.recordSubmission(id: 1, token: RequestToken(rawValue: 9))
+        guard case .abandon(RequestToken(rawValue: 9)) = session.receive(.cancel(id: 1)) else {
             return #expect(Bool(false), "not abandoned")
         }
-        expect(!session.replied(id: 1))
+        expect(!session.completeRequest(id: 1))
     }
 
     @Test("Reading pauses at the in-flight limit and resumes at half of it")
@@ -93,12 +93,12 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         var session = greeted(limits)
         for id in 1...4 as ClosedRange<UInt64> {
             expect(session.mayRead())
-            _ = session.received(.request(id: id, Self.call))
+            _ = session.receive(.request(id: id, Self.call))
         }
         expect(!session.mayRead())
-        _ = session.replied(id: 1)
+        _ = session.completeRequest(id: 1)
         expect(!session.mayRead())
-        _ = session.replied(id: 2)
+        _ = session.completeRequest(id: 2)
         expect(session.mayRead())
     }
 
@@ -108,14 +108,14 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         limits.pendingBytesMax = 100
         var session = greeted(limits)
         subscribe(&session, id: 1, as: 1)
-        #expect(session.delivered(Self.event("e"), id: 1, pauses: 0) == .send)
-        #expect(session.delivered(Self.event("e"), id: 2, pauses: 0) == .drop)
-        #expect(session.subscriptions.ended(id: 2, pauses: 0) == nil)
-        session.outbound.wrote(bytes: 100)
-        #expect(session.delivered(Self.event("e"), id: 1, pauses: 0) == .close(.slowReader))
+        #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .send)
+        #expect(session.handleEvent(Self.event("e"), id: 2, pauses: 0) == .drop)
+        #expect(session.subscriptions.removeEnded(id: 2, pauses: 0) == nil)
+        session.outbound.recordWrite(bytes: 100)
+        #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .close(.slowReader))
         expect(!session.mayRead())
-        session.outbound.flushed(bytes: 100, frames: 1)
-        #expect(session.delivered(Self.event("e"), id: 1, pauses: 0) == .send)
+        session.outbound.recordFlush(bytes: 100, frames: 1)
+        #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .send)
         expect(session.mayRead())
     }
 
@@ -124,10 +124,10 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         var session = greeted()
         subscribe(&session, id: 1, as: 1)
         for _ in 0..<1024 {
-            #expect(session.delivered(Self.event("e"), id: 1, pauses: 0) == .send)
-            session.outbound.wrote(bytes: 10)
+            #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .send)
+            session.outbound.recordWrite(bytes: 10)
         }
-        #expect(session.delivered(Self.event("e"), id: 1, pauses: 0) == .close(.slowReader))
+        #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .close(.slowReader))
     }
 
     @Test("A slow reader of changes is paused and resumes after its last position")
@@ -135,33 +135,33 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         var limits = SessionLimits()
         limits.pendingBytesMax = 100
         var session = greeted(limits)
-        subscribe(&session, id: 1, to: ClientWire.changes, as: 7)
-        #expect(session.delivered(Self.event("@changes", at: "1"), id: 1, pauses: 0) == .send)
-        session.outbound.wrote(bytes: 100)
+        subscribe(&session, id: 1, to: ClientWire.changesEvent, as: 7)
+        #expect(session.handleEvent(Self.event("@changes", at: "1"), id: 1, pauses: 0) == .send)
+        session.outbound.recordWrite(bytes: 100)
         let late = Self.event("@changes", at: "2")
         #expect(
-            session.delivered(late, id: 1, pauses: 0) == .pause(SubscriptionID(rawValue: 7), sends: false))
-        #expect(session.delivered(late, id: 1, pauses: 0) == .drop)
-        expect(session.renewals().isEmpty, "nothing was read yet")
+            session.handleEvent(late, id: 1, pauses: 0) == .pause(SubscriptionID(rawValue: 7), sends: false))
+        #expect(session.handleEvent(late, id: 1, pauses: 0) == .drop)
+        expect(session.takeResumable().isEmpty, "nothing was read yet")
         expect(session.end().subscriptions.isEmpty, "the host has no subscriptions left")
     }
 
     @Test("The rest of a long history is requested after its first part is read")
     func historyIsRequestedInParts() {
         var session = greeted()
-        subscribe(&session, id: 1, to: ClientWire.changes, as: 7)
+        subscribe(&session, id: 1, to: ClientWire.changesEvent, as: 7)
         let part = Self.event("@changes", at: "1.5", isPartial: true)
         #expect(
-            session.delivered(part, id: 1, pauses: 0) == .pause(SubscriptionID(rawValue: 7), sends: true))
-        let renewals = session.renewals()
-        #expect(renewals.map(\.after) == ["1.5"] && renewals.map(\.event) == ["@changes"])
-        session.subscriptions.subscribed(renewals[0], as: SubscriptionID(rawValue: 8))
+            session.handleEvent(part, id: 1, pauses: 0) == .pause(SubscriptionID(rawValue: 7), sends: true))
+        let renewals = session.takeResumable()
+        #expect(renewals.map(\.lastPosition) == ["1.5"] && renewals.map(\.event) == ["@changes"])
+        session.subscriptions.add(renewals[0], as: SubscriptionID(rawValue: 8))
         // Late deliveries of the first subscription do not affect the second.
-        #expect(session.subscriptions.ended(id: 1, pauses: 0) == nil)
-        #expect(session.delivered(part, id: 1, pauses: 0) == .drop)
-        #expect(session.delivered(Self.event("@changes", at: "2"), id: 1, pauses: 1) == .send)
-        #expect(session.subscriptions.ended(id: 1, pauses: 1) == SubscriptionID(rawValue: 8))
-        expect(session.renewals().isEmpty)
+        #expect(session.subscriptions.removeEnded(id: 1, pauses: 0) == nil)
+        #expect(session.handleEvent(part, id: 1, pauses: 0) == .drop)
+        #expect(session.handleEvent(Self.event("@changes", at: "2"), id: 1, pauses: 1) == .send)
+        #expect(session.subscriptions.removeEnded(id: 1, pauses: 1) == SubscriptionID(rawValue: 8))
+        expect(session.takeResumable().isEmpty)
     }
 
     @Test("A71: subscriptions are limited, and the error includes the limit")
@@ -171,33 +171,33 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         var session = greeted(limits)
         subscribe(&session, id: 1, as: 1)
         guard
-            case .send(.error(id: 2, let error)) = session.received(.subscribe(id: 2, Self.actor, event: "e"))
+            case .send(.error(id: 2, let error)) = session.receive(.subscribe(id: 2, Self.actor, event: "e"))
         else { return #expect(Bool(false), "not refused") }
         #expect(error.metadata["limit"] == "1" && error.httpStatus == 429)
-        expect(closes(session.received(.subscribe(id: 1, Self.actor, event: "e"))))
+        expect(closes(session.receive(.subscribe(id: 1, Self.actor, event: "e"))))
     }
 
     @Test("A stopping session rejects requests and is drained after its last reply")
     func stopping() {
         var session = greeted()
-        _ = session.received(.request(id: 1, Self.call))
+        _ = session.receive(.request(id: 1, Self.call))
         session.stop()
-        guard case .send(.error(id: 2, .stopping)) = session.received(.request(id: 2, Self.call)) else {
+        guard case .send(.error(id: 2, .stopping)) = session.receive(.request(id: 2, Self.call)) else {
             return #expect(Bool(false), "not refused")
         }
         #expect(!session.isDrained)
-        _ = session.replied(id: 1)
-        session.outbound.wrote(bytes: 5)
+        _ = session.completeRequest(id: 1)
+        session.outbound.recordWrite(bytes: 5)
         #expect(!session.isDrained)
-        session.outbound.flushed(bytes: 5, frames: 1)
+        session.outbound.recordFlush(bytes: 5, frames: 1)
         #expect(session.isDrained)
     }
 
     @Test("Ending a session releases its resources exactly once")
     func end() {
         var session = greeted()
-        _ = session.received(.request(id: 1, Self.call))
-        session.submitted(id: 1, token: RequestToken(rawValue: 9))
+        _ = session.receive(.request(id: 1, Self.call))
+        session.recordSubmission(id: 1, token: RequestToken(rawValue: 9))
         subscribe(&session, id: 2, as: 3)
         let remains = session.end()
         #expect(remains.requests == [RequestToken(rawValue: 9)])
@@ -212,8 +212,8 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     @Test("A71: a handshake times out after 10 s, even if bytes keep arriving")
     func handshake() {
         var deadlines = deadlines()
-        deadlines.note(.handshake, now: .seconds(9))
-        #expect(deadlines.next == .seconds(10))
+        deadlines.record(.handshake, now: .seconds(9))
+        #expect(deadlines.nextDeadline == .seconds(10))
         expect(deadlines.check(now: .seconds(9)) == .wait)
         expect(deadlines.check(now: .seconds(10)) == .close(.handshakeTimedOut))
     }
@@ -221,22 +221,22 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     @Test("A partial message times out after 30 s of inactivity, and a head after 30 s in total")
     func partialMessage() {
         var deadlines = deadlines()
-        deadlines.note(.partialMessage, now: .seconds(1))
-        deadlines.note(.partialMessage, now: .seconds(29))
+        deadlines.record(.partialMessage, now: .seconds(1))
+        deadlines.record(.partialMessage, now: .seconds(29))
         expect(deadlines.check(now: .seconds(58)) == .wait)
         expect(deadlines.check(now: .seconds(59)) == .close(.partialMessage))
-        deadlines.note(.partialHead, now: .seconds(60))
-        deadlines.note(.partialHead, now: .seconds(80))
+        deadlines.record(.partialHead, now: .seconds(60))
+        deadlines.record(.partialHead, now: .seconds(80))
         expect(deadlines.check(now: .seconds(90)) == .close(.partialMessage))
     }
 
     @Test("An idle socket is pinged, and closed unless it sends data")
     func ping() {
         var deadlines = deadlines()
-        deadlines.note(.open, now: .zero)
+        deadlines.record(.open, now: .zero)
         expect(deadlines.check(now: .seconds(24)) == .wait)
         expect(deadlines.check(now: .seconds(25)) == .ping)
-        deadlines.note(.open, now: .seconds(26))
+        deadlines.record(.open, now: .seconds(26))
         expect(deadlines.check(now: .seconds(51)) == .ping)
         expect(deadlines.check(now: .seconds(110)) == .wait)
         expect(deadlines.check(now: .seconds(111)) == .close(.noPong))
@@ -245,10 +245,10 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     @Test("A slow response does not time out, but a stalled write does")
     func answering() {
         var deadlines = deadlines()
-        deadlines.note(.answering, now: .zero)
+        deadlines.record(.answering, now: .zero)
         expect(deadlines.check(now: .seconds(100_000)) == .wait)
-        deadlines.noteWrite(pending: true, now: .seconds(100_000))
-        deadlines.noteWriteProgress(now: .seconds(100_050))
+        deadlines.setWriteState(pending: true, now: .seconds(100_000))
+        deadlines.recordWriteProgress(now: .seconds(100_050))
         expect(deadlines.check(now: .seconds(100_060)) == .wait)
         expect(deadlines.check(now: .seconds(100_110)) == .close(.notReading))
     }
@@ -262,13 +262,13 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     @Test("Fragments are joined with control frames between them, up to the limit")
     func fragmentsAreJoined() {
         var assembler = MessageAssembler(bytesMax: 10, expectsMask: true)
-        expect(assembler.received(frame(1, 10)) == .message)
-        expect(assembler.received(frame(1, 4, isFinal: false)) == .fragment)
-        expect(assembler.received(frame(9, 1)) == .ping)
+        expect(assembler.receive(frame(1, 10)) == .message)
+        expect(assembler.receive(frame(1, 4, isFinal: false)) == .fragment)
+        expect(assembler.receive(frame(9, 1)) == .ping)
         #expect(assembler.isInsideMessage)
-        expect(assembler.received(frame(0, 6)) == .lastFragment)
+        expect(assembler.receive(frame(0, 6)) == .lastFragment)
         #expect(!assembler.isInsideMessage)
-        expect(assembler.received(frame(1, 4, isFinal: false)) == .fragment)
-        expect(assembler.received(frame(0, 7)) == .close(.tooLarge(limit: 10)))
+        expect(assembler.receive(frame(1, 4, isFinal: false)) == .fragment)
+        expect(assembler.receive(frame(0, 7)) == .close(.tooLarge(limit: 10)))
     }
 }

@@ -8,7 +8,7 @@ import Testing
         var limits = SessionLimits()
         (limits.streamsMax, limits.inFlightMax) = (streamsMax, 2)
         var session = ClientSession(limits: limits, node: "n")
-        _ = session.received(.hello(version: 2, session: SessionID(high: 1, low: 1)))
+        _ = session.receive(.hello(version: 2, session: SessionID(high: 1, low: 1)))
         return session
     }
 
@@ -20,7 +20,7 @@ import Testing
         let target = try #require(ActorAddress(path: "radio/a"))
         var frame = RequestFrame(target: target, operation: .call(action: "tail", input: .null))
         (frame.credit, frame.after) = (credit, after)
-        if case .send(.error(_, let error)) = session.received(.request(id: id, frame)) { return error.code }
+        if case .send(.error(_, let error)) = session.receive(.request(id: id, frame)) { return error.code }
         _ = session.streamOpened(id: id)
         return nil
     }
@@ -32,7 +32,7 @@ import Testing
             case .value(let id, .value(_, let value, _), _): sent.append("\(id):\(value.text)")
             case .value: sent.append("?")
             case .end(let id, _):
-                _ = session.replied(id: id)
+                _ = session.completeRequest(id: id)
                 sent.append("\(id):end")
             }
         }
@@ -49,8 +49,8 @@ import Testing
             session.streams.finish(id, with: .success(.output(.null)))
         }
         #expect(drain(&session) == ["1:7", "2:7", "1:8", "2:8", "2:9", "2:end"])
-        _ = session.received(.credit(id: 1, .max))
-        _ = session.received(.credit(id: 1, .max))
+        _ = session.receive(.credit(id: 1, .max))
+        _ = session.receive(.credit(id: 1, .max))
         #expect(drain(&session) == ["1:9", "1:end"])
         #expect(session.streams.openCount == 0 && session.inFlightCount == 0)
     }
@@ -63,7 +63,7 @@ import Testing
         #expect(mayRead)
         #expect(try open(4, credit: 1, in: &session) == "too_many_waiting")
         session.streams.append(.null, position: nil, to: 1)
-        _ = session.received(.cancel(id: 1))
+        _ = session.receive(.cancel(id: 1))
         #expect(drain(&session).isEmpty)
         #expect(try open(4, credit: 1, after: "a\nb", in: &session) == "validation_error")
         #expect(try open(4, credit: 1, in: &session) == nil)

@@ -12,15 +12,15 @@ import Testing
         var limits = SessionLimits()
         (limits.inFlightMax, limits.waitingMax, limits.waitingBytesMax) = (4, 6, 1_000)
         session = ClientSession(limits: limits, node: "n")
-        _ = session.received(.hello(version: 1, session: SessionID(high: 1, low: 1)))
+        _ = session.receive(.hello(version: 1, session: SessionID(high: 1, low: 1)))
         target = try ActorAddress(kind: ActorKind("cart"), key: ActorKey(["a"]))
     }
 
     /// Sends a request. Returns the error code if the session rejects it, and nil otherwise.
     private mutating func send(_ id: UInt64, _ operation: RequestFrame.Operation, bytes: Int = 1) -> String? {
         let frame = ClientFrame.request(id: id, RequestFrame(target: target, operation: operation))
-        if case .send(.error(_, let error)) = session.received(frame, bytes: bytes) { return error.code }
-        session.submitted(id: id, token: RequestToken(rawValue: id))
+        if case .send(.error(_, let error)) = session.receive(frame, bytes: bytes) { return error.code }
+        session.recordSubmission(id: id, token: RequestToken(rawValue: id))
         return nil
     }
 
@@ -30,7 +30,7 @@ import Testing
         #expect(codes == Array(repeating: nil, count: 6) + ["too_many_waiting"])
         let (mayRead, call) = (session.mayRead(), send(8, .get))
         #expect(mayRead && call == nil)
-        _ = session.received(.cancel(id: 1))
+        _ = session.receive(.cancel(id: 1))
         let (large, small) = (send(9, Self.wait, bytes: 996), send(10, Self.wait, bytes: 995))
         #expect(large == "too_many_waiting" && small == nil)
         let abandoned = session.end().requests.map(\.rawValue).sorted()

@@ -67,11 +67,11 @@ struct LimitPageTests {
             Limit(
                 "Time that a message from another actor waits for space in a queue",
                 HostSettings().fullQueueTimeout),
-            Limit("Undelivered messages kept with the sender", UndeliveredMessages.keptMax),
+            Limit("Undelivered messages kept with the sender", UndeliveredMessages.retainedCountMax),
             Limit("Retained events per event name", RetainedEvents.countMax),
             Limit("Blob", bytes: Blob.bytesMax),
             Limit("Unfinished client uploads per actor", BlobPart.clientUploadsMax),
-            Limit("Unfinished blobs per actor, including those of running steps", BlobPart.pendingMax),
+            Limit("Unfinished blobs per actor, including those of running steps", BlobPart.pendingBlobsMax),
             Limit("Durable streams per actor", StreamRegistry.streamsMax),
             Limit("Name of a durable stream", bytes: StreamRegistry.nameBytesMax),
             Limit("One value in a durable stream", bytes: StreamRegistry.valueBytesMax),
@@ -144,8 +144,8 @@ struct LimitPageTests {
             Limit(
                 "Size of a result over HTTP or in `apus sql`", bytes: DatabaseLimits.externalResultBytesMax),
             Limit("One value or row", bytes: limits.valueBytesMax),
-            Limit("Duration of a statement", limits.statementTime ?? .zero),
-            Limit("Duration of a migration", DatabaseLimits.migrationTime),
+            Limit("Duration of a statement", limits.statementTimeout ?? .zero),
+            Limit("Duration of a migration", DatabaseLimits.migrationTimeout),
             Limit("Memory of a transaction", bytes: limits.memoryBytesMax),
             Limit(
                 "Memory of an operator's query", bytes: DatabaseLimits.externalReadMemoryBytesMax),
@@ -196,7 +196,7 @@ struct LimitPageTests {
         [
             Limit("Access tokens", AccessTable.grantsMax),
             Limit("Token name", bytes: AccessGrant.nameBytesMax),
-            Limit("Kinds or key patterns per token", AccessGrant.limitsMax),
+            Limit("Kinds or key patterns per token", AccessGrant.restrictionsMax),
             Limit("JWT", bytes: VerifiedJWT.bytesMax),
             Limit("JWT subject", bytes: VerifiedJWT.subjectBytesMax),
             Limit("Days until a JWT expires", Int(VerifiedJWT.lifetimeMax.components.seconds / 86_400)),
@@ -213,7 +213,7 @@ struct LimitPageTests {
                 "Waiting steps on a node before it rejects new actors", host.waitingStepsMax,
                 "--max-waiting-steps"),
             Limit("Callers waiting for replies from one actor", host.waitersMax),
-            Limit("Requests waiting for a partition to become ready", host.arrivalsMax),
+            Limit("Requests waiting for a partition to become ready", host.deferredRequestsMax),
             Limit("Backlog of records not yet applied to the state store", bytes: host.backlogBytesMax),
             Limit("Nodes in a cluster", ClusterMap.nodesMax),
             Limit("Replication factor", ClusterSettings.replicationFactorMax),

@@ -11,11 +11,11 @@ struct OperationPageTests {
             let name = OperationDefinition.reserved.contains(operation) ? operation.action : operation.name
             let route = operation.route.map { "`\($0.method)\($0.target.isEmpty ? "" : " ")\($0.target)`" }
             return [
-                operation.summary + (operation.since > .v1 ? " (format version \(operation.since))" : ""),
+                operation.summary + (operation.firstVersion > .v1 ? " (format version \(operation.firstVersion))" : ""),
                 route ?? "", frames[operation] ?? "`\(name)`", operation.example.map { "`\($0)`" } ?? "",
                 "`\(operation.scope.names.joined())`",
                 operation.activation == .creates ? "Creates" : operation.activation == .wakes ? "Loads" : "",
-                operation.repetition == .needsIdentity ? "With a key" : "Yes",
+                operation.idempotency == .needsIdentity ? "With a key" : "Yes",
             ]
         }
         let header = ["Operation", "HTTP", "WebSocket", "Example input", "Scope", "Actor", "Safe to retry"]

@@ -27,7 +27,7 @@ struct CapturedPagesTests {
         let pages = try CapturedPages(table)
         try write(pages, [1, 2, 3, 4, 5], 7)
         try #require(try pages.commit()).apply(to: table)
-        pages.applied(through: 1)
+        pages.markApplied(through: 1)
 
         pages.truncate(to: 2)
         let cut = try #require(try pages.commit())
@@ -40,8 +40,8 @@ struct CapturedPagesTests {
         try write(pages, [4], 9)
         let last = try #require(try pages.commit())
         for change in [cut, growth, last] { try change.apply(to: table) }
-        pages.applied(through: 4)
-        #expect(!pages.hasUnapplied)
+        pages.markApplied(through: 4)
+        #expect(!pages.hasUnappliedCommits)
         #expect(try (1...5).map { try firstByte(pages, $0) } == [7, 7, 0, 9, 8])
     }
 
@@ -66,9 +66,9 @@ struct CapturedPagesTests {
         try write(pages, [1], 8)
         _ = try pages.commit()
         try first.apply(to: table)
-        pages.applied(through: 1)
+        pages.markApplied(through: 1)
         #expect(pages.revertCommit())
-        #expect(!pages.hasUnapplied)
+        #expect(!pages.hasUnappliedCommits)
         #expect(try firstByte(pages, 1) == 7)
     }
 
@@ -78,6 +78,6 @@ struct CapturedPagesTests {
         try write(pages, [1, 2], 7)
         pages.discard()
         #expect(try pages.commit() == nil)
-        #expect(pages.writtenPageCount == 0)
+        #expect(pages.pendingPageCount == 0)
     }
 }

@@ -16,7 +16,7 @@ struct DatabaseTests {
         try body(database)
         guard let change = try database.commit() else { return nil }
         try change.apply(to: table)
-        database.applied(through: database.revision)
+        database.markApplied(through: database.revision)
         return change
     }
 
@@ -44,7 +44,7 @@ struct DatabaseTests {
             #expect(result.changedRows == 2)
             #expect(result.lastRowID == 2)
         }
-        #expect(!database.hasUnapplied)
+        #expect(!database.hasUnappliedCommits)
         let again = ActorDatabase(source: table)
         again.begin(.read, at: moment)
         #expect(try again.query(String.self, "SELECT content FROM messages ORDER BY id") == ["hello", "you"])
@@ -75,7 +75,7 @@ struct DatabaseTests {
         try database.execute("INSERT INTO a VALUES (2)")
         try database.execute("CREATE TABLE c (d)")
         database.rollback()
-        #expect(!database.hasUnapplied)
+        #expect(!database.hasUnappliedCommits)
         #expect(try read(Int.self, "SELECT b FROM a", from: database) == [1])
         #expect(try read(Int.self, "SELECT count(*) FROM sqlite_schema", from: database) == [1])
         #expect(table.pages == before)

@@ -31,7 +31,7 @@ struct FaultTests {
         try database.execute("CREATE TABLE a (b INTEGER PRIMARY KEY, c)")
         for number in 1...200 { try database.execute("INSERT INTO a VALUES (\(number), zeroblob(200))") }
         try #require(try database.commit()).apply(to: table)
-        database.applied(through: database.revision)
+        database.markApplied(through: database.revision)
         let before = try content(database)
         let statements = try #require(Self.turns.first { $0.name == name }).statements
 
@@ -46,13 +46,13 @@ struct FaultTests {
             var calls = 0
             var failed: CaptureCall?
             database.close()
-            database.faults = { call in
+            database.faultInjector = { call in
                 calls += 1
                 if calls - 1 == failing { failed = call }
                 return calls - 1 == failing
             }
             let result = Result { try turn() }
-            database.faults = nil
+            database.faultInjector = nil
             guard let failed else {
                 // Every call of the turn has now been tested.
                 try #require(try result.get()).apply(to: table)
@@ -61,7 +61,7 @@ struct FaultTests {
             seen.insert(failed)
             #expect(throws: DatabaseError.self, "call \(failing), \(failed)") { try result.get() }
             database.rollback()
-            #expect(!database.hasUnapplied)
+            #expect(!database.hasUnappliedCommits)
             #expect(try content(database) == before, "call \(failing), \(failed)")
             failing += 1
         }
@@ -80,7 +80,7 @@ struct FaultTests {
         let error = #expect(throws: DatabaseError.self) { try database.execute("CREATE TABLE a (b)") }
         #expect(error?.reason == .damaged)
         #expect(error?.message == "file is not a database")
-        database.faults = { _ in true }
+        database.faultInjector = { _ in true }
         let other = #expect(throws: DatabaseError.self) { try database.execute("CREATE TABLE a (b)") }
         #expect(other?.reason == .unavailable)
     }
@@ -92,13 +92,13 @@ struct FaultTests {
         database.begin(at: Self.moment)
         try database.execute("CREATE TABLE a (b); CREATE TABLE c (d); INSERT INTO c VALUES (1)")
         try #require(try database.commit()).apply(to: table)
-        database.applied(through: database.revision)
+        database.markApplied(through: database.revision)
         database.close()
         database.begin(at: Self.moment)
         try database.execute("INSERT INTO a VALUES (1)")
-        database.faults = { _ in true }
+        database.faultInjector = { _ in true }
         #expect(throws: DatabaseError.self) { try database.execute("INSERT INTO c VALUES (2)") }
-        database.faults = nil
+        database.faultInjector = nil
         let ended = #expect(throws: DatabaseError.self) { try database.execute("INSERT INTO a VALUES (3)") }
         #expect(ended?.reason == .ended)
         #expect(throws: DatabaseError.self) { try database.commit() }

@@ -50,11 +50,11 @@ final class OracleHarness {
     func turn() throws {
         var calls = sql.happens(25) ? sql.number(0...60) : Int.max
         let isLasting = sql.happens(50)
-        database.faults = { _ in
+        database.faultInjector = { _ in
             calls -= 1
             return isLasting ? calls < 0 : calls == -1
         }
-        defer { database.faults = nil }
+        defer { database.faultInjector = nil }
         database.begin(at: TransactionContext(microseconds: 1_700_000_000_000_000, seed: 1))
         plain.execute("BEGIN")
         defer { if plain.isInTransaction { plain.execute("ROLLBACK") } }
@@ -152,12 +152,12 @@ final class OracleHarness {
         if injectedBug == .wrongDelta { bytes[bytes.count - 1] ^= 1 }
         var reader = ByteReader(bytes)
         try DatabaseChange(from: &reader).apply(to: table)
-        database.applied(through: revision)
+        database.markApplied(through: revision)
     }
 
     private func reopen() throws {
         while !unapplied.isEmpty { try applyOne() }
-        try expect(!database.hasUnapplied, "pages are kept that the table has")
+        try expect(!database.hasUnappliedCommits, "pages are kept that the table has")
         database = ActorDatabase(source: table)
         counts.reopenings += 1
     }

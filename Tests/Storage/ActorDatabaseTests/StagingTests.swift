@@ -7,7 +7,7 @@ import Testing
 private final class ItemTable: PageStore {
     var items: [UInt32: [UInt8]] = [:]
 
-    func pageCount() throws -> UInt32 { try PageItems.count(items[0]) }
+    func pageCount() throws -> UInt32 { try PageItems.decodePageCount(items[0]) }
 
     func readPage(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) throws -> Bool {
         try items[page].map { try PageItems.copy($0, ofPage: page, into: bytes) } ?? false
@@ -78,13 +78,13 @@ struct StagingTests {
         let change = try #require(change)
         var records: [[TurnOperation]] = []
         while let record = try change.nextRecord(pagesMax: pagesMax) { records.append(record) }
-        return records + [change.commit()]
+        return records + [change.commitOperations()]
     }
 
     private func export(_ database: ActorDatabase, between: () throws -> Void = {}) throws -> [UInt8] {
-        var (file, place) = ([UInt8](), DatabaseDocuments.Place(offset: 0, snapshot: true))
+        var (file, place) = ([UInt8](), DatabaseDocuments.ChunkRequest(offset: 0, snapshot: true))
         while true {
-            let piece = try database.piece(at: place)
+            let piece = try database.readChunk(at: place)
             try #require(place.version == nil || place.version == piece.version)
             file += piece.bytes
             (place.offset, place.version) = (file.count, piece.version)
@@ -96,7 +96,7 @@ struct StagingTests {
     private func upload(_ file: [UInt8], to database: ActorDatabase) throws {
         for offset in stride(from: 0, to: file.count, by: 30_000) {
             let bytes = Array(file[offset..<min(file.count, offset + 30_000)])
-            let piece = DatabaseDocuments.Piece(offset: offset, size: file.count, version: "v", bytes: bytes)
+            let piece = DatabaseDocuments.Chunk(offset: offset, size: file.count, version: "v", bytes: bytes)
             // A client repeats a chunk if the response was lost.
             for _ in 0..<2 { #expect(try database.receive(piece) == (offset + 30_000 >= file.count)) }
         }
@@ -190,7 +190,7 @@ struct StagingTests {
         let error = #expect(throws: DatabaseError.self) { try database.replaceWithUpload(migrations: []) }
         #expect(error?.reason == .damaged)
         database.begin(at: moment)
-        let last = DatabaseDocuments.Piece(offset: 30_000, size: file.count, version: "v", bytes: [])
+        let last = DatabaseDocuments.Chunk(offset: 30_000, size: file.count, version: "v", bytes: [])
         #expect(#expect(throws: DatabaseError.self) { try database.receive(last) } == error)
         #expect(try database.first(Int.self, "SELECT count(*) FROM t") == 40)
         try upload(file, to: database)

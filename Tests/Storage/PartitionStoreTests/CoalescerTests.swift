@@ -59,7 +59,7 @@ private struct ReferenceStateStore {
                 records.append(turn(&log, &naive, &random))
             }
             try file.apply(records)
-            #expect(file.applied == log.end)
+            #expect(file.appliedEnd == log.end)
             try compare(file, naive)
         }
     }
@@ -93,7 +93,7 @@ private struct ReferenceStateStore {
 
     /// Writes and deletes pages directly, as a restore and a change that spans several records do.
     private func pageItems(_ pages: [[UInt8]: [UInt8]], _ random: inout SplitMix64) -> [TurnOperation] {
-        guard let count = try? PageItems.count(pages[PageItems.countID]), count > 0 else { return [] }
+        guard let count = try? PageItems.decodePageCount(pages[PageItems.countID]), count > 0 else { return [] }
         let id = PageItems.id(of: UInt32.random(in: 1...count, using: &random))
         let page = [UInt8](repeating: UInt8(random.next() & 255), count: PageDelta.pageBytes)
         return [
@@ -105,7 +105,7 @@ private struct ReferenceStateStore {
     private func databaseChange(
         _ pages: [[UInt8]: [UInt8]], _ random: inout SplitMix64
     ) -> TurnOperation {
-        let before = (try? PageItems.count(pages[PageItems.countID])) ?? 0
+        let before = (try? PageItems.decodePageCount(pages[PageItems.countID])) ?? 0
         let after = UInt32(random.next() % 5)
         let changes = (0..<after).compactMap { index -> PageChange? in
             let page = index + 1
@@ -151,7 +151,7 @@ private struct ReferenceStateStore {
             #expect(actor.input == (input?.isEmpty == true ? nil : input))
             #expect(actor.wakeAt == expected.wake)
         }
-        for id in 0...file.applied.position.rawValue {
+        for id in 0...file.appliedEnd.position.rawValue {
             for space in ItemSpace.allCases {
                 let items = try file.items(of: ActorID(rawValue: id), space: space)
                 let expected = (id == 0 ? naive.own : naive.actors[id])?.items[space] ?? [:]
@@ -176,7 +176,7 @@ private struct ReferenceStateStore {
         try coalescer.add(position: LogPosition(rawValue: 9), body: body.bytes)
         let change = try #require(coalescer.changes.first)
         #expect(change.items.keys.map(\.id).sorted { $0[0] < $1[0] } == [[0], [2]])
-        #expect(change.ranges.count == 1)
+        #expect(change.deletedRanges.count == 1)
     }
 
     @Test("A turn without an actor is rejected")

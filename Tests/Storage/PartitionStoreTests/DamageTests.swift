@@ -181,7 +181,7 @@ import Testing
         for round in 0..<3 {
             let log = scratch.sub("data") + "/lanes/0/journal.db-wal"
             let bytes = Array(try Data(contentsOf: URL(fileURLWithPath: log)))
-            let frames = WALScan(bytes).validFrames
+            let frames = WALScan(bytes).validFrameCount
             // Simulate a torn last commit, and a witness that lost its unsynced writes.
             try change("lanes/0/journal.db-wal") { $0[32 + (frames - 1) * 4_120 + 500] ^= 1 }
             let witness = Array(

@@ -159,13 +159,13 @@ extension DiskHarness {
     private func verifyRecoveredEpochs(_ store: PartitionStore, _ promised: [Epoch]) throws {
         for partition in 0..<partitions {
             let log = store.recoveredLog(of: PartitionID(partition))
-            guard log.promised >= durable.logs[partition].promised, log.promised <= promised[partition] else {
+            guard log.promisedEpoch >= durable.logs[partition].promised, log.promisedEpoch <= promised[partition] else {
                 throw makeViolation(
                     "the epoch \(durable.logs[partition].promised.rawValue) is forgotten (R18)")
             }
-            durable.logs[partition].promised = log.promised
-            appended.logs[partition].promised = log.promised
-            guard log.applied <= committed[partition] else {
+            durable.logs[partition].promised = log.promisedEpoch
+            appended.logs[partition].promised = log.promisedEpoch
+            guard log.appliedPosition <= committed[partition] else {
                 throw makeViolation("more is applied than committed")
             }
             let records = durable.logs[partition].records

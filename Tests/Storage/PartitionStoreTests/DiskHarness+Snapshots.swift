@@ -81,7 +81,7 @@ extension DiskHarness {
         while store.stepJournal() {}
         let id = PartitionID(partition)
         store.commit([DurableMark(partition: id, position: LogPosition(rawValue: UInt64(log.count)))])
-        while store.stepTables(isRound: true) {}
+        while store.stepApplier(isRound: true) {}
         guard let reader = export(from: store, partition) else { throw makeViolation("nothing to donate") }
         let chunks = Mutex<[SnapshotChunk]>([])
         for index in 0..<reader.header.chunkCount {

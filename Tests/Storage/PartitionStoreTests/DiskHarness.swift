@@ -119,12 +119,12 @@ final class DiskHarness {
         configuration.applyRecordsMax = one(of: [1, 10, 4_096])
         configuration.journalBytesMax = one(of: [2_000, 20_000, 64 << 20])
         configuration.journalLogBytesMax = one(of: [4_096, 50_000, 16 << 20])
-        configuration.journalLogStep = one(of: [0, 8_192, 100_000])
+        configuration.walPreallocationBytes = one(of: [0, 8_192, 100_000])
         configuration.stateLogBytesMax = one(of: [0, 20_000, 1 << 20])
         configuration.snapshotChunkBytes = one(of: [4_096, 256 << 10])
         configuration.pinnedJournalBytesMax = one(of: [0, 10_000, 256 << 20])
         configuration.pinnedStateLogBytesMax = one(of: [0, 30_000, 256 << 20])
-        configuration.openTablesMax = one(of: [1, 512])
+        configuration.openStateStoresMax = one(of: [1, 512])
         configuration.clock = { [world] in world.now.withLock { $0 } }
         configuration.random = { [world] in world.random.withLock { $0.next() } }
     }
@@ -259,7 +259,7 @@ final class DiskHarness {
         case ..<45: commit(store)
         case ..<75:
             while store.stepJournal(), happens(3, of: 4), received.failure == nil { try processEvents() }
-        case ..<88: _ = store.stepTables(isRound: happens(1, of: 2))
+        case ..<88: _ = store.stepApplier(isRound: happens(1, of: 2))
         case ..<92: world.now.withLock { $0 += .milliseconds(Int.random(in: 0..<2_000, using: &random)) }
         case ..<95: if isReplicated { read(store) }
         case ..<96: if isReplicated { try importTables(into: store) }
@@ -270,7 +270,7 @@ final class DiskHarness {
         if let failure = received.failure {
             note("stopped: \(failure)".replacing(disk.root, with: ""))
             guard disk.hasFailed else { throw makeViolation("stopped on a sound disk: \(failure)") }
-            _ = (store.stepJournal(), store.stepTables(isRound: true))
+            _ = (store.stepJournal(), store.stepApplier(isRound: true))
             try processEvents()
         } else if disk.hasFailed, !hadFailed, !disk.isFull, !disk.isDead {
             throw makeViolation("the disk failed, and the store continues")

@@ -49,7 +49,7 @@ private final class SteppedStore {
 
     func run(rounds: Int) {
         for _ in 0..<rounds {
-            _ = store.stepTables(isRound: true)
+            _ = store.stepApplier(isRound: true)
             peakBytes = max(peakBytes, bytes)
         }
     }

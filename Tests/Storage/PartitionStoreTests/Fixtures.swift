@@ -68,7 +68,7 @@ extension StoreConfiguration {
         configuration.partitionCount = partitions
         configuration.applyInterval = .seconds(3_600)
         // Corruption tests assume that the write-ahead log has no preallocated space.
-        configuration.journalLogStep = 0
+        configuration.walPreallocationBytes = 0
         return configuration
     }
 }

@@ -146,7 +146,7 @@ struct FormatVersionTests {
         #expect(throws: expected) { try open() }
         #expect(try StoreExamination(of: scratch.sub("data")).faults == [expected.description])
         #expect(throws: StoreError.newerFormat(what: tables, found: 5, newest: 4)) {
-            try StagedBackup.check(tables, position: LogPosition(rawValue: 1), hash: 0)
+            try StagedBackup.verifyStateStore(tables, position: LogPosition(rawValue: 1), hash: 0)
         }
     }
 

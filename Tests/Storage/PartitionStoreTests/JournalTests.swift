@@ -17,11 +17,11 @@ import Testing
         retention.add(sequence: 3, bytes: 10, marks: [mark(1, 2)])
         func trim(_ synced: (PartitionID) -> LogPosition) -> UInt64? { retention.trim(synced: synced)?.last }
         #expect(trim { $0 == PartitionID(0) ? LogPosition(rawValue: 9) : .zero } == nil)
-        #expect(retention.pinning(target: 0) { _ in .zero } == [PartitionID(0), PartitionID(1)])
+        #expect(retention.partitionsToCheckpoint(target: 0) { _ in .zero } == [PartitionID(0), PartitionID(1)])
         #expect(
-            retention.pinning(target: 0) { LogPosition(rawValue: $0 == PartitionID(0) ? 1 : 5) }
+            retention.partitionsToCheckpoint(target: 0) { LogPosition(rawValue: $0 == PartitionID(0) ? 1 : 5) }
                 == [PartitionID(0)])
-        #expect(retention.pinning(target: 20) { LogPosition(rawValue: $0 == PartitionID(0) ? 1 : 5) } == [])
+        #expect(retention.partitionsToCheckpoint(target: 20) { LogPosition(rawValue: $0 == PartitionID(0) ? 1 : 5) } == [])
         #expect(trim { _ in LogPosition(rawValue: 1) } == 1)
         #expect(retention.bytes == 20)
         #expect(trim { _ in LogPosition(rawValue: 1) } == nil)
@@ -63,14 +63,14 @@ import Testing
         var verifier = ChainVerifier(applied: [applied])
         for sealed in [log.seal([1]), log.seal([1])] {
             let (record, hash) = try record(sealed)
-            _ = try verifier.record(record, hash: hash)
+            _ = try verifier.verifyRecord(record, hash: hash)
         }
         try verifier.truncate(log.partition, after: LogPosition(rawValue: 24))
         try verifier.truncate(log.partition, after: LogPosition(rawValue: 23))
         log.end = applied
         log.epoch = 2
         let (next, hash) = try record(log.seal([2]))
-        _ = try verifier.record(next, hash: hash)
+        _ = try verifier.verifyRecord(next, hash: hash)
         #expect(verifier.end(of: 0) == log.end)
     }
 
@@ -83,7 +83,7 @@ import Testing
         var unapplied: [Bool] = []
         for sealed in records {
             let (record, hash) = try record(sealed)
-            unapplied.append(try verifier.record(record, hash: hash))
+            unapplied.append(try verifier.verifyRecord(record, hash: hash))
         }
         try verifier.finish(witness: Witness(sequence: 0, hash: 0))
         return unapplied
@@ -284,15 +284,15 @@ import Testing
         let bytes = Array(try Data(contentsOf: file))
         try store.close()
         let whole = WALScan(bytes)
-        #expect(whole.validFrames * 4_120 + 32 == bytes.count)
+        #expect(whole.validFrameCount * 4_120 + 32 == bytes.count)
         #expect(!whole.losesCommits)
-        for frame in 0..<whole.validFrames {
+        for frame in 0..<whole.validFrameCount {
             var broken = bytes
             broken[32 + frame * 4_120 + 2_000] ^= 4
             let scan = WALScan(broken)
-            #expect(scan.validFrames <= frame)
-            #expect(scan.losesCommits == (scan.commitsAfter > 1))
-            if frame < whole.validFrames - 3 { #expect(scan.losesCommits) }
+            #expect(scan.validFrameCount <= frame)
+            #expect(scan.losesCommits == (scan.trailingCommitCount > 1))
+            if frame < whole.validFrameCount - 3 { #expect(scan.losesCommits) }
         }
         var broken = bytes
         broken[16] ^= 1

@@ -38,7 +38,7 @@ private struct ModelLog: Equatable {
 
     /// Returns whether a recovered log matches the model.
     func matches(_ found: RecoveredLog) -> Bool {
-        guard found.promised.rawValue == promised, found.tail.end.position == end.position else {
+        guard found.promisedEpoch.rawValue == promised, found.tail.end.position == end.position else {
             return false
         }
         guard found.tail.epochs == epochs else { return false }
@@ -121,7 +121,7 @@ private final class ReplicaWalk {
     private func tearLastCommit() throws {
         let log = URL(fileURLWithPath: scratch.sub(directory) + "/lanes/0/journal.db-wal")
         var bytes = Array(try Data(contentsOf: log))
-        let frames = WALScan(bytes).validFrames
+        let frames = WALScan(bytes).validFrameCount
         try #require(frames > 0)
         bytes[32 + (frames - 1) * 4_120 + 500] ^= 1
         try Data(bytes).write(to: log)

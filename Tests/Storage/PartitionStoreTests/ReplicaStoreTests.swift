@@ -34,8 +34,8 @@ import Testing
         try store.close()
         let again = try open("crash")
         let found = again.recoveredLog(of: log.partition)
-        #expect(found.promised == Epoch(rawValue: 2))
-        #expect(found.applied == .zero)
+        #expect(found.promisedEpoch == Epoch(rawValue: 2))
+        #expect(found.appliedPosition == .zero)
         #expect(found.tail.end == other.logRecord.mark)
         #expect(found.tail.mark(at: kept.position) == kept.logRecord.mark)
         #expect(
@@ -84,9 +84,9 @@ import Testing
         #expect(found.last?.batch == 16)
         for (batch, path) in found {
             let copy = try PartitionStore.open(.replica(path))
-            #expect(copy.recoveredLog(of: log.partition).promised.rawValue >= (batch + 1) / 2)
+            #expect(copy.recoveredLog(of: log.partition).promisedEpoch.rawValue >= (batch + 1) / 2)
             #expect(copy.logEnd(of: log.partition).position.rawValue >= (batch + 1) / 2)
-            #expect(copy.recoveredLog(of: PartitionID(3)).promised.rawValue >= batch / 2)
+            #expect(copy.recoveredLog(of: PartitionID(3)).promisedEpoch.rawValue >= batch / 2)
             try copy.close()
         }
         try store.close()
@@ -163,7 +163,7 @@ import Testing
             var verifier = ChainVerifier(applied: [applied])
             for sealed in records {
                 let (record, hash) = try JournalRecord.verify(sealed.bytes)
-                _ = try verifier.record(record, hash: hash)
+                _ = try verifier.verifyRecord(record, hash: hash)
             }
             try verifier.truncate(log.partition, after: LogPosition(rawValue: position))
             try verifier.finish(witness: Witness(sequence: 0, hash: 0))
@@ -214,10 +214,10 @@ import Testing
             for name in ["data", "crash"] {
                 configuration.directory = scratch.sub(name)
                 let again = try PartitionStore.open(configuration)
-                #expect(again.recoveredLog(of: silent).promised == Epoch(rawValue: 9))
+                #expect(again.recoveredLog(of: silent).promisedEpoch == Epoch(rawValue: 9))
                 let found = again.recoveredLog(of: quiet.partition)
-                #expect(found.promised == Epoch(rawValue: 2))
-                #expect(found.tail.epochs.map(\.first.rawValue) == [1, 2])
+                #expect(found.promisedEpoch == Epoch(rawValue: 2))
+                #expect(found.tail.epochs.map(\.firstPosition.rawValue) == [1, 2])
                 #expect(found.tail.end.position == quiet.end.position)
                 let busy = again.recoveredLog(of: log.partition)
                 #expect(busy.tail.base.position.rawValue > 50, "rows were deleted")
@@ -246,9 +246,9 @@ import Testing
             if round > 0 {
                 #expect(store.recoveredLog(of: busy.partition).tail.base.position.rawValue > round * 100 - 30)
                 let found = store.recoveredLog(of: removed.partition)
-                #expect(found.applied.rawValue == committed)
+                #expect(found.appliedPosition.rawValue == committed)
                 #expect(found.tail.end.hash == tail.last?.hash)
-                #expect(found.tail.epochs.map(\.first.rawValue) == [1, 4])
+                #expect(found.tail.epochs.map(\.firstPosition.rawValue) == [1, 4])
             }
             let replica = ReplicaListener(store)
             if round == 0 {
@@ -262,7 +262,7 @@ import Testing
                 replica.append([(busy.partition, .append([record.logRecord]))])
                 while store.stepJournal() {}
                 store.commit([record.mark])
-                while store.stepTables(isRound: true) {}
+                while store.stepApplier(isRound: true) {}
                 time.withLock { $0 += .seconds(1) }
             }
             let read = Mutex<[LogRecord]?>(nil)
@@ -279,7 +279,7 @@ import Testing
         let store = try PartitionStore.open(configuration)
         _ = ReplicaListener(store)
         store.commit(tail.map(\.mark))
-        while store.stepTables(isRound: true) {}
+        while store.stepApplier(isRound: true) {}
         #expect(store.appliedPosition(of: removed.partition) == removed.end.position)
         store.abandon()
     }
@@ -313,7 +313,7 @@ import Testing
         #expect(throws: StoreError.self) { try store.close() }
         configuration.journalPagesMax = nil
         let again = try PartitionStore.open(configuration)
-        #expect(again.recoveredLog(of: PartitionID(0)).promised.rawValue == durable)
+        #expect(again.recoveredLog(of: PartitionID(0)).promisedEpoch.rawValue == durable)
         #expect(again.logEnd(of: log.partition).position.rawValue == durable)
         try again.close()
     }

@@ -41,7 +41,7 @@ import Testing
         // A reader blocks the replacement of the state store while the directory is copied.
         let isReading = DispatchSemaphore(value: 0)
         let mayContinue = DispatchSemaphore(value: 0)
-        let tables = replica.store.applier.tables[Int(partition.rawValue)]
+        let tables = replica.store.applier.storeSet[Int(partition.rawValue)]
         let thread = Thread {
             _ = try? tables.read { (_) -> Bool? in
                 isReading.signal()
@@ -67,13 +67,13 @@ import Testing
         let found = store.recoveredLog(of: partition)
         #expect(found.tail.end.position.rawValue == UInt64(Self.known), comment)
         // Not every record is known to be committed.
-        let applied = found.applied.rawValue
+        let applied = found.appliedPosition.rawValue
         #expect(applied <= UInt64(Self.known), comment)
         for id in 1...UInt64(Self.known) where id <= applied {
             let actor = try store.actor(ActorID(rawValue: id), in: partition)
             #expect(actor?.state?.count == 3_000, comment)
         }
-        #expect(try StoreFile.names(in: path + "/incoming").isEmpty, comment)
+        #expect(try StoreFile.fileNames(in: path + "/incoming").isEmpty, comment)
         try store.close()
     }
 
@@ -85,7 +85,7 @@ import Testing
             #expect(found.tail.base == header.mark, comment)
             #expect(found.tail.end == header.mark, comment)
             #expect(try store.hasTables(owner.states, in: partition, through: header.mark.position), comment)
-            #expect(try StoreFile.names(in: path + "/incoming").isEmpty, comment)
+            #expect(try StoreFile.fileNames(in: path + "/incoming").isEmpty, comment)
             try store.close()
         }
     }
@@ -213,7 +213,7 @@ import Testing
         #expect(throws: SnapshotError.self) { try writer.write(chunks) }
         #expect(throws: SnapshotError.ended) { try writer.write(chunks[0]) }
         #expect(throws: SnapshotError.ended) { try writer.install() }
-        #expect(try StoreFile.names(in: scratch.sub("data/incoming")).isEmpty)
+        #expect(try StoreFile.fileNames(in: scratch.sub("data/incoming")).isEmpty)
         let again = try replica.store.importSnapshot(reader.header)
         try again.write(try reader.chunks())
         try again.install()
@@ -262,7 +262,7 @@ import Testing
                 return true
             }
             #expect(throws: SnapshotError.ended) { try writer.write(chunks[0]) }
-            #expect(try StoreFile.names(in: scratch.sub("data/incoming")).isEmpty)
+            #expect(try StoreFile.fileNames(in: scratch.sub("data/incoming")).isEmpty)
         }
         #expect(replica.replica.listener.failures.isEmpty, "the store continues")
         replica.fill(1)

@@ -90,8 +90,8 @@ import Testing
         #expect(found.tail.end == owner.mark)
         #expect(found.tail.mark(at: found.tail.base.position)?.epoch == header.mark.epoch)
         #expect(found.tail.epochs == header.epochs)
-        #expect(found.promised == header.mark.epoch)
-        #expect(found.applied == owner.mark.position)
+        #expect(found.promisedEpoch == header.mark.epoch)
+        #expect(found.appliedPosition == owner.mark.position)
         #expect(again.logEnd(of: replica.partition) == owner.log.end)
         try again.close()
         try owner.store.close()
@@ -106,15 +106,15 @@ import Testing
         }
         let replica = try open("replica")
         let header = try transfer(owner, replica)
-        #expect(header.epochs.map(\.first.rawValue) == [1, 5, 9])
+        #expect(header.epochs.map(\.firstPosition.rawValue) == [1, 5, 9])
         try replica.store.close()
         let again = try PartitionStore.open(.snapshots(scratch.sub("replica")))
         let found = again.recoveredLog(of: replica.partition)
         #expect(found.tail.base == header.mark)
         #expect(found.tail.end == header.mark)
         #expect(found.tail.epochs == header.epochs)
-        #expect(found.promised.rawValue == 9)
-        #expect(found.applied == header.mark.position)
+        #expect(found.promisedEpoch.rawValue == 9)
+        #expect(found.appliedPosition == header.mark.position)
         #expect(again.logEnd(of: replica.partition) == owner.log.end)
         try again.close()
         try owner.store.close()
@@ -189,7 +189,7 @@ import Testing
         // The queue is serial, so the cancellation has finished when this write returns.
         let answer = Result { try first.write(try reader.chunk(1)) }
         #expect(throws: SnapshotError.ended) { try answer.get() }
-        #expect(try StoreFile.names(in: scratch.sub("replica/incoming")).isEmpty)
+        #expect(try StoreFile.fileNames(in: scratch.sub("replica/incoming")).isEmpty)
         let header = try transfer(owner, replica)
         #expect(header.id != reader.header.id)
         #expect(try replica.hasTables(of: owner, through: header.mark.position))
@@ -249,9 +249,9 @@ import Testing
         reader.end()
         write(owner)
         #expect(try owner.log(after: mark.position).count == 300)
-        #expect(reader.journal.isHeld)
-        reader.journal.release()
-        #expect(!reader.journal.isHeld)
+        #expect(reader.journalPin.isHeld)
+        reader.journalPin.release()
+        #expect(!reader.journalPin.isHeld)
         write(owner)
         #expect(try owner.log(after: mark.position).isEmpty, "the log is no longer needed")
         try owner.store.close()
@@ -287,7 +287,7 @@ import Testing
         let other = owner.store.pinJournal(of: PartitionID(3), after: .zero)
         write(owner)
         write(owner)
-        #expect(!reader.journal.isHeld)
+        #expect(!reader.journalPin.isHeld)
         #expect(!pin.isHeld)
         #expect(other.isHeld, "it holds nothing that is in the way")
         #expect(throws: SnapshotError.outgrown) { try reader.chunk(0) }
@@ -305,7 +305,7 @@ import Testing
         _ = try reader.chunk(0)
         write(owner)
         #expect(throws: SnapshotError.outgrown) { try reader.chunk(0) }
-        #expect(reader.journal.isHeld, "the log itself is there")
+        #expect(reader.journalPin.isHeld, "the log itself is there")
         let again = try owner.export()
         #expect(again.header.mark == owner.mark)
         _ = try again.chunks()
@@ -371,7 +371,7 @@ import Testing
         let replica = try TestReplica(configuration)
         replica.fill(3)
         let partition = replica.partition
-        func synced() -> UInt64 { replica.store.applier.withSynced { $0(partition).rawValue } }
+        func synced() -> UInt64 { replica.store.applier.withSyncedPositions { $0(partition).rawValue } }
         #expect(synced() == 3)
         var log = LogMaker(1, end: replica.log.end)
         let next = log.create("next")
@@ -387,7 +387,7 @@ import Testing
         #expect(added.truncatedBytes == next.bytes.count)
         _ = queue.commit([third.mark])
         #expect(queue.take(1, recordsMax: 9).isEmpty)
-        #expect(queue.reset(1) == reset)
+        #expect(queue.pendingReset(1) == reset)
         queue.endReset(1)
         #expect(queue.take(1, recordsMax: 9).map(\.hash) == [third.hash])
         try replica.store.close()
@@ -408,7 +408,7 @@ import Testing
             var verifier = ChainVerifier(applied: [applied])
             func add(_ sealed: SealedRecord) throws {
                 let (record, hash) = try JournalRecord.verify(sealed.bytes)
-                _ = try verifier.record(record, hash: hash)
+                _ = try verifier.verifyRecord(record, hash: hash)
             }
             try add(first)
             try verifier.reset(PartitionID(0), to: mark)

@@ -171,7 +171,7 @@ import Testing
     func allStateStoresAreReadableWhileOnlyFewAreOpen() throws {
         let scratch = Scratch()
         var configuration = StoreConfiguration.test(scratch.sub("data"), partitions: 64)
-        configuration.openTablesMax = 5
+        configuration.openStateStoresMax = 5
         configuration.stateLogBytesMax = 1
         for round in 0..<2 {
             let store = try PartitionStore.open(configuration)
@@ -196,7 +196,7 @@ import Testing
     func lockedStateStoreDoesNotBlockOtherPartitions() throws {
         let scratch = Scratch()
         var configuration = StoreConfiguration.test(scratch.sub("data"))
-        (configuration.openTablesMax, configuration.applyInterval) = (1, .milliseconds(5))
+        (configuration.openStateStoresMax, configuration.applyInterval) = (1, .milliseconds(5))
         let (store, listener) = (try PartitionStore.open(configuration), Listener())
         listener.start(store) { store.commit($0) }
         var logs = [0, 1].map { LogMaker($0, end: .empty) }
@@ -257,8 +257,8 @@ import Testing
         ])
     func moreStateStoresStayOpenIfFilesAndMemoryAllow(files: Int, mebibytes: Int, open: Int) {
         var configuration = StoreConfiguration(directory: "unused")
-        configuration.fit(spareFiles: files, memoryBytes: mebibytes << 20)
-        #expect(configuration.openTablesMax == open)
+        configuration.raiseOpenStoreLimit(spareFiles: files, memoryBytes: mebibytes << 20)
+        #expect(configuration.openStateStoresMax == open)
     }
 
     @Test("A round applies one group of partitions, and the urgent ones")
@@ -270,11 +270,11 @@ import Testing
         }
         _ = queue.add(records.map { .record($0) }[...], marks: [])
         _ = queue.commit(records.map(\.mark))
-        #expect(queue.due(.none).apply.isEmpty)
-        _ = queue.request([PartitionID(2)])
-        #expect(queue.due(.group(1)).apply == [1, 2, 5])
-        #expect(queue.due(.group(2)).apply == [6])
-        #expect(queue.due(.all).apply == [0, 3, 4, 7])
+        #expect(queue.takeDuePartitions(.none).apply.isEmpty)
+        _ = queue.requestApply([PartitionID(2)])
+        #expect(queue.takeDuePartitions(.group(1)).apply == [1, 2, 5])
+        #expect(queue.takeDuePartitions(.group(2)).apply == [6])
+        #expect(queue.takeDuePartitions(.all).apply == [0, 3, 4, 7])
     }
 
     @Test("Every partition is applied without a request", .timeLimit(.minutes(10)))
@@ -305,14 +305,14 @@ import Testing
         defer { try? store.close() }
         try FileManager.default.createDirectory(atPath: scratch.sub("own"), withIntermediateDirectories: true)
         let tables = StateStoreSet(partitionCount: 4, parts: scratch.sub("own"), openMax: 16)
-        defer { tables.end() }
+        defer { tables.shutDown() }
         for index in 0..<4 {
             var log = LogMaker(numericCast(index))
             _ = try tables[index].apply([log.create("a")], template: store.applier.template)
         }
         var marks: Deque<UInt64> = []
         for _ in 0...StateStoreSet.intervalsUntilClosed {
-            for index in 0..<busy { #expect(try tables[index].claim()) }
+            for index in 0..<busy { #expect(try tables[index].tryLockFile()) }
             _ = tables.closeUnused(&marks)
         }
         #expect(tables.openCount == 4 - closed)

@@ -25,13 +25,13 @@ struct TornLogTests {
         try file.write(contentsOf: [UInt8](repeating: 9, count: 100))
         try file.close()
         let torn = WALScan(Array(try Data(contentsOf: URL(filePath: path + "-wal"))))
-        #expect(torn.validFrames == 0 && torn.commitsAfter == 1 && !torn.losesCommits)
+        #expect(torn.validFrameCount == 0 && torn.trailingCommitCount == 1 && !torn.losesCommits)
 
         let journal = try JournalDatabase(path: path, pagesMax: nil, logStep: 0)
-        try journal.emptyLog()
+        try journal.truncateWAL()
         #expect(try Data(contentsOf: URL(filePath: path + "-wal")).isEmpty)
         try journal.append([1], sequence: 1, deletingThrough: nil)
         let next = WALScan(Array(try Data(contentsOf: URL(filePath: path + "-wal"))))
-        #expect(next.validFrames > 0 && next.commitsAfter == 0)
+        #expect(next.validFrameCount > 0 && next.trailingCommitCount == 0)
     }
 }

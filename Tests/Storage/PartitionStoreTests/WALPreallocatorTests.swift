@@ -11,7 +11,7 @@ import Testing
     @Test("Preallocated space does not affect recovery")
     func preallocatedSpaceDoesNotAffectRecovery() throws {
         var configuration = StoreConfiguration.test(scratch.sub("data"))
-        configuration.journalLogStep = 64 << 10
+        configuration.walPreallocationBytes = 64 << 10
         configuration.journalLogBytesMax = 200 << 10
         let path = scratch.sub("data") + "/lanes/0/journal.db-wal"
         var log = LogMaker(0)
@@ -53,7 +53,7 @@ import Testing
         try store.close()
         bytes += [UInt8](repeating: 0, count: 20_000)
         #expect(!WALScan(bytes).losesCommits)
-        #expect(WALScan(bytes).validFrames > 0)
+        #expect(WALScan(bytes).validFrameCount > 0)
         for index in 0..<32 { bytes[index] = 0 }
         #expect(WALScan(bytes).losesCommits)
     }

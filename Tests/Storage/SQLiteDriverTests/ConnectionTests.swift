@@ -70,7 +70,7 @@ import Testing
             try insert.run()
             Issue.record("a second row under a unique key")
         } catch {
-            #expect(error.isConstraint)
+            #expect(error.isConstraintViolation)
             #expect(error.extendedCode == 2_067)
             #expect(error.operation == "INSERT INTO t(b) VALUES(1)")
             #expect(error.message.contains("t.b"))
@@ -97,7 +97,7 @@ import Testing
         try connection.transaction { () throws(SQLiteError) in
             try connection.execute("INSERT INTO t VALUES(1)")
         }
-        #expect(connection.changes == 1)
+        #expect(connection.changesCount == 1)
     }
 
     @Test("Missing, invalid and full files produce distinct errors")
@@ -106,7 +106,7 @@ import Testing
         do {
             _ = try open("missing.db", create: false)
             Issue.record("opened")
-        } catch { #expect(error.isCannotOpen) }
+        } catch { #expect(error.isOpenFailure) }
         try Data(repeating: 0x55, count: 5_000).write(to: URL(fileURLWithPath: directory + "/foreign.db"))
         let foreign = try open("foreign.db", create: false)
         do {

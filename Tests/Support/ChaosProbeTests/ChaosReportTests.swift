@@ -146,15 +146,15 @@ struct ChaosReportTests {
     @Test("The load generator's output is parsed")
     func loadGeneratorsOutputIsParsed() throws {
         var settings = LoadSettings()
-        settings.accounts = 2
+        settings.accountsPerBank = 2
         var model = LoadModel(settings: settings)
-        model.note(.increment(counter: 0, by: 3), .acknowledged(total: 3), took: .milliseconds(2))
+        model.record(.increment(counter: 0, by: 3), .acknowledged(total: 3), latency: .milliseconds(2))
         let transfer = LoadTransfer(number: 0, from: 0, to: 1, amount: 7, way: .byCalls)
         _ = model.begin(.transfer(transfer))
-        model.note(.transfer(transfer), .overdrawn, took: .zero)
-        model.note(.alarm(number: 0, delayMillis: 5), .acknowledged(total: 0), took: .zero)
+        model.record(.transfer(transfer), .overdrawn, latency: .zero)
+        model.record(.alarm(number: 0, delayMillis: 5), .acknowledged(total: 0), latency: .zero)
         let alarm = VerifiedAlarm(setAt: 0, dueAt: 5_000, firedAt: [4_000])
-        model.alarms.judge(0, "verifyAlarm/load/0", alarm, &model.verdict)
+        model.alarms.judge(0, "verifyAlarm/load/0", alarm, &model.violations)
         let json = LoadReport(settings: settings, took: .seconds(1), model: model).json
         let results = try JSONDecoder().decode(LoadResults.self, from: Data(json))
         #expect(results.acknowledged == 3 && results.totalAcknowledged == 3 && results.early == 1)

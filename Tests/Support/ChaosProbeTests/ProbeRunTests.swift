@@ -85,7 +85,7 @@ struct ProbeRunTests {
         }
         let victim = try await CodeTrap(location).trigger()
         #expect("\(victim)" == "counter/load-1/0")
-        let document: ActorDocument = try connection.decode(from: await connection.actor(victim))
+        let document: ActorDocument = try connection.decode(from: await connection.fetchActor(victim))
         #expect(document.state == .object(["count": .integer(7)]))
         #expect(document.run?.status == .quarantined)
         let other = try await connection.send(.POST, "/actors/counter/other/0/actions/increment", [0x31])

@@ -6,7 +6,7 @@ import Synchronization
 /// does.
 ///
 /// The `counter` kind has the actions `increment`, `count`, `echo`, `large`, `fail`, `crash` and `hold`, the
-/// queue `requests`, and the events `changed` and `@changes`. `hold` and queued requests remain pending until
+/// queue `requests`, and the events `changed` and `@changesEvent`. `hold` and queued requests remain pending until
 /// the test calls `release`.
 package final class FakeActorService: ActorService {
     /// A recorded call to the service.
@@ -236,7 +236,7 @@ package final class FakeActorService: ActorService {
         deliver: @escaping @Sendable (EventDelivery) -> Void
     ) throws(ActorError) -> SubscriptionID {
         guard actor.kind.name == "counter" else { throw .kindNotFound(actor.kind.name, known: kinds) }
-        guard ["changed", ClientWire.changes].contains(event) else {
+        guard ["changed", ClientWire.changesEvent].contains(event) else {
             throw .eventUnknown(event, kind: actor.kind, known: ["changed"])
         }
         let id = state.withLock { state in

@@ -124,7 +124,7 @@ struct RandomNode {
     mutating func restart() throws {
         // Discard late responses from the old host.
         answers = Answers()
-        host.dissolve()
+        host.crashAndTearDown()
         incarnation += 1
         store = store.reopened(crashAfter: crashesLeft.popFirst())
         host = Self.host(kinds, store, clock, run, incarnation)
@@ -220,5 +220,5 @@ struct RandomNode {
         return outcome
     }
 
-    func end() { host.dissolve() }
+    func end() { host.crashAndTearDown() }
 }

@@ -60,7 +60,7 @@ struct ResponsesDialect: ModelDialect {
         var events = [
             event(
                 "response.created",
-                ["response": response.setting(["output": .array([]), "status": "in_progress"])])
+                ["response": response.merging(["output": .array([]), "status": "in_progress"])])
         ]
         for (index, item) in output(generation).enumerated() {
             func add(_ type: String, _ members: RawJSON) {
@@ -68,7 +68,7 @@ struct ResponsesDialect: ModelDialect {
                     "output_index": .integer(index), "item_id": item["id"], "content_index": 0,
                     "summary_index": 0, "sequence_number": .integer(events.count), "logprobs": .array([]),
                 ]
-                events.append(event("response.\(type)", place.setting(members)))
+                events.append(event("response.\(type)", place.merging(members)))
             }
             let (member, delta, text): (String, String, String?) =
                 switch item["type"]?.string {
@@ -78,7 +78,7 @@ struct ResponsesDialect: ModelDialect {
                 }
             add(
                 "output_item.added",
-                ["item": item.setting(.object([(member, member == "arguments" ? .string("") : .array([]))]))])
+                ["item": item.merging(.object([(member, member == "arguments" ? .string("") : .array([]))]))])
             if member == "content" { add("content_part.added", ["part": part("")]) }
             for piece in Generation.pieces(text ?? "") { add("\(delta).delta", ["delta": piece]) }
             add("output_item.done", ["item": item])
@@ -140,7 +140,7 @@ struct ResponsesDialect: ModelDialect {
 
     private func event(_ type: String, _ members: RawJSON) -> StreamEvent {
         StreamEvent(
-            name: type, data: members.setting(["type": .string(type)]).description,
+            name: type, data: members.merging(["type": .string(type)]).description,
             isContent: type.hasSuffix(".delta"))
     }
 }

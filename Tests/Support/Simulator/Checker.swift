@@ -99,7 +99,7 @@ struct Checker {
     /// Returns whether the machine has an outdated disk that the cluster has not rejected yet.
     func isRolledBack(_ machine: SimulatedMachine) -> Bool {
         guard let node = decided?[Simulation.node(machine.index)] else { return false }
-        return node.store == machine.disk.store && machine.disk.incarnation < node.disk.persisted
+        return node.store == machine.disk.store && machine.disk.incarnation < node.disk.persistedIncarnation
     }
 }
 

@@ -38,14 +38,14 @@ struct SimulatedEnvironment: ReplicaEnvironment {
             committed.map { DurableMark(partition: $0.partition, position: $0.position) })
     }
 
-    func damaged(_ partition: PartitionID, _ reason: String) {
+    func reportDamage(_ partition: PartitionID, _ reason: String) {
         simulation.checker.fail("m\(index) p\(partition.rawValue) is damaged: \(reason)")
     }
 
     // MARK: Other nodes
 
     func send(_ frame: ReplicationFrame, to node: NodeID) {
-        guard let me = process.replication?.me else { return }
+        guard let me = process.replication?.localInstance else { return }
         simulation.send(
             .replication(frame.encoded(), from: me), from: index,
             to: simulation.machine(node, seenBy: index), isControl: false)
@@ -73,7 +73,7 @@ struct SimulatedEnvironment: ReplicaEnvironment {
 
     // MARK: Host
 
-    func committed(_ position: LogPosition, of partition: PartitionID, isOwner: Bool) {
+    func didCommit(_ position: LogPosition, of partition: PartitionID, isOwner: Bool) {
         guard let node = process.node else {
             return simulation.committed(position, partition, index, process)
         }
@@ -81,7 +81,7 @@ struct SimulatedEnvironment: ReplicaEnvironment {
         if isOwner { node.events.append(.committed(partition, position)) }
     }
 
-    func lead(_ partition: PartitionID, in epoch: Epoch, after end: LogMark, time: UInt64) {
+    func beginEpoch(_ partition: PartitionID, in epoch: Epoch, after end: LogMark, time: UInt64) {
         guard let node = process.node else {
             return simulation.lead(epoch, end, partition, index, process)
         }
@@ -96,13 +96,13 @@ struct SimulatedEnvironment: ReplicaEnvironment {
         process.node?.events.append(.serve(partition, epoch))
     }
 
-    func standDown(_ partition: PartitionID, in epoch: Epoch) {
+    func endOwnership(_ partition: PartitionID, in epoch: Epoch) {
         simulation.note("m\(index) no longer owns p\(partition.rawValue), epoch \(epoch.rawValue)")
         simulation.endCounter(partition, index, process)
         process.node?.events.append(.standDown(partition, epoch))
     }
 
-    func answer(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool) {
+    func completeRead(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool) {
         if let node = process.node {
             node.reads.removeValue(forKey: read)?(isConfirmed)
         } else {

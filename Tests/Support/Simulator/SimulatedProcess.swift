@@ -28,7 +28,7 @@ final class SimulatedProcess {
     var handshakeResults: [Int: Bool] = [:]
     var swim: Swim?
     /// The member list last passed to the failure detector.
-    var listed: [Swim.Listed] = []
+    var listed: [Swim.ListedNode] = []
     var nextGossip = Duration.zero
     /// The deadline of a graceful shutdown in progress.
     var leavesAt: UInt64?

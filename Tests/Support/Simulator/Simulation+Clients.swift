@@ -54,18 +54,18 @@ extension Simulation {
         do { frame = try ReplicationFrame.decode(bytes) } catch {
             return checker.fail("m\(index) cannot read a frame of \(sender): \(error)")
         }
-        guard process.replication != nil else { return process.earlyFrames.keep(bytes, from: sender) }
+        guard process.replication != nil else { return process.earlyFrames.append(bytes, from: sender) }
         process.replication?.receive(frame, from: sender, now: now)
     }
 
     /// Like the mesh handshake, rejects a peer whose disk is older than its node's last confirmed
     /// incarnation. Control requests are exempt, so that the peer learns the reason.
     private func isRejectedAsStale(_ index: Int, by other: Int) -> Bool {
-        guard settings.without?.placement.contains(.noGoingBack) != true,
+        guard settings.without?.placement.contains(.rejectRolledBackDisks) != true,
             let node = machines[other].process?.client.map?[node(index, seenBy: other)]
         else { return false }
         let disk = machines[index].disk
-        return node.store == disk.store && disk.incarnation < node.disk.persisted
+        return node.store == disk.store && disk.incarnation < node.disk.persistedIncarnation
     }
 
     /// Reports a failed handshake to the sender as a refused connection.

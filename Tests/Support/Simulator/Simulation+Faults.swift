@@ -57,7 +57,7 @@ extension Simulation {
     private func rollBack(_ machine: SimulatedMachine) -> Bool {
         guard var image = machine.image, let node = checker.decided?[Self.node(machine.index)],
             image.store == machine.disk.store, image.store == node.store,
-            image.incarnation < node.disk.persisted, canLoseDisk(machine.index)
+            image.incarnation < node.disk.persistedIncarnation, canLoseDisk(machine.index)
         else { return false }
         stop(machine.index, "its disk goes back to an earlier state")
         image.raft = machine.disk.raft
@@ -125,7 +125,7 @@ extension Simulation {
         func isLeft(_ members: [ReplicaID]) -> Bool {
             members.contains { $0.node != node && isIntact($0) }
         }
-        for (number, partition) in map.partitions.enumerated() where partition.inSync.holds(node) {
+        for (number, partition) in map.partitions.enumerated() where partition.inSync.includes(node) {
             let dropped = requested[PartitionID(number)]?.dropped(at: partition) ?? []
             for former in dropped + [nil] {
                 guard isLeft(partition.inSync.filter { $0 != former }) else { return false }
@@ -180,7 +180,7 @@ extension Simulation {
     func trim(_ index: Int) {
         guard let process = machines[index].process, let replication = process.replication else { return }
         for replica in replication.replicas.all {
-            let safe = min(replica.committed, replica.durable)
+            let safe = min(replica.commitPosition, replica.durablePosition)
             machines[index].disk.partitions[Int(replica.partition.rawValue)].trim(through: safe)
         }
     }

@@ -211,7 +211,7 @@ extension Simulation {
         else { return true }
         if let known = other.handshakeResults[one.number] { return known }
         let refusal = performHandshake(from, one, to, other)
-        if let refusal { note("m\(from) and m\(to) do not talk to each other: \(refusal.sentence)") }
+        if let refusal { note("m\(from) and m\(to) do not talk to each other: \(refusal.message)") }
         (other.handshakeResults[one.number], one.handshakeResults[other.number]) = (
             refusal == nil, refusal == nil
         )
@@ -228,15 +228,15 @@ extension Simulation {
         let compares = !(settings.without?.mixesClusters ?? false)
         (dialler.comparesClusters, acceptor.comparesClusters) = (compares, compares)
         (dialler.comparesConstants, acceptor.comparesConstants) = (compares, compares)
-        var frames = dialler.opening
+        var frames = dialler.initialFrames
         var isForAcceptor = true
         while !frames.isEmpty {
             var answers: [Frame] = []
             for frame in frames {
                 let outcome =
                     isForAcceptor
-                    ? acceptor.received(frame, directory: directory(other), isDuplicate: { _ in false })
-                    : dialler.received(frame, directory: directory(one), isDuplicate: { _ in false })
+                    ? acceptor.receive(frame, directory: directory(other), isDuplicate: { _ in false })
+                    : dialler.receive(frame, directory: directory(one), isDuplicate: { _ in false })
                 switch outcome {
                 case .send(let more), .established(let more, _): answers += more
                 case .refuse(let refusal), .refused(let refusal): return refusal
@@ -261,8 +261,8 @@ extension Simulation {
         var directory = PeerDirectory()
         guard !settings.isFormed else { return directory }
         for node in process.client.map?.nodes ?? [] {
-            directory.learn(
-                node.id, PeerDirectory.Record(store: node.store, incarnation: node.disk.persisted))
+            directory.update(
+                node.id, PeerDirectory.Record(store: node.store, incarnation: node.disk.persistedIncarnation))
         }
         return directory
     }

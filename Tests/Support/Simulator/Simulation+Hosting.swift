@@ -102,7 +102,7 @@ extension Simulation {
     ) {
         guard let replica = process.replication?.replicas[partition] else { return }
         report.commits += 1
-        let safe = min(position, replica.durable)
+        let safe = min(position, replica.durablePosition)
         machines[index].disk.partitions[Int(partition.rawValue)].apply(through: safe)
         if let hash = machines[index].disk.partitions[Int(partition.rawValue)].hash(at: safe) {
             withChecker(at: index) { $0.committed(partition, safe, hash, by: index) }
@@ -117,7 +117,7 @@ extension Simulation {
             return
         }
         let isGated = settings.without?.replication.contains(.outputGate) ?? true
-        let committed = isGated ? replica.committed : LogPosition(rawValue: .max)
+        let committed = isGated ? replica.commitPosition : LogPosition(rawValue: .max)
         for (position, call, result) in host.gate where position <= committed {
             if let hash = replica.log.mark(at: position)?.hash
                 ?? machines[index].disk.partitions[Int(partition.rawValue)].hash(at: position)
@@ -156,9 +156,9 @@ extension Simulation {
     ) {
         let stored = machines[index].disk.partitions[Int(partition.rawValue)]
         let mark = stored.record(at: stored.applied)?.mark ?? stored.base
-        if let me = process.replication?.me {
+        if let me = process.replication?.localInstance {
             let snapshot = PartitionSnapshot(
-                mark: mark, epochs: epochs.filter { $0.first <= mark.position }, tables: stored.tables,
+                mark: mark, epochs: epochs.filter { $0.firstPosition <= mark.position }, tables: stored.tables,
                 rows: stored.rows, time: stored.time)
             note("m\(index) sends a snapshot of p\(partition.rawValue) up to \(mark) to \(replica)")
             send(
@@ -180,7 +180,7 @@ extension Simulation {
         guard process.journalWrites.isEmpty, !process.isJournalSyncing else { return false }
         machines[index].disk.partitions[Int(partition.rawValue)].install(snapshot)
         note("m\(index) installs a snapshot of p\(partition.rawValue) up to \(snapshot.mark)")
-        process.replication?.installed(
+        process.replication?.snapshotInstalled(
             snapshot.mark, epochs: snapshot.epochs, epoch: epoch, time: snapshot.time, of: partition, now: now
         )
         finishRound(index)

@@ -24,7 +24,7 @@ extension Simulation {
             }
             for peer in owner.peers { inspect(peer, of: number, at: index) }
             // I18: committed records in memory stay within the tail limit.
-            let safe = min(replica.committed, replica.durable)
+            let safe = min(replica.commitPosition, replica.durablePosition)
             if owner.isServing, replica.log.base.position < safe,
                 replica.log.byteCount > settings.extremes.tailBytesMax
             {

@@ -10,7 +10,7 @@ extension Simulation {
             process.swim = Swim(instance.node, instance.incarnation, seed: draw(0 ... .max), now: elapsed)
         }
         // An issued incarnation counts only after the node has persisted it.
-        let listed = map.nodes.map { Swim.Listed($0.id, $0.disk.persisted, isUp: $0.isUp) }
+        let listed = map.nodes.map { Swim.ListedNode($0.id, $0.disk.persistedIncarnation, isUp: $0.isUp) }
         guard listed != process.listed else { return }
         process.listed = listed
         gossip(.members(listed), index, process)
@@ -21,13 +21,13 @@ extension Simulation {
         guard process.client.isHeartbeatDue else { return }
         let swim = process.swim
         process.client.observe(
-            silences: process.server.silences, isLinked: { isLinked(index, machine($0, seenBy: index)) },
+            silences: process.server.overdueNodes, isLinked: { isLinked(index, machine($0, seenBy: index)) },
             seemsDown: { swim?.isSuspected($0, $1) ?? false })
     }
 
     private func detectFailures(_ index: Int, _ process: SimulatedProcess) {
         guard let swim = process.swim, elapsed >= process.nextGossip else { return }
-        process.nextGossip = elapsed + swim.settings.tick
+        process.nextGossip = elapsed + swim.settings.tickInterval
         let health = process.client.condition.health
         let version = process.client.map?.version.rawValue ?? 0
         gossip(.facts(mapVersion: version, health: health, backlog: 0), index, process)

@@ -11,7 +11,7 @@ extension Simulation {
         let decisions = process.controller.tick(
             map, group: process.server.group, isLeader: process.server.isLeader,
             evidence: process.server.isLeader ? process.server.evidence() : [:],
-            unfit: process.server.isLeader ? process.server.unfit : [],
+            unfit: process.server.isLeader ? process.server.unfitNodes : [],
             reports: { settings.extremes.reportsLogs ? reports($0, of: machines[index].disk.founder) : [] })
         for decision in decisions {
             note("controller at m\(index): \(decision)")

@@ -176,11 +176,11 @@ extension Simulation {
                 for (request, outcome) in zip(requests, outcomes) {
                     note("m\(index): \(request.change) of p\(request.partition.rawValue): \(outcome)")
                 }
-                process.replication?.proposed(requests, outcomes, now: now)
+                process.replication?.handleOutcomes(requests, outcomes, now: now)
             case .unknown(let token):
                 if let order = process.orders.removeValue(forKey: token) { retryLater(order, index) }
                 let requests = process.proposals.removeValue(forKey: token) ?? []
-                process.replication?.proposed(requests, nil, now: now)
+                process.replication?.handleOutcomes(requests, nil, now: now)
             case .votersChanged: break
             case .handOver(let partition, let epoch, let stage):
                 handOver(partition, epoch, stage, index, process)
@@ -188,7 +188,7 @@ extension Simulation {
         }
     }
 
-    private func refused(_ index: Int, _ refusal: Refusal) {
+    private func refused(_ index: Int, _ refusal: CommandRejection) {
         stop(index, "refused: \(refusal)")
         switch refusal {
         case .otherCluster: checker.fail("D29: m\(index) is refused: \(refusal)")
@@ -236,14 +236,14 @@ extension Simulation {
     private var controllerSettings: Controller.Settings {
         var controller = Controller.Settings()
         controller.planTicks = 8
-        controller.awaitTicks = settings.extremes.awaitTicks
+        controller.downGraceTicks = settings.extremes.awaitTicks
         controller.stableTicks = settings.extremes.stableTicks
         var failures = Controller.FailureSettings()
         failures.unreachableTicks = settings.extremes.unreachableTicks
         failures.silentTicks = settings.extremes.silentTicks
         failures.breakerPercent = settings.extremes.breakerPercent
         failures.breakerTicks = 200
-        controller.failures = failures
+        controller.failureDetection = failures
         return controller
     }
 
@@ -257,7 +257,7 @@ extension Simulation {
 
     private func configure(_ index: Int, _ process: SimulatedProcess) {
         guard process.instance != nil, let map = process.client.map else { return }
-        process.replication?.follow(map, now: now)
+        process.replication?.applyMap(map, now: now)
         followMembers(map, index, process)
         followOwners(map, index, process)
         finishRound(index)
@@ -286,7 +286,7 @@ extension Simulation {
         guard let process = running(index, number, event) else { return }
         let last = storeJournal(index, process, writeJournal(index, process, through: count))
         process.isJournalSyncing = false
-        process.replication?.persisted(batch: last, now: now)
+        process.replication?.didPersist(batch: last, now: now)
         finishRound(index)
         syncJournal(index, process)
         checkAcknowledged()

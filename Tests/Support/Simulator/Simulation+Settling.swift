@@ -28,7 +28,7 @@ extension Simulation {
             let replica = process.replication?.replicas[id]
         else { return "its owner does not run" }
         guard replica.servingEpoch == partition.epoch else { return "its owner does not serve" }
-        guard replica.committed == replica.log.end.position else { return "not everything is committed" }
+        guard replica.commitPosition == replica.log.end.position else { return "not everything is committed" }
         for member in partition.inSync {
             let stored = machines[Self.machine(member.node)].disk.partitions[Int(id.rawValue)]
             guard stored.end == replica.log.end else { return "\(member) does not have everything" }
@@ -42,12 +42,12 @@ extension Simulation {
         let leaders = machines.filter { $0.process?.server.isLeader == true }.map { "m\($0.index)" }
         var lines = ["leaders \(leaders)"]
         for machine in machines {
-            guard let raft = machine.process?.server.raft, raft.role == .leader || raft.commit > 0 else {
+            guard let raft = machine.process?.server.raft, raft.role == .leader || raft.commitIndex > 0 else {
                 continue
             }
             lines.append(
                 "m\(machine.index) \(raft.role) term \(raft.term), log to \(raft.lastPosition.index), "
-                    + "committed \(raft.commit), voters \(raft.configuration.voters) "
+                    + "committed \(raft.commitIndex), voters \(raft.configuration.voters) "
                     + "learners \(raft.configuration.learners)")
         }
         for call in clients.compactMap(\.call) {
@@ -74,8 +74,8 @@ extension Simulation {
                 let replica = process.replication?.replicas[PartitionID(number)]
             else { continue }
             lines.append(
-                "  m\(Self.machine(owner.node)): end \(replica.log.end), durable \(replica.durable), "
-                    + "committed \(replica.committed), \(replica.owner.map { "\($0)" } ?? "does not own it")")
+                "  m\(Self.machine(owner.node)): end \(replica.log.end), durable \(replica.durablePosition), "
+                    + "committed \(replica.commitPosition), \(replica.owner.map { "\($0)" } ?? "does not own it")")
         }
         return lines.joined(separator: "\n")
     }

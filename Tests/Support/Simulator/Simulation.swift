@@ -155,7 +155,7 @@ package final class Simulation {
             endHost(machine.index, process)
             closeFiles(machine.index, process)
         }
-        whole?.stepping?.end()
+        whole?.stepping?.stop()
     }
 
     func run() throws -> SimulationReport {

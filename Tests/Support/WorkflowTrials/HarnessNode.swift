@@ -65,7 +65,7 @@ package final class HarnessNode<R: Registry>: Sendable {
     package var store: MemoryStore { current.store }
     /// Whether the scheduled crash has occurred.
     var hasCrashedAsChosen: Bool {
-        crashedAsChosen.load(ordering: .relaxed) || current.store.hasCrashedAsChosen
+        crashedAsChosen.load(ordering: .relaxed) || current.store.hasReachedCrashPoint
     }
     /// The number of incarnations, which is 1 if the node never restarted.
     package var incarnations: Int { current.number + 1 }
@@ -85,7 +85,7 @@ package final class HarnessNode<R: Registry>: Sendable {
         let ended = instance.withLock { instance -> MemoryStore? in
             if let number, number != instance.number { return nil }
             let ended = instance.store
-            if ended.hasCrashedAsChosen { crashedAsChosen.store(true, ordering: .relaxed) }
+            if ended.hasReachedCrashPoint { crashedAsChosen.store(true, ordering: .relaxed) }
             instance.host.abandon()
             let store = replacement ?? instance.store.reopened()
             effects.nextIncarnation()

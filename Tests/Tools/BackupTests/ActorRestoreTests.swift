@@ -119,7 +119,7 @@ final class ActorRestoreTests {
     private func backUp() async throws -> ActorImage {
         var restore = restore
         return try await restore.image(
-            in: restore.folder.point(
+            in: restore.folder.restorePoint(
                 named: BackupRun(from: restore.node, to: restore.folder, rate: nil).run().name))
     }
 
@@ -134,17 +134,17 @@ final class ActorRestoreTests {
     func aRestoreCanBeUndone() async throws {
         for _ in 0..<3 { try await addLedgerEntry(bytes: 800_000) }
         try await performRequest(.send(queue: "unread", body: Payload("1")))
-        let (image, before) = (try await backUp(), try await restore.node.database(of: address))
+        let (image, before) = (try await backUp(), try await restore.node.downloadDatabase(of: address))
         try await addLedgerEntry(bytes: 100_000, key: "later")
         try await performRequest(.send(queue: "unread", body: Payload("2")))
-        let after = try await restore.node.database(of: address)
+        let after = try await restore.node.downloadDatabase(of: address)
         #expect(try await restore.apply(image, from: "then") == false)
         try await addLedgerEntry(bytes: 100_000, key: "later")
         #expect(try await notes() == 3)
-        #expect(try await restore.node.database(of: address).hashValue == before.hashValue)
+        #expect(try await restore.node.downloadDatabase(of: address).hashValue == before.hashValue)
         #expect(try await backUp().items.count { $0.space == .message } == 2)
         _ = try await restore.apply(restore.replacedImage(), from: "before")
-        #expect(try await restore.node.database(of: address).hashValue == after.hashValue)
+        #expect(try await restore.node.downloadDatabase(of: address).hashValue == after.hashValue)
         try await addLedgerEntry()
         #expect(try await notes() == 5)
         try await node.stop()
@@ -174,7 +174,7 @@ final class ActorRestoreTests {
             }
             return nil
         }
-        let pieces = image.pieces.map { Data($0.encoded()).base64EncodedString() }
+        let pieces = image.chunks.map { Data($0.encoded()).base64EncodedString() }
         #expect(await refusal(.restore(piece: pieces[0], source: "a")) == "not_restorable")
         #expect(await refusal(.park(reason: "")) == nil)
         #expect(await refusal(.restore(piece: "AQE=", source: "a")) == "not_restorable")

@@ -75,7 +75,7 @@ final class BackupSafetyTests {
         try await restore(to: "member")
         let directory = try MemberDirectory.open(scratchDirectory + "/member")
         let profile = NodeProfile(meshAddress: "127.0.0.1:1", clientAddress: "127.0.0.1:2")
-        let membership = try directory.found(BootstrapOptions(), profile: profile, at: Timestamp(rawValue: 2))
+        let membership = try directory.bootstrap(BootstrapOptions(), profile: profile, at: Timestamp(rawValue: 2))
         let (_, stored) = try ConsensusStore.open(
             directory: directory.consensusDirectory, replica: membership.replica)
         #expect(try ClusterState.decode(stored.snapshot.state).map?.access == table)
@@ -120,11 +120,11 @@ final class BackupSafetyTests {
             try Data([0]).write(to: URL(filePath: path))
             try FileManager.default.setAttributes([.modificationDate: Date() - age], ofItemAtPath: path)
         }
-        try await folder.keep(2, of: "b")
-        #expect(try await folder.names() == [names[0], names[2], names[3]])
+        try await folder.pruneToNewest(2, of: "b")
+        #expect(try await folder.backupNames() == [names[0], names[2], names[3]])
         let left = try FileManager.default.contentsOfDirectory(atPath: folder.path + "/parts")
         #expect(Set(left) == [files[0], files[2], files[3], "1-aa.pages", "notes.txt"])
-        #expect(try await folder.name(at: nil, of: "a") == names[0])
+        #expect(try await folder.backupName(at: nil, of: "a") == names[0])
 
         let time = try Date("2027-01-01T00:00:00Z", strategy: .iso8601)
         #expect(try await folder.freeName(for: "b", at: time) == "2027-01-01T00-00-01Z")
@@ -152,7 +152,7 @@ final class BackupSafetyTests {
     }
 
     @Test("A folder name may contain a colon", arguments: ["./s3:/b", "/mnt/a://b", "daily:1"])
-    func folderNameMayContainColon(path: String) { #expect(LocalStore.validationError(to: path) == nil) }
+    func folderNameMayContainColon(path: String) { #expect(LocalStore.validationError(for: path) == nil) }
 
     @Test("The path of an actor whose key ends in route words reaches that actor")
     func routeWords() throws {

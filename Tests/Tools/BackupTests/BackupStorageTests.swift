@@ -102,7 +102,7 @@ final class BackupStorageTests {
             try await rename(first.name, to: "2001-01-01T00-00-00Z", in: folder)
             try await client.archivist("a").add(1)
             let second = try await BackupRun(from: node, to: folder, rate: nil).run()
-            #expect(second.copied > 0 && second.copied < first.copied / 4)
+            #expect(second.copiedBytes > 0 && second.copiedBytes < first.copiedBytes / 4)
 
             let restore = ["actors", "restore", "archivist", "a", "--yes", "--from", url] + options
             try await apus(restore + ["--node", "\(node.location)", "--at", "2001-01-01"])
@@ -113,8 +113,8 @@ final class BackupStorageTests {
         }
         try await apus(["backup", "list", url] + options)
         #expect(try await restoredCount([url, "--at", "2001-01-01"] + options) == 1)
-        try await folder.keep(1, of: cluster)
-        let names = try await folder.names()
+        try await folder.pruneToNewest(1, of: cluster)
+        let names = try await folder.backupNames()
         try #require(names.count == 1)
         let listed = try await folder.manifest(names[0]).parts.flatMap(\.files)
         #expect(Set(try await folder.store.list("parts").keys) == Set(listed))
@@ -129,7 +129,7 @@ final class BackupStorageTests {
             try await fill(client)
             let create = ["backup", "create", "--to", url, "--node", "\(node.location)"]
             func newest() async throws -> (part: BackupManifest.Part, pack: String) {
-                let part = try #require(try await folder.manifest(folder.name(at: nil)).parts.first)
+                let part = try #require(try await folder.manifest(folder.backupName(at: nil)).parts.first)
                 return (part, "parts/" + part.packFile(try #require(part.packs?.first)))
             }
             try await apus(create)
@@ -212,7 +212,7 @@ final class BackupStorageTests {
             }
             #expect(failure?.description.contains(advice) == true, "\(String(describing: failure))")
             #expect(
-                try await BackupRun(from: node, to: open(.folder).folder, rate: nil).run().partitions == 1)
+                try await BackupRun(from: node, to: open(.folder).folder, rate: nil).run().partitionCount == 1)
         }
     }
 }

@@ -75,7 +75,7 @@ struct BackupTests {
     }
 
     private static func restore(_ folder: BackupFolder, _ name: String, to data: String) async throws {
-        try await folder.point(at: name, of: nil).restore(into: data)
+        try await folder.restorePoint(at: name, of: nil).restore(into: data)
     }
 
     @Test("W60: a backup under load has each message once, in the sender's state or in the receiver's")
@@ -104,7 +104,7 @@ struct BackupTests {
             names.append(try await Self.backUp(node, to: folder.path).name)
             try await Task.sleep(for: .seconds(1))
         }
-        names.append(Timeline.text(UInt64(Date().timeIntervalSince1970 * 1e6)))
+        names.append(Timeline.formattedTime(UInt64(Date().timeIntervalSince1970 * 1e6)))
         for task in load { task.cancel() }
         for task in load { await task.value }
         let last = try await Self.settled(client)
@@ -124,7 +124,7 @@ struct BackupTests {
                 let connection = NodeConnection(NodeLocation(host: "127.0.0.1", port: node.port))
                 return try connection.decode(from: await connection.get("/status"))
             }()
-            #expect(try await folder.point(at: name, of: nil).manifest.cluster == status.cluster)
+            #expect(try await folder.restorePoint(at: name, of: nil).manifest.cluster == status.cluster)
             await client.close()
             try await node.stop()
         }
@@ -139,7 +139,7 @@ struct BackupTests {
             ("", nil),
         ] as [(String, String?)])
     func timesAreParsedOrRejected(text: String, plain: String?) {
-        #expect(BackupFolder.plain(text) == plain)
+        #expect(BackupFolder.normalizedTime(text) == plain)
     }
 
     @Test("Only changes are copied and old backups are deleted")
@@ -152,16 +152,16 @@ struct BackupTests {
         let client = try Client(Bank.self, node: "http://127.0.0.1:\(node.port)")
         _ = try await Self.balances(client)
         let first = try await Self.backUp(node, to: folder.path)
-        #expect(first.copied > first.bytes / 4 && first.partitions > 10)
+        #expect(first.copiedBytes > first.bytes / 4 && first.partitionCount > 10)
         _ = try await client.account("a1").pay(Payment(amount: 1, to: "a1"))
         _ = try await Self.settled(client)
         try await Task.sleep(for: .seconds(1))
         let second = try await Self.backUp(node, to: folder.path)
-        #expect(second.copied > 0 && second.copied < first.copied / 4)
-        #expect(try await folder.names() == [first.name, second.name])
-        #expect(try await folder.name(at: first.name) == first.name)
-        try await folder.keep(1, of: second.cluster)
-        #expect(try await folder.names() == [second.name])
+        #expect(second.copiedBytes > 0 && second.copiedBytes < first.copiedBytes / 4)
+        #expect(try await folder.backupNames() == [first.name, second.name])
+        #expect(try await folder.backupName(at: first.name) == first.name)
+        try await folder.pruneToNewest(1, of: second.cluster)
+        #expect(try await folder.backupNames() == [second.name])
         let manifest = try await folder.manifest(second.name)
         for part in manifest.parts { _ = try await folder.archive.load(part, into: scratchDirectory) }
         await client.close()
@@ -204,7 +204,7 @@ struct DoctorTests {
         try await node.stop()
         let before = try Self.files(scratchDirectory)
         let whole = try StoreExamination(of: scratchDirectory)
-        #expect(whole.actors == 5 && whole.faults.isEmpty, "\(whole.faults)")
+        #expect(whole.actorCount == 5 && whole.faults.isEmpty, "\(whole.faults)")
         #expect(DoctorCommand.lines(whole).last == "No problems found. You can start the node.")
         #expect(try Self.files(scratchDirectory) == before)
 

@@ -40,7 +40,7 @@ private final class ShippingNode {
     func restart(origin: UInt8 = 0, owning partitions: [Int] = [0, 1]) async throws {
         stop()
         var settings = ContinuousBackup.Settings(destination: folder.store)
-        (settings.interval, settings.bufferBytes) = (.milliseconds(5), 1)
+        (settings.uploadInterval, settings.bufferBytes) = (.milliseconds(5), 1)
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         backup = ContinuousBackup(
             settings, store: store, directory: directory, origin: [origin], logger: logger
@@ -48,7 +48,7 @@ private final class ShippingNode {
             [clock] in clock.micros.load(ordering: .relaxed)
         }
         for index in partitions {
-            backup?.tap.lead(PartitionID(index), Epoch(rawValue: 1), after: ends[index].position)
+            backup?.tap.beginEpoch(PartitionID(index), Epoch(rawValue: 1), after: ends[index].position)
             backup?.tap.serve(PartitionID(index), Epoch(rawValue: 1))
         }
         backup?.start { (nil, nil) }
@@ -113,7 +113,7 @@ private final class ShippingNode {
 
     /// Returns the times of the restored records of each partition.
     func restored(at second: UInt64? = nil, cluster: String? = nil) async throws -> [[UInt64]] {
-        let point = try await folder.point(at: second.map { Timeline.text($0 * 1_000_000) }, of: cluster)
+        let point = try await folder.restorePoint(at: second.map { Timeline.formattedTime($0 * 1_000_000) }, of: cluster)
         let files = try await point.load(into: directory)
         defer { withExtendedLifetime(files) {} }
         return try [0, 1].map { index in
@@ -323,6 +323,6 @@ struct ContinuousBackupTests {
             ("1969-01-01", nil),
         ] as [(String, String?)])
     func restoreTimesAreExactOrRejected(text: String, expected: String?) {
-        #expect(RestorePoint.time(text).map(Timeline.text) == expected.map { "2027-01-31T" + $0 })
+        #expect(RestorePoint.parseTime(text).map(Timeline.formattedTime) == expected.map { "2027-01-31T" + $0 })
     }
 }

@@ -29,13 +29,13 @@ struct MessageNumbersTests {
         }
         let staged = StagedBackup(directory: directory + "/data")
         let ring = try #require(HashRing(partitionCount: 4, seed: (1, 2)))
-        try staged.prepare(.init(cluster: ClusterID(high: 1, low: 2), ring: ring), files)
+        try staged.stage(.init(cluster: ClusterID(high: 1, low: 2), ring: ring), files)
 
         var inbox = InboxCore()
         let file = try StateFile(path: staged.path(of: receiver), what: "", isImmutable: true)
         for item in try file.items(of: .partition, space: .inbox) {
             try inbox.restore(id: item.id, value: item.body)
         }
-        #expect(inbox.performed(from: sender, .request) == expected)
+        #expect(inbox.lastApplied(from: sender, .request) == expected)
     }
 }

@@ -110,7 +110,7 @@ struct S3SettingsTests {
             """
         let listing = S3Listing(Array(text.utf8))
         #expect(listing?.files == ["a&b": StoredFile(bytes: 7, modified: Date(timeIntervalSince1970: 60))])
-        #expect(listing?.next == "x<")
+        #expect(listing?.continuationToken == "x<")
         for broken in [String(text.dropLast()), text.replacing("NextCont", with: ""), "<html>OK</html>"] {
             #expect(S3Listing(Array(broken.utf8)) == nil)
         }

@@ -15,11 +15,11 @@ struct LoadCommandTests {
             "--timers-until", "60", "--outside", "http://127.0.0.1:7500",
         ]
         let settings = try LoadCommand.parse(arguments).settings
-        #expect(settings.seed == 9 && settings.actors == 5 && settings.inFlight == 3)
+        #expect(settings.seed == 9 && settings.counterCount == 5 && settings.concurrency == 3)
         #expect(settings.operationsMax == 100 && settings.duration == nil)
         #expect(settings.timeout == .milliseconds(2_500))
-        #expect(settings.keyedPercent == 4 && settings.transfersPercent == 6 && settings.accounts == 7)
-        #expect(settings.timers == 8 && settings.timersDue == .seconds(40) ... .seconds(60))
+        #expect(settings.keyedPercent == 4 && settings.transfersPercent == 6 && settings.accountsPerBank == 7)
+        #expect(settings.timerCount == 8 && settings.timersDue == .seconds(40) ... .seconds(60))
         #expect(try LoadCommand.parse([]).settings.duration == .seconds(10))
         #expect(try LoadCommand.parse(["--seconds", "3"]).settings.operationsMax == nil)
         #expect(try LoadCommand.parse(["--seconds", "3"]).settings.timersDue == .zero ... .seconds(3))

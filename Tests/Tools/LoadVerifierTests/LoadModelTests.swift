@@ -8,11 +8,11 @@ struct LoadModelTests {
     {
         var model = LoadModel()
         for (counter, delta, total) in changes {
-            model.note(
-                .increment(counter: counter, by: delta), .acknowledged(total: total), took: .milliseconds(1))
+            model.record(
+                .increment(counter: counter, by: delta), .acknowledged(total: total), latency: .milliseconds(1))
         }
         for delta in unknown {
-            model.note(.request(counter: 0, by: delta), .unknown("no answer"), took: .seconds(60))
+            model.record(.request(counter: 0, by: delta), .unknown("no answer"), latency: .seconds(60))
         }
         return model
     }
@@ -20,7 +20,7 @@ struct LoadModelTests {
     private func verdict(_ model: LoadModel, _ totals: [Int: Int], of counters: Int = 2) -> LoadFindings {
         var model = model
         model.judge(counters: 0..<counters, totals)
-        return model.verdict
+        return model.violations
     }
 
     @Test("A13: contiguous increments pass in any order of responses")
@@ -32,33 +32,33 @@ struct LoadModelTests {
 
     @Test("R17: a missing increment is reported as lost, even if the final sum matches")
     func lost() {
-        #expect(verdict(model([(0, 3, 3), (0, 5, 8)]), [0: 3]).lost == 1)
-        #expect(verdict(model([(0, 3, 3)]), [:]).lost == 1)
+        #expect(verdict(model([(0, 3, 3), (0, 5, 8)]), [0: 3]).lostCount == 1)
+        #expect(verdict(model([(0, 3, 3)]), [:]).lostCount == 1)
         // The +5 was lost before the +2, and applied again afterwards.
         let hidden = verdict(model([(0, 3, 3), (0, 5, 8), (0, 2, 5)]), [0: 10])
-        #expect(hidden.lost == 1)
-        #expect(hidden.doubled == 1)
+        #expect(hidden.lostCount == 1)
+        #expect(hidden.duplicateCount == 1)
     }
 
     @Test("A13: an increment that was applied twice is reported as doubled")
     func doubled() {
-        #expect(verdict(model([(0, 3, 3), (0, 5, 13)]), [0: 13]).doubled == 1)
-        #expect(verdict(model([(0, 3, 3)]), [0: 6]).doubled == 1)
+        #expect(verdict(model([(0, 3, 3), (0, 5, 13)]), [0: 13]).duplicateCount == 1)
+        #expect(verdict(model([(0, 3, 3)]), [0: 6]).duplicateCount == 1)
         // This counter received no requests.
-        #expect(verdict(model([(0, 3, 3)]), [0: 3, 1: 2]).doubled == 1)
+        #expect(verdict(model([(0, 3, 3)]), [0: 3, 1: 2]).duplicateCount == 1)
     }
 
     @Test("A parked actor applies no rejected action, and a queued message at most once")
     func halted() {
         var model = model([(0, 3, 3)])
-        model.note(.increment(counter: 0, by: 4), .halted, took: .zero)
+        model.record(.increment(counter: 0, by: 4), .halted, latency: .zero)
         #expect(verdict(model, [0: 3]) == LoadFindings())
-        #expect(verdict(model, [0: 7]).doubled == 1)
-        model.note(.request(counter: 0, by: 5), .halted, took: .zero)
+        #expect(verdict(model, [0: 7]).duplicateCount == 1)
+        model.record(.request(counter: 0, by: 5), .halted, latency: .zero)
         #expect(verdict(model, [0: 3]) == LoadFindings())
         #expect(verdict(model, [0: 8]) == LoadFindings())
-        #expect(verdict(model, [0: 13]).doubled == 1)
-        #expect(model.halted == 2 && model.calls == 3 && model.firstRejection == nil)
+        #expect(verdict(model, [0: 13]).duplicateCount == 1)
+        #expect(model.haltedCount == 2 && model.callCount == 3 && model.firstRejection == nil)
     }
 
     @Test("An increment with an unknown outcome may be applied at most once")
@@ -66,28 +66,28 @@ struct LoadModelTests {
         for (end, changes) in [(3, [(0, 3, 3)]), (7, [(0, 3, 3)]), (7, [(0, 3, 7)])] {
             #expect(verdict(model(changes, unknown: [4]), [0: end]) == LoadFindings())
         }
-        #expect(verdict(model([(0, 3, 3)], unknown: [4]), [0: 11]).doubled == 1)
-        #expect(verdict(model([(0, 3, 3)], unknown: [4]), [0: 2]).lost == 1)
+        #expect(verdict(model([(0, 3, 3)], unknown: [4]), [0: 11]).duplicateCount == 1)
+        #expect(verdict(model([(0, 3, 3)], unknown: [4]), [0: 2]).lostCount == 1)
         // The counter's excess is less than the sum of the increments with unknown outcomes, but no subset of
         // those increments adds up to it.
-        #expect(verdict(model([(0, 3, 3)], unknown: [4, 8]), [0: 9]).doubled == 1)
+        #expect(verdict(model([(0, 3, 3)], unknown: [4, 8]), [0: 9]).duplicateCount == 1)
         #expect(verdict(model([(0, 3, 3)], unknown: [4, 8]), [0: 11]) == LoadFindings())
     }
 
     @Test("A12: a rejected increment must have no effect")
     func refused() {
         var model = LoadModel()
-        model.note(.increment(counter: 1, by: 2), .refused("no"), took: .zero)
+        model.record(.increment(counter: 1, by: 2), .refused("no"), latency: .zero)
         #expect(verdict(model, [:]) == LoadFindings())
-        #expect(verdict(model, [1: 2]).doubled == 1)
+        #expect(verdict(model, [1: 2]).duplicateCount == 1)
     }
 
     @Test("A10: a response that misses an earlier acknowledged increment is not linearizable")
     func missedIncrementIsNotLinearizable() {
         var model = LoadModel()
         func add(_ amount: Int, total: Int, lowerBound: Int) {
-            model.note(
-                .increment(counter: 0, by: amount), .acknowledged(total: total), took: .zero,
+            model.record(
+                .increment(counter: 0, by: amount), .acknowledged(total: total), latency: .zero,
                 lowerBound: lowerBound)
         }
         let lowerBound = model.begin(.increment(counter: 0, by: 1))
@@ -95,51 +95,51 @@ struct LoadModelTests {
         #expect(model.begin(.increment(counter: 0, by: 1)) == 5)
         var concurrent = model
         // Concurrent requests can apply in any order. A later request must see the earlier one.
-        concurrent.note(
-            .increment(counter: 0, by: 1), .acknowledged(total: 1), took: .zero, lowerBound: lowerBound)
+        concurrent.record(
+            .increment(counter: 0, by: 1), .acknowledged(total: 1), latency: .zero, lowerBound: lowerBound)
         #expect(verdict(concurrent, [0: 5]) == LoadFindings())
         add(1, total: 1, lowerBound: 5)
         let stale = verdict(model, [0: 5])
-        #expect(!stale.isLinearizable && !stale.isClean && stale.contradictions == 1)
-        #expect(stale.lost == 0 && stale.doubled == 0)
+        #expect(!stale.isLinearizable && !stale.isClean && stale.nonlinearizableCount == 1)
+        #expect(stale.lostCount == 0 && stale.duplicateCount == 0)
     }
 
     @Test("The first ten findings are kept as text, with actor, expected and found")
     func findings() {
         let changes = (0..<30).map { (counter: $0, delta: 3, total: 3) }
         let verdict = verdict(model(changes), [:], of: 30)
-        #expect(verdict.lost == 30 && verdict.findings.count == 10)
+        #expect(verdict.lostCount == 30 && verdict.findings.count == 10)
         #expect(verdict.findings[7] == "lost: counter/load/7: expected 3 or more, found nothing")
     }
 
     @Test("W31: an order's decision and its effects must apply exactly once")
     func orders() {
         var model = LoadModel()
-        model.note(.decide(order: 0, isApproved: true), .acknowledged(total: 0), took: .zero)
+        model.record(.decide(order: 0, isApproved: true), .acknowledged(total: 0), latency: .zero)
         func verdict(
             _ run: String?, _ status: String = "", left: Int = 0, effects: [String: String]? = nil
         ) -> LoadFindings {
-            let end = run.map { LoadModel.OrderEnd(runStatus: $0, status: status, messagesLeft: left) }
+            let end = run.map { LoadModel.FinalOrderState(runStatus: $0, status: status, messagesLeft: left) }
             var judged = model
             var outside = effects.map { calls in
                 EffectModel(calls.map { .init(path: $0.value, idempotencyKey: $0.key) })
             }
             judged.judge(orders: end.map { [0: $0] } ?? [:], &outside)
-            return judged.verdict
+            return judged.violations
         }
         #expect(verdict("completed", "fulfilled") == LoadFindings())
-        #expect(verdict("completed", "cancelled").lost == 1)
-        #expect(verdict("completed", "fulfilled", left: 1).doubled == 1)
-        #expect(verdict("waiting", "awaitingApproval").undecided == 1)
-        #expect(verdict(nil).lost == 1)
+        #expect(verdict("completed", "cancelled").lostCount == 1)
+        #expect(verdict("completed", "fulfilled", left: 1).duplicateCount == 1)
+        #expect(verdict("waiting", "awaitingApproval").undecidedCount == 1)
+        #expect(verdict(nil).lostCount == 1)
 
         var effects = ["a": "/orders/load/0/validate", "b": "/orders/load/0/fulfill"]
         #expect(verdict("completed", "fulfilled", effects: effects) == LoadFindings())
         effects["c"] = "/orders/load/0/fulfill"
-        #expect(verdict("completed", "fulfilled", effects: effects).doubled == 1)
-        #expect(verdict("completed", "fulfilled", effects: ["b": "/orders/load/0/fulfill"]).lost == 1)
+        #expect(verdict("completed", "fulfilled", effects: effects).duplicateCount == 1)
+        #expect(verdict("completed", "fulfilled", effects: ["b": "/orders/load/0/fulfill"]).lostCount == 1)
         effects["c"] = "/orders/load/0/cancel"
-        #expect(verdict("completed", "fulfilled", effects: effects).doubled == 1)
+        #expect(verdict("completed", "fulfilled", effects: effects).duplicateCount == 1)
     }
 
     @Test("A seed determines the operations")
@@ -150,7 +150,7 @@ struct LoadModelTests {
             settings.ordersPercent = 10
             settings.transfersPercent = 10
             settings.keyedPercent = 10
-            settings.timers = 5
+            settings.timerCount = 5
             settings.operationsMax = 500
             var program = LoadProgram(settings)
             var all: [LoadOperation] = []
@@ -171,7 +171,7 @@ struct LoadModelTests {
     func countersHaveIndependentOperations() {
         func changes(actors: Int, operations: Int) -> [Int: [LoadOperation]] {
             var settings = LoadSettings()
-            settings.actors = actors
+            settings.counterCount = actors
             settings.keyedPercent = 30
             settings.operationsMax = operations
             var program = LoadProgram(settings)
@@ -202,11 +202,11 @@ struct LoadModelTests {
     func latencyPercentilesUseRanks() {
         var model = LoadModel()
         for millis in (1...200).reversed() {
-            model.note(
-                .increment(counter: 0, by: 0), .acknowledged(total: 0), took: .milliseconds(millis))
+            model.record(
+                .increment(counter: 0, by: 0), .acknowledged(total: 0), latency: .milliseconds(millis))
         }
         let report = LoadReport(settings: LoadSettings(), took: .seconds(2), model: model)
-        #expect(model.latencies.ranks([50, 99, 100]) == [100_000, 198_000, 200_000])
+        #expect(model.latencies.percentiles([50, 99, 100]) == [100_000, 198_000, 200_000])
         #expect(report.throughput == 100)
         #expect(report.exitCode == 0)
     }

@@ -74,8 +74,8 @@ struct LoadRunTests {
 
     private var settings: LoadSettings {
         var settings = LoadSettings()
-        settings.actors = 7
-        settings.inFlight = 16
+        settings.counterCount = 7
+        settings.concurrency = 16
         settings.operationsMax = 400
         return settings
     }
@@ -95,21 +95,21 @@ struct LoadRunTests {
         settings.ordersPercent = 5
         settings.transfersPercent = 25
         settings.keyedPercent = 10
-        settings.accounts = 2
-        settings.timers = 30
+        settings.accountsPerBank = 2
+        settings.timerCount = 30
         settings.timersDue = .zero ... .milliseconds(500)
         let report = try await LoadRun(settings, host: "127.0.0.1", port: node.port, outside: outside).run()
         let model = report.model
-        #expect(model.acknowledged == 630, "\(model.firstRejection ?? "")")
-        #expect(report.verdict == LoadFindings())
+        #expect(model.acknowledgedCount == 630, "\(model.firstRejection ?? "")")
+        #expect(report.violations == LoadFindings())
         #expect(model.orderNumbers.count > 10)
         #expect(model.counters.countersVerified == 7)
-        #expect(model.counters.foundTotal == model.counters.acknowledgedTotal)
+        #expect(model.counters.actualTotal == model.counters.acknowledgedTotal)
         let transfers = model.transfers
-        #expect(transfers.banks == 2 && transfers.count(.paid) > 20 && transfers.count(.overdrawn) > 20)
+        #expect(transfers.bankCount == 2 && transfers.count(.paid) > 20 && transfers.count(.overdrawn) > 20)
         #expect(transfers.moneyFound == 400 && transfers.moneyExpected == 400)
-        #expect(model.alarms.fired == 30 && model.alarms.lateness.count == 30)
-        #expect(world.calls.count { $0.path.hasPrefix("/verify/alarms/\(model.name)/") } >= 30)
+        #expect(model.alarms.firedCount == 30 && model.alarms.lateness.count == 30)
+        #expect(world.calls.count { $0.path.hasPrefix("/verify/alarms/\(model.keyPrefix)/") } >= 30)
         #expect(report.exitCode == 0)
         try await node.stop()
         try await world.stop()
@@ -123,10 +123,10 @@ struct LoadRunTests {
         var settings = settings
         settings.requestsPercent = 0
         let report = try await LoadRun(settings, host: "127.0.0.1", port: gateway.port).run()
-        #expect(report.model.acknowledged == 400)
-        #expect(report.verdict.doubled == (fault == .doubles ? 1 : 0), "\(report.verdict)")
+        #expect(report.model.acknowledgedCount == 400)
+        #expect(report.violations.duplicateCount == (fault == .doubles ? 1 : 0), "\(report.violations)")
         // Every later increment that overlaps the lost one is also reported.
-        #expect((report.verdict.lost > 0) == (fault == .loses), "\(report.verdict)")
+        #expect((report.violations.lostCount > 0) == (fault == .loses), "\(report.violations)")
         #expect(report.exitCode == (fault == .none ? 0 : 1))
         await gateway.stop(within: .zero)
     }
@@ -140,9 +140,9 @@ struct LoadRunTests {
         settings.requestsPercent = 0
         settings.keyedPercent = 40
         let report = try await LoadRun(settings, host: "127.0.0.1", port: gateway.port).run()
-        #expect(report.model.acknowledged == 150 && report.model.unknown == 0)
-        #expect(report.verdict == LoadFindings())
-        #expect(report.model.counters.foundTotal == report.model.counters.acknowledgedTotal)
+        #expect(report.model.acknowledgedCount == 150 && report.model.unknownCount == 0)
+        #expect(report.violations == LoadFindings())
+        #expect(report.model.counters.actualTotal == report.model.counters.acknowledgedTotal)
         await gateway.stop(within: .zero)
     }
 

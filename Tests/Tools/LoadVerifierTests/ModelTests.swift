@@ -45,33 +45,33 @@ struct TransferModelTests {
 
     @Test("I20: a paid transfer that is missing from a ledger is reported as lost")
     func lost() {
-        #expect(verdict(.paid, [[], []]).lost == 1)
-        #expect(verdict(.paid, [[-30], []]).lost == 1)
-        #expect(verdict(.paid, []).lost == 1)
-        #expect(verdict(.unknown, [[-30], []]).lost == 1)
+        #expect(verdict(.paid, [[], []]).lostCount == 1)
+        #expect(verdict(.paid, [[-30], []]).lostCount == 1)
+        #expect(verdict(.paid, []).lostCount == 1)
+        #expect(verdict(.unknown, [[-30], []]).lostCount == 1)
     }
 
     @Test("I20: a duplicated or unpaid transfer in a ledger is reported as doubled")
     func doubled() {
-        #expect(verdict(.paid, [[-30], [30, 30]]).doubled == 1)
-        #expect(verdict(.paid, [[-30, -30], [30]]).doubled == 1)
-        #expect(verdict(.overdrawn, [[-30], [30]]).doubled == 1)
-        #expect(verdict(.refused, [[-30], [30]]).doubled == 1)
-        #expect(verdict(.unknown, [[], [30]]).doubled == 1)
+        #expect(verdict(.paid, [[-30], [30, 30]]).duplicateCount == 1)
+        #expect(verdict(.paid, [[-30, -30], [30]]).duplicateCount == 1)
+        #expect(verdict(.overdrawn, [[-30], [30]]).duplicateCount == 1)
+        #expect(verdict(.refused, [[-30], [30]]).duplicateCount == 1)
+        #expect(verdict(.unknown, [[], [30]]).duplicateCount == 1)
         // The amount does not match the transfer.
-        #expect(verdict(.overdrawn, [[-20], []]).doubled == 1)
+        #expect(verdict(.overdrawn, [[-20], []]).duplicateCount == 1)
     }
 
     @Test("A balance that does not match its ledger is reported")
     func balances() {
-        #expect(verdict(.paid, [[-30], [30]], balances: [70, 131]).doubled == 1)
-        #expect(verdict(.paid, [[-30], [30]], balances: [69, 130]).lost == 1)
+        #expect(verdict(.paid, [[-30], [30]], balances: [70, 131]).duplicateCount == 1)
+        #expect(verdict(.paid, [[-30], [30]], balances: [69, 130]).lostCount == 1)
         // The two errors cancel out in the total.
         #expect(verdict(.paid, [[-30], [30]], balances: [69, 131]).isClean == false)
         var model = model(.paid, amount: 120)
         var verdict = LoadFindings()
         model.judge(0, accounts([[-120], [120]]), bankName: "load", &verdict)
-        #expect(verdict.doubled == 1, "120 of 100 were spent")
+        #expect(verdict.duplicateCount == 1, "120 of 100 were spent")
     }
 
     @Test("A bank is settled when all debited and acknowledged transfers are credited")
@@ -86,19 +86,19 @@ struct TransferModelTests {
     @Test("A new bank opens after the transfer limit, and the total balance is constant")
     func totalBalanceIsConstant() {
         var settings = LoadSettings()
-        settings.accounts = 3
+        settings.accountsPerBank = 3
         settings.transfersPercent = 100
         settings.operationsMax = 400
         var program = LoadProgram(settings)
         var model = TransferModel(accountsPerBank: 3, transfersPerBank: settings.transfersPerBank)
         while case .transfer(let transfer) = program.next() {
-            #expect(transfer.from != transfer.to && 1...VerifiedAccount.opening ~= transfer.amount)
+            #expect(transfer.from != transfer.to && 1...VerifiedAccount.openingBalance ~= transfer.amount)
             #expect(model.accounts(ofBank: transfer.number / 150).contains(transfer.from))
             #expect(model.accounts(ofBank: transfer.number / 150).contains(transfer.to))
             model.begin(transfer)
             model.end(transfer.number, .overdrawn)
         }
-        #expect(model.banks == 3 && model.count(.overdrawn) == 400)
+        #expect(model.bankCount == 3 && model.count(.overdrawn) == 400)
         var verdict = LoadFindings()
         for bank in 0..<3 {
             var accounts: [Int: VerifiedAccount] = [:]
@@ -120,7 +120,7 @@ struct AlarmModelTests {
     ) -> (model: AlarmModel, verdict: LoadFindings) {
         var model = AlarmModel()
         var verdict = LoadFindings()
-        model.note(0, delayMillis: 1_000, outcome)
+        model.recordOutcome(0, delayMillis: 1_000, outcome)
         let end = firedAt.map { VerifiedAlarm(setAt: 1_000_000, dueAt: dueAt, firedAt: $0) }
         model.judge(0, "verifyAlarm/load/0", end, &verdict)
         return (model, verdict)
@@ -130,7 +130,7 @@ struct AlarmModelTests {
     func clean() {
         let (model, verdict) = judged(firedAt: [2_000_700])
         #expect(verdict == LoadFindings())
-        #expect(model.fired == 1 && model.missing == 0 && model.lateness == [700])
+        #expect(model.firedCount == 1 && model.missingCount == 0 && model.lateness == [700])
         #expect(judged(firedAt: [2_000_000]).verdict == LoadFindings())
         #expect(judged(.unknown, firedAt: nil).verdict == LoadFindings())
     }
@@ -138,26 +138,26 @@ struct AlarmModelTests {
     @Test("W30: a timer that fires early is reported")
     func early() {
         let (model, verdict) = judged(firedAt: [1_999_999])
-        #expect(verdict.early == 1 && !verdict.isClean)
+        #expect(verdict.earlyCount == 1 && !verdict.isClean)
         #expect(model.lateness == [])
     }
 
     @Test("W30: a missing or unfired timer is reported as lost")
     func missing() {
-        #expect(judged(firedAt: []).verdict.lost == 1)
-        #expect(judged(firedAt: nil).verdict.lost == 1)
-        #expect(judged(firedAt: nil).model.missing == 1)
+        #expect(judged(firedAt: []).verdict.lostCount == 1)
+        #expect(judged(firedAt: nil).verdict.lostCount == 1)
+        #expect(judged(firedAt: nil).model.missingCount == 1)
     }
 
     @Test("W30: a timer that fires twice, or exists despite a rejection, is reported as doubled")
     func doubled() {
-        #expect(judged(firedAt: [2_000_000, 2_000_001]).verdict.doubled == 1)
-        #expect(judged(.refused, firedAt: [2_000_000]).verdict.doubled == 1)
+        #expect(judged(firedAt: [2_000_000, 2_000_001]).verdict.duplicateCount == 1)
+        #expect(judged(.refused, firedAt: [2_000_000]).verdict.duplicateCount == 1)
     }
 
     @Test("A wrong due time is reported")
     func wrongDueTimeIsReported() {
-        #expect(judged(firedAt: [3_000_000], dueAt: 3_000_000).verdict.lost == 1)
+        #expect(judged(firedAt: [3_000_000], dueAt: 3_000_000).verdict.lostCount == 1)
     }
 
     @Test("Effects are counted by distinct idempotency keys of successful calls")
@@ -170,9 +170,9 @@ struct AlarmModelTests {
         }
         let call = EffectModel.Call(path: "/ring", idempotencyKey: "a")
         #expect(verdict([call, call]) == LoadFindings())
-        #expect(verdict([call, EffectModel.Call(path: "/ring", idempotencyKey: "b")]).doubled == 1)
-        #expect(verdict([call, EffectModel.Call(path: "/ring", idempotencyKey: nil)]).doubled == 1)
-        #expect(verdict([EffectModel.Call(path: "/ring", idempotencyKey: "a", status: 500)]).lost == 1)
-        #expect(verdict([]).lost == 1)
+        #expect(verdict([call, EffectModel.Call(path: "/ring", idempotencyKey: "b")]).duplicateCount == 1)
+        #expect(verdict([call, EffectModel.Call(path: "/ring", idempotencyKey: nil)]).duplicateCount == 1)
+        #expect(verdict([EffectModel.Call(path: "/ring", idempotencyKey: "a", status: 500)]).lostCount == 1)
+        #expect(verdict([]).lostCount == 1)
     }
 }

@@ -51,7 +51,7 @@ struct ActorTextTests {
             "state":{"z":"\(String(repeating: "x", count: 100))","a":9007199254740993}}
             """)
         #expect(
-            ActorText.show(actor, now: Self.now, .plain) == [
+            ActorText.detailLines(actor, now: Self.now, .plain) == [
                 "counter/c", "  created     2026-11-23 03:00:00 UTC", "  in memory   no (hibernating)",
                 "  queues      requests (3)", #"  input       {"b":[1.5,true]}"#,
                 #"  state       {"a":9007199254740993,"z":"\#(String(repeating: "x", count: 100))"}"#,
@@ -68,7 +68,7 @@ struct ActorTextTests {
             "backlogBytes":20480}
             """)
         let lines = ActorText.status(
-            status, at: .standard, now: Instant(seconds: status.startedAt.seconds + 93_600), .plain)
+            status, at: .localDefault, now: Instant(seconds: status.startedAt.seconds + 93_600), .plain)
         #expect(lines[0] == "node 1 at http://127.0.0.1:7420  serving")
         #expect(lines[1] == "  up          1d 02h, since 2026-11-23 03:00:00 UTC")
         #expect(lines.contains("  requests    13 (2 duplicates)"))

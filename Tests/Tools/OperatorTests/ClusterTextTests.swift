@@ -9,7 +9,7 @@ import Testing
     @Test("A non-member shows advice")
     func aNonMemberShowsAdvice() {
         let document = ClusterDocument(member: false, message: "do this\u{1B}[2J")
-        #expect(ClusterText.show(document, .plain) == ["do this [2J"])
+        #expect(ClusterText.summaryLines(document, .plain) == ["do this [2J"])
     }
 
     @Test("The cluster summary lists the leader, nodes and partitions")
@@ -17,7 +17,7 @@ import Testing
         var document = ClusterDocument(member: true)
         (document.isOutdated, document.nodes, document.nodesUp, document.partitionsOffline) = (true, 3, 3, 0)
         document.partitions = 256
-        let outdated = ClusterText.show(document, .plain)
+        let outdated = ClusterText.summaryLines(document, .plain)
         #expect(
             outdated.contains("nodes       3, state unknown")
                 && outdated.contains("partitions  256, state unknown"))
@@ -27,14 +27,14 @@ import Testing
         (document.replicationFactor, document.mapVersion, document.partitions) = (2, 77, 256)
         (document.partitionsAtRisk, document.partitionsWithoutOwner, document.partitionsOffline) = (3, 0, 1)
         #expect(
-            ClusterText.show(document, .plain) == [
+            ClusterText.summaryLines(document, .plain) == [
                 "cluster     c-1", "this node   1 (issues join tokens)", "leader      node 2",
                 "voters      1 2 3", "nodes       4, 3 up", "replicas    2 per partition",
                 "partitions  256, 1 offline, 3 under-replicated", "map         version 77",
             ])
         (document.partitionsAtRisk, document.partitionsOffline, document.founder) = (0, 0, false)
         document.message = "a hint"
-        let lines = ClusterText.show(document, .plain)
+        let lines = ClusterText.summaryLines(document, .plain)
         #expect(lines.contains("partitions  256, all healthy") && lines.contains("this node   1"))
         #expect(lines.last == "a hint")
     }
@@ -47,7 +47,7 @@ import Testing
             """#
         let document = try JSONDecoder().decode(ClusterDocument.self, from: Data(json.utf8))
         #expect(
-            ClusterText.show(document, .plain).map { $0.split(separator: " ").joined(separator: " ") } == [
+            ClusterText.summaryLines(document, .plain).map { $0.split(separator: " ").joined(separator: " ") } == [
                 "format version 2", "releases node 1: 0.3.0, supports format version 3", "node 2: unknown",
                 "format version 3 requires the new release to run on node 2",
             ])
@@ -140,11 +140,11 @@ import Testing
         let here = NodeLocation(host: "a", port: 1)
         let there = NodeLocation(host: "b", port: 2)
         let (none, member) = (ClusterDocument(member: false), Self.member("c-9"))
-        #expect(ClusterText.rejectionReason(to: none, at: here, seeds: []) == nil)
-        #expect(ClusterText.rejectionReason(to: none, at: here, seeds: [(there, none)]) == nil)
-        let own = ClusterText.rejectionReason(to: member, at: here, seeds: [(there, none)])
+        #expect(ClusterText.rejectionReason(for: none, at: here, seeds: []) == nil)
+        #expect(ClusterText.rejectionReason(for: none, at: here, seeds: [(there, none)]) == nil)
+        let own = ClusterText.rejectionReason(for: member, at: here, seeds: [(there, none)])
         #expect(own?.contains("http://a:1 is already a member of cluster c-9") == true)
-        let seed = ClusterText.rejectionReason(to: none, at: here, seeds: [(here, none), (there, member)])
+        let seed = ClusterText.rejectionReason(for: none, at: here, seeds: [(here, none), (there, member)])
         #expect(seed?.contains("apus cluster join http://b:2 --node http://a:1") == true)
     }
 

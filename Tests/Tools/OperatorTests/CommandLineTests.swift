@@ -136,7 +136,7 @@ struct CommandLineTests {
 
     @Test("Each failure has a message and an exit code")
     func failuresAreSentencesWithAnExitCode() {
-        let away = OperatorFailure.unreachable(.standard, .unreachable("connection refused"))
+        let away = OperatorFailure.unreachable(.localDefault, .unreachable("connection refused"))
         #expect(away.exitCode == 69)
         #expect(
             away.description == "cannot connect to http://127.0.0.1:7420 (connection refused); "

@@ -23,7 +23,7 @@ struct StuckRunsTests {
             let address = try ActorAddress(kind: ActorKind(actor.kind), key: ActorKey(actor.key))
             stuck.add(address, actor.run)
         }
-        return stuck.found().map(\.actor.description)
+        return stuck.stuckRuns().map(\.actor.description)
     }
 
     @Test("Runs that wait unusually long for their kind are stuck")
@@ -56,7 +56,7 @@ struct StuckRunsTests {
             let run = try JSONDecoder().decode(RunDocument.self, from: Data(json.utf8))
             stuck.add(try #require(ActorAddress(path: "order/" + key)), run)
         }
-        #expect(stuck.found().map(\.actor.description).sorted() == ["order/a", "order/b", "order/c"])
+        #expect(stuck.stuckRuns().map(\.actor.description).sorted() == ["order/a", "order/b", "order/c"])
         #expect(stuck.lines(.plain).contains { $0.hasSuffix("order/c -> order/a -> order/b -> order/a") })
     }
 

@@ -9,7 +9,7 @@ import Synchronization
 final class EventListener: Sendable {
     struct Received: Sendable {
         var status = 0
-        var actor = KnownActor()
+        var actor = ActorMirror()
         /// The `id` of each event.
         var ids: [String] = []
         /// Whether the response or its connection has ended.
@@ -70,7 +70,7 @@ final class EventListener: Sendable {
             guard !data.isEmpty else { return }
             note { received in
                 received.ids += lines.filter { $0.hasPrefix("id: ") }.map { String($0.dropFirst(4)) }
-                try? received.actor.take(Payload(data.joined(separator: "\n")))
+                try? received.actor.applyChange(Payload(data.joined(separator: "\n")))
             }
         }
     }

@@ -93,7 +93,7 @@ extension ProcessTests {
             ) { _, event in
                 if case .dialFailed(_, _, _, let reason, _) = event { reasons.continuation.yield(reason) }
             }
-            await transport.introduce(
+            await transport.discoverNode(
                 MeshAddress(host: "127.0.0.1", port: UInt16(fixture.all[0].meshPort)))
             let reason = try #require(await reasons.stream.first { _ in true })
             print(reason)

@@ -24,7 +24,7 @@ extension ProcessTests {
                 async let report = load.run()
                 // Wait until all timers are set and calls are in flight.
                 let deadline = ContinuousClock.now + .seconds(60)
-                while load.model.withLock({ $0.alarms.count(.set) < 60 || $0.acknowledged < 200 }) {
+                while load.model.withLock({ $0.alarms.count(.set) < 60 || $0.acknowledgedCount < 200 }) {
                     try #require(ContinuousClock.now < deadline, "the load does not get on")
                     try await Task.sleep(for: .milliseconds(5))
                 }
@@ -39,13 +39,13 @@ extension ProcessTests {
         private static var settings: LoadSettings {
             var settings = LoadSettings()
             settings.seed = UInt64.random(in: 0..<1_000_000)
-            settings.actors = 40
-            settings.inFlight = 24
+            settings.counterCount = 40
+            settings.concurrency = 24
             settings.keyedPercent = 10
             settings.transfersPercent = 30
-            settings.accounts = 4
+            settings.accountsPerBank = 4
             settings.ordersPercent = 3
-            settings.timers = 60
+            settings.timerCount = 60
             settings.timersDue = .seconds(1) ... .seconds(3)
             settings.operationsMax = 1_200
             return settings
@@ -62,11 +62,11 @@ extension ProcessTests {
             let again = "seed \(report.settings.seed): \(report.lines(.plain).joined(separator: "\n"))"
             #expect(report.exitCode == 0, "\(again)")
             #expect(
-                model.unknown == 0 && model.counters.foundTotal == model.counters.acknowledgedTotal,
+                model.unknownCount == 0 && model.counters.actualTotal == model.counters.acknowledgedTotal,
                 "\(again)")
             #expect(model.transfers.count(.paid) > 0 && model.transfers.count(.overdrawn) > 0, "\(again)")
             #expect(model.transfers.moneyFound == model.transfers.moneyExpected, "\(again)")
-            #expect(model.alarms.fired == 60, "\(again)")
+            #expect(model.alarms.firedCount == 60, "\(again)")
         }
     }
 }

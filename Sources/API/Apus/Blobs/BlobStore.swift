@@ -27,7 +27,7 @@ public struct BlobStore: Sendable {
         _ bytes: some Collection<UInt8>, name: String? = nil, contentType: String? = nil
     ) async throws -> Blob {
         try await store(name: name, contentType: contentType) { writer in
-            writer.part.size = bytes.count
+            writer.lastPart.size = bytes.count
             try await writer.write(bytes)
         }
     }
@@ -45,7 +45,7 @@ public struct BlobStore: Sendable {
         } catch {
             // The abort runs in a new task, because this one may be cancelled. If it fails, the upload
             // expires.
-            if writer.part.end > 0 { Task { [send] in _ = try? await send(.abort(id: id), nil) } }
+            if writer.lastPart.end > 0 { Task { [send] in _ = try? await send(.abort(id: id), nil) } }
             throw error
         }
     }
@@ -70,7 +70,7 @@ public struct BlobStore: Sendable {
     /// - Throws: `message.too_large` if the blob has more than `limit` bytes, or `blob.not_found`.
     public func bytes(of blob: Blob, upTo limit: Int = 64 << 20) async throws -> [UInt8] {
         var (bytes, chunks) = ([UInt8](), read(blob).makeAsyncIterator())
-        guard try await chunks.remaining().count <= limit else {
+        guard try await chunks.remainingRange().count <= limit else {
             throw ActorError.tooLarge("the blob", limit: limit)
         }
         while let chunk = try await chunks.next() { bytes += chunk }
@@ -95,20 +95,20 @@ public struct BlobStore: Sendable {
 public struct BlobWriter: ~Copyable, Sendable {
     private let store: BlobStore
     /// The part that was sent last.
-    fileprivate var part: BlobWrite
+    fileprivate var lastPart: BlobWrite
     private var buffer: [UInt8] = []
     /// The first write error. Later calls rethrow it, because the failed write left a gap in the content.
     private var failure: (any Error)?
 
     fileprivate init(_ store: BlobStore, _ part: BlobWrite) {
         self.store = store
-        self.part = part
-        if store.isBinary { self.part.fingerprint = 0 }
+        self.lastPart = part
+        if store.isBinary { self.lastPart.fingerprint = 0 }
     }
 
     /// Appends bytes to the blob. When the buffer is full, suspends until the actor has stored its content.
     public mutating func write(_ bytes: some Collection<UInt8>) async throws {
-        let capacity = store.isBinary ? BlobWrite.binaryBytes : BlobWrite.textBytes
+        let capacity = store.isBinary ? BlobWrite.nodePartBytes : BlobWrite.clientPartBytes
         var rest = bytes[...]
         while !rest.isEmpty {
             if buffer.count == capacity { _ = try await flush(isLast: false) }
@@ -125,11 +125,11 @@ public struct BlobWriter: ~Copyable, Sendable {
 
     private mutating func flush(isLast: Bool) async throws -> Payload {
         if let failure { throw failure }
-        part.advance(to: buffer, isLast: isLast)
+        lastPart.advance(to: buffer, isLast: isLast)
         buffer = []
         do {
             try Task.checkCancellation()
-            return try await store.send(.write(part), nil)
+            return try await store.send(.write(lastPart), nil)
         } catch {
             failure = error
             throw error
@@ -146,28 +146,28 @@ public struct BlobChunks: AsyncSequence, Sendable {
     /// Requests one chunk at a time.
     public struct AsyncIterator: AsyncIteratorProtocol, Sendable {
         fileprivate let source: BlobChunks
-        fileprivate var unread: Range<Int>?
+        fileprivate var unreadRange: Range<Int>?
 
         @concurrent public mutating func next() async throws -> [UInt8]? {
-            let (range, isBinary) = (try await remaining(), source.store.isBinary)
+            let (range, isBinary) = (try await remainingRange(), source.store.isBinary)
             guard !range.isEmpty else { return nil }
             let reply = try await send(
                 .read(id: source.blob.id, offset: range.lowerBound, isBinary: isBinary))
             var bytes = isBinary ? reply.bytes : reply.string.flatMap(Base64.decode) ?? []
             guard !bytes.isEmpty else { throw ActorError.noBlob(source.blob.id) }
             if bytes.count > range.count { bytes.removeLast(bytes.count - range.count) }
-            unread = range.dropFirst(bytes.count)
+            unreadRange = range.dropFirst(bytes.count)
             return bytes
         }
 
         /// Returns the unread range. It uses the stored size, because a client can alter the reference.
-        fileprivate mutating func remaining() async throws -> Range<Int> {
-            if let unread { return unread }
+        fileprivate mutating func remainingRange() async throws -> Range<Int> {
+            if let unreadRange { return unreadRange }
             guard let stored = Blob(try await send(.get(id: source.blob.id))) else {
                 throw ActorError.internalError
             }
             let range = source.range.clamped(to: 0..<stored.size)
-            unread = range
+            unreadRange = range
             return range
         }
 

@@ -65,12 +65,12 @@ extension ActorHTTPRequest {
         let delimiter = Array("\r\n--\(boundary)".utf8)
         // The first delimiter needs no line break before it.
         var start =
-            body.starts(with: delimiter.dropFirst(2)) ? delimiter.count - 2 : end(of: delimiter, from: 0)
+            body.starts(with: delimiter.dropFirst(2)) ? delimiter.count - 2 : endOffset(of: delimiter, from: 0)
         var parts: [FormPart] = []
         while let first = start {
             if body[first...].starts(with: "--".utf8) { return parts }
             guard parts.count < 1_000 else { throw invalid("has more than 1,000 parts") }
-            start = end(of: delimiter, from: first)
+            start = endOffset(of: delimiter, from: first)
             guard let start else { break }
             guard let part = FormPart(body[first..<start - delimiter.count]) else {
                 throw invalid("has a part without a name in its Content-Disposition")
@@ -82,7 +82,7 @@ extension ActorHTTPRequest {
 
     /// Returns the offset after the next delimiter. The search never backtracks, because a CR occurs only as
     /// the first byte of the delimiter.
-    private func end(of delimiter: [UInt8], from start: Int) -> Int? {
+    private func endOffset(of delimiter: [UInt8], from start: Int) -> Int? {
         var (offset, matched) = (start, 0)
         let (count, length) = (body.count, delimiter.count)
         while offset < count, matched < length {

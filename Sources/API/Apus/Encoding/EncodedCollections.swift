@@ -10,9 +10,9 @@ package struct EncodedCollections: @unchecked Sendable {
         /// The JSON of each element, followed by a comma.
         var json: [UInt8] = []
         /// The offset of each element in `json`, plus the end offset.
-        var starts: [Int] = [0]
+        var startOffsets: [Int] = [0]
         /// For a dictionary, the element indices sorted by key.
-        var order: [Int] = []
+        var sortedIndices: [Int] = []
     }
 
     /// The minimum size of a cached collection. Smaller collections are as fast to encode as to compare.
@@ -54,13 +54,13 @@ extension EncodableCollection {
 
 extension Array: EncodableCollection where Element: Encodable {
     func write(to output: JSONOutput) throws {
-        let place = output.place
-        output.begin(at: place, isObject: false)
+        let place = output.position
+        output.beginContainer(at: place, isObject: false)
         if let layout = output.layout(of: Element.self, count: count) {
             return try output.writeCached(self, layout, sorts: false) { try output.write($0) }
         }
         for element in self {
-            output.next(in: place, key: nil)
+            output.beginValue(in: place, key: nil)
             try output.write(element)
         }
     }
@@ -72,8 +72,8 @@ extension Set: EncodableCollection where Element: Encodable {
 
 extension Dictionary: EncodableCollection where Key == String, Value: Encodable {
     func write(to output: JSONOutput) throws {
-        let place = output.place
-        output.begin(at: place, isObject: true)
+        let place = output.position
+        output.beginContainer(at: place, isObject: true)
         if let layout = output.layout(of: Element.self, count: count) {
             return try output.writeCached(Array(self), layout, sorts: true) {
                 output.write(key: $0.key)
@@ -81,7 +81,7 @@ extension Dictionary: EncodableCollection where Key == String, Value: Encodable 
             }
         }
         for (key, value) in self {
-            output.next(in: place, key: key)
+            output.beginValue(in: place, key: key)
             try output.write(value)
         }
     }
@@ -92,7 +92,7 @@ extension JSONOutput {
 
     /// Returns the element layout, or nil if the collection should not be cached.
     fileprivate func layout(of element: Any.Type, count: Int) -> ValueLayout? {
-        count >= EncodedCollections.countMin && memory != nil ? ValueLayout.of(element) : nil
+        count >= EncodedCollections.countMin && collectionCache != nil ? ValueLayout.of(element) : nil
     }
 
     /// Writes the elements into the open container, reusing the cached JSON of unchanged ones.
@@ -100,22 +100,22 @@ extension JSONOutput {
         _ elements: [Element], _ layout: ValueLayout, sorts: Bool, _ write: (Element) throws -> Void
     ) throws {
         // Nested collections are cached as part of their element, not separately.
-        var own = memory.take()
-        defer { memory = own }
-        let start = place
+        var own = collectionCache.take()
+        defer { collectionCache = own }
+        let start = position
         let old =
             own?.takePreviousEntry([Element].self, level: start.level)
             ?? Entry(elements: [Element](), level: 0)
         let sources = (old.elements as? [Element] ?? []).withUnsafeBytes { old in
-            elements.withUnsafeBytes { layout.sources(of: $0, in: old, stride: MemoryLayout<Element>.stride) }
+            elements.withUnsafeBytes { layout.matchingIndices(of: $0, in: old, stride: MemoryLayout<Element>.stride) }
         }
         var new = Entry(elements: elements, level: start.level)
-        new.starts.reserveCapacity(sources.count + 1)
-        while case let index = new.starts.count - 1, index < sources.count {
+        new.startOffsets.reserveCapacity(sources.count + 1)
+        while case let index = new.startOffsets.count - 1, index < sources.count {
             if sources[index] == nil {
                 try write(elements[index])
                 append(",")
-                new.starts.append(bytes.count - start.offset)
+                new.startOffsets.append(bytes.count - start.offset)
             } else {
                 copy(sources[index...], from: old, to: &new)
             }
@@ -129,27 +129,27 @@ extension JSONOutput {
 
     /// Copies the cached JSON of the leading run of elements that were also consecutive before.
     private func copy(_ sources: ArraySlice<Int?>, from old: Entry, to new: inout Entry) {
-        guard let first = sources.first ?? nil, let end = new.starts.last else { return }
+        guard let first = sources.first ?? nil, let end = new.startOffsets.last else { return }
         var next = first
         for source in sources {
             guard source == next else { break }
             next += 1
-            new.starts.append(end + old.starts[next] - old.starts[first])
+            new.startOffsets.append(end + old.startOffsets[next] - old.startOffsets[first])
         }
-        bytes.append(contentsOf: old.json[old.starts[first]..<old.starts[next]])
+        bytes.append(contentsOf: old.json[old.startOffsets[first]..<old.startOffsets[next]])
     }
 
     /// Rewrites the members in key order, starting from the previous order of the unchanged ones.
     private func sort(_ new: inout Entry, at offset: Int, _ sources: [Int?], _ old: Entry) {
-        var moved = [Int?](repeating: nil, count: old.order.count)
+        var moved = [Int?](repeating: nil, count: old.sortedIndices.count)
         for (index, source) in sources.enumerated() { if let source { moved[source] = index } }
-        let starts = new.starts
+        let starts = new.startOffsets
         // Swift's sort merges presorted runs, so this takes nearly linear time.
-        new.order = (old.order.compactMap { moved[$0] } + sources.indices.filter { sources[$0] == nil })
-            .sorted { isBefore(offset + starts[$0], offset + starts[$1]) }
+        new.sortedIndices = (old.sortedIndices.compactMap { moved[$0] } + sources.indices.filter { sources[$0] == nil })
+            .sorted { keyPrecedes(offset + starts[$0], offset + starts[$1]) }
         bytes.removeLast(new.json.count)
         new.json.withUnsafeBufferPointer { json in
-            for index in new.order {
+            for index in new.sortedIndices {
                 bytes.append(
                     contentsOf: UnsafeBufferPointer(rebasing: json[starts[index]..<starts[index + 1]]))
             }
@@ -160,7 +160,7 @@ extension JSONOutput {
 extension ValueLayout {
     /// Maps each new element to an identical old element, if any. It looks just after the previous match,
     /// then at the same distance from the start, then at the same distance from the end.
-    fileprivate func sources(
+    fileprivate func matchingIndices(
         of new: UnsafeRawBufferPointer, in old: UnsafeRawBufferPointer, stride: Int
     ) -> [Int?] {
         let (count, oldCount) = (new.count / stride, old.count / stride)
@@ -170,7 +170,7 @@ extension ValueLayout {
         var next = 0
         return (0..<count).map { index in
             func fits(_ source: Int) -> Bool {
-                source >= 0 && source < oldCount && isSame(at: new + index * stride, old + source * stride)
+                source >= 0 && source < oldCount && areIdentical(at: new + index * stride, old + source * stride)
             }
             let fromEnd = index + oldCount - count
             let found =

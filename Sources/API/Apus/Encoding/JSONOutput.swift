@@ -13,7 +13,7 @@ import Foundation
 /// NaN. `PayloadCoding` then falls back to Foundation, which also produces the error messages.
 final class JSONOutput {
     /// The start offset and nesting depth of a value.
-    struct Place {
+    struct Position {
         var offset: Int
         var level: Int
     }
@@ -34,14 +34,14 @@ final class JSONOutput {
 
     // Exclusivity checks are too costly on this hot path. No access overlaps a call into user code.
     @exclusivity(unchecked) var bytes: [UInt8] = []
-    @exclusivity(unchecked) private var open: [Container] = []
+    @exclusivity(unchecked) private var openContainers: [Container] = []
     @exclusivity(unchecked) private var members: [Member] = []
     @exclusivity(unchecked) private var scratch: [UInt8] = []
     @exclusivity(unchecked) var needsFallback = false
     /// The collection cache, or nil if caching is disabled.
-    var memory: EncodedCollections?
+    var collectionCache: EncodedCollections?
 
-    var place: Place { Place(offset: bytes.count, level: open.count) }
+    var position: Position { Position(offset: bytes.count, level: openContainers.count) }
 
     /// Encodes a value as JSON. Returns nil if the caller must fall back to Foundation.
     static func encode(
@@ -49,35 +49,35 @@ final class JSONOutput {
     ) -> [UInt8]? {
         let output = JSONOutput()
         output.bytes.reserveCapacity(capacity)
-        output.memory = memory
+        output.collectionCache = memory
         try? output.write(value)
         guard !output.needsFallback else { return nil }
-        memory = output.memory?.forNextEncoding
+        memory = output.collectionCache?.forNextEncoding
         return output.bytes
     }
 
     // MARK: Values
 
     func write<Value: Encodable>(_ value: Value) throws {
-        guard !needsFallback, !writeKnown(value) else { return }
-        let start = place
+        guard !needsFallback, !writeIfKnownType(value) else { return }
+        let start = position
         do {
             if let collection = Value.self as? any EncodableCollection.Type {
                 try withUnsafePointer(to: value) { try collection.write($0, to: self) }
             } else {
-                try value.encode(to: JSONOutputEncoder(output: self, place: start))
+                try value.encode(to: JSONOutputEncoder(output: self, position: start))
             }
         } catch {
             // The output is now incomplete, even if the enclosing type catches the error and continues.
             needsFallback = true
             throw error
         }
-        if bytes.count == start.offset || open.count < start.level { needsFallback = true }
-        close(to: start.level)
+        if bytes.count == start.offset || openContainers.count < start.level { needsFallback = true }
+        closeContainers(to: start.level)
     }
 
     /// Writes the most common types, and the types that `JSONEncoder` handles specially.
-    private func writeKnown<Value>(_ value: Value) -> Bool {
+    private func writeIfKnownType<Value>(_ value: Value) -> Bool {
         // Safe: each cast is guarded by a type comparison.
         func cast<Known>(_: Known.Type) -> Known { unsafeBitCast(value, to: Known.self) }
         switch ObjectIdentifier(Value.self) {
@@ -89,7 +89,7 @@ final class JSONOutput {
             let number = cast(Decimal.self)
             write(plain: number.isNaN ? nil : number.description)
         case ObjectIdentifier(Date.self):
-            write(plain: WrittenDate.json(secondsSince2001: cast(Date.self).timeIntervalSinceReferenceDate))
+            write(plain: DateMarker.json(secondsSince2001: cast(Date.self).timeIntervalSinceReferenceDate))
         default: return false
         }
         return true
@@ -121,52 +121,52 @@ final class JSONOutput {
     // MARK: Containers
 
     /// Opens a container at `place`, unless one of the same kind is already open there.
-    func begin(at place: Place, isObject: Bool) {
+    func beginContainer(at place: Position, isObject: Bool) {
         guard bytes.count == place.offset else {
-            if !isOpen(place) || open[place.level].isObject != isObject { needsFallback = true }
+            if !isOpen(place) || openContainers[place.level].isObject != isObject { needsFallback = true }
             return
         }
-        open.append(Container(offset: place.offset, isObject: isObject, firstMember: members.count))
+        openContainers.append(Container(offset: place.offset, isObject: isObject, firstMember: members.count))
         append(isObject ? "{" : "[")
-        if open.count > JSONScanner.valueDepthMax { needsFallback = true }
+        if openContainers.count > JSONScanner.valueDepthMax { needsFallback = true }
     }
 
-    private func isOpen(_ place: Place) -> Bool {
-        open.count > place.level && open[place.level].offset == place.offset
+    private func isOpen(_ place: Position) -> Bool {
+        openContainers.count > place.level && openContainers[place.level].offset == place.offset
     }
 
     /// Starts the next value of the container at `place`, closing any nested containers.
-    func next(in place: Place, key: String?) {
+    func beginValue(in place: Position, key: String?) {
         guard isOpen(place) else {
             needsFallback = true
             return
         }
-        close(to: place.level + 1)
-        if open[place.level].count > 0 { append(",") }
-        open[place.level].count += 1
+        closeContainers(to: place.level + 1)
+        if openContainers[place.level].count > 0 { append(",") }
+        openContainers[place.level].count += 1
         guard let key else { return }
         members.append(Member(start: bytes.count))
         write(key: key)
     }
 
     /// The number of values in the container at `place`.
-    func count(at place: Place) -> Int { isOpen(place) ? open[place.level].count : 0 }
+    func count(at place: Position) -> Int { isOpen(place) ? openContainers[place.level].count : 0 }
 
     /// Returns the coding path and triggers the fallback, because path-dependent output cannot be cached.
-    func path(to place: Place) -> [any CodingKey] {
+    func path(to place: Position) -> [any CodingKey] {
         needsFallback = true
-        return open.prefix(place.level).map { $0.lastKey?.codingKey ?? max(0, $0.count - 1).codingKey }
+        return openContainers.prefix(place.level).map { $0.lastKey?.codingKey ?? max(0, $0.count - 1).codingKey }
     }
 
     func write(key: String) {
-        if !open.isEmpty { open[open.count - 1].lastKey = key }
+        if !openContainers.isEmpty { openContainers[openContainers.count - 1].lastKey = key }
         write(text: key, isKey: true)
         append(":")
     }
 
-    private func close(to level: Int) {
-        while open.count > level, !needsFallback {
-            let container = open.removeLast()
+    private func closeContainers(to level: Int) {
+        while openContainers.count > level, !needsFallback {
+            let container = openContainers.removeLast()
             if members.count - container.firstMember > 1 { sortMembers(from: container.firstMember) }
             members.removeLast(members.count - container.firstMember)
             append(container.isObject ? "}" : "]")
@@ -175,14 +175,14 @@ final class JSONOutput {
 
     private func sortMembers(from first: Int) {
         let (own, start) = (first..<members.count, members[first].start)
-        if own.dropLast().allSatisfy({ isBefore(members[$0].start, members[$0 + 1].start) }) { return }
+        if own.dropLast().allSatisfy({ keyPrecedes(members[$0].start, members[$0 + 1].start) }) { return }
         append(",")
         for index in own {
             members[index].end = index + 1 < members.count ? members[index + 1].start : bytes.count
         }
         members.withUnsafeMutableBufferPointer { members in
             var sorted = UnsafeMutableBufferPointer(rebasing: members[own])
-            sorted.sort { isBefore($0.start, $1.start) }
+            sorted.sort { keyPrecedes($0.start, $1.start) }
         }
         scratch.removeAll(keepingCapacity: true)
         scratch.append(contentsOf: bytes[start...])
@@ -197,7 +197,7 @@ final class JSONOutput {
     }
 
     /// Compares the keys at two offsets by their UTF-8 bytes. A duplicate key triggers the fallback.
-    func isBefore(_ one: Int, _ other: Int) -> Bool {
+    func keyPrecedes(_ one: Int, _ other: Int) -> Bool {
         func next(_ offset: inout Int) -> Int {
             offset += 1
             if bytes[offset] == UInt8(ascii: "\"") { return -1 }

@@ -1,29 +1,29 @@
 /// The `Encoder` that writes one value into a `JSONOutput`.
 struct JSONOutputEncoder: Encoder {
     let output: JSONOutput
-    let place: JSONOutput.Place
+    let position: JSONOutput.Position
 
     var userInfo: [CodingUserInfoKey: Any] { [:] }
-    var codingPath: [any CodingKey] { output.path(to: place) }
+    var codingPath: [any CodingKey] { output.path(to: position) }
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> {
-        output.begin(at: place, isObject: true)
+        output.beginContainer(at: position, isObject: true)
         return KeyedEncodingContainer(Keyed(encoder: self))
     }
 
     func unkeyedContainer() -> any UnkeyedEncodingContainer {
-        output.begin(at: place, isObject: false)
-        return Unkeyed(encoder: self, count: output.count(at: place))
+        output.beginContainer(at: position, isObject: false)
+        return Unkeyed(encoder: self, count: output.count(at: position))
     }
 
     func singleValueContainer() -> any SingleValueEncodingContainer { self }
 
-    private func next(_ key: String? = nil) -> JSONOutputEncoder {
-        output.next(in: place, key: key)
-        return JSONOutputEncoder(output: output, place: output.place)
+    private func nextEncoder(_ key: String? = nil) -> JSONOutputEncoder {
+        output.beginValue(in: position, key: key)
+        return JSONOutputEncoder(output: output, position: output.position)
     }
 
-    private func fallingBack() -> any Encoder {
+    private func triggerFallback() -> any Encoder {
         output.needsFallback = true
         return self
     }
@@ -32,26 +32,26 @@ struct JSONOutputEncoder: Encoder {
         let encoder: JSONOutputEncoder
         var codingPath: [any CodingKey] { encoder.codingPath }
 
-        private func next(_ key: Key) -> JSONOutputEncoder { encoder.next(key.stringValue) }
+        private func nextEncoder(_ key: Key) -> JSONOutputEncoder { encoder.nextEncoder(key.stringValue) }
 
-        func encodeNil(forKey key: Key) { next(key).encodeNil() }
-        func encode(_ value: Bool, forKey key: Key) { next(key).encode(value) }
-        func encode(_ value: String, forKey key: Key) { next(key).encode(value) }
-        func encode(_ value: Int, forKey key: Key) { next(key).encode(value) }
-        func encode(_ value: Double, forKey key: Key) { next(key).encode(value) }
-        func encode(_ value: Int128, forKey key: Key) { next(key).encode(value) }
-        func encode(_ value: UInt128, forKey key: Key) { next(key).encode(value) }
-        func encode(_ value: some Encodable, forKey key: Key) throws { try next(key).encode(value) }
+        func encodeNil(forKey key: Key) { nextEncoder(key).encodeNil() }
+        func encode(_ value: Bool, forKey key: Key) { nextEncoder(key).encode(value) }
+        func encode(_ value: String, forKey key: Key) { nextEncoder(key).encode(value) }
+        func encode(_ value: Int, forKey key: Key) { nextEncoder(key).encode(value) }
+        func encode(_ value: Double, forKey key: Key) { nextEncoder(key).encode(value) }
+        func encode(_ value: Int128, forKey key: Key) { nextEncoder(key).encode(value) }
+        func encode(_ value: UInt128, forKey key: Key) { nextEncoder(key).encode(value) }
+        func encode(_ value: some Encodable, forKey key: Key) throws { try nextEncoder(key).encode(value) }
         func nestedContainer<Nested>(
             keyedBy type: Nested.Type, forKey key: Key
         ) -> KeyedEncodingContainer<Nested> {
-            next(key).container(keyedBy: type)
+            nextEncoder(key).container(keyedBy: type)
         }
         func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
-            next(key).unkeyedContainer()
+            nextEncoder(key).unkeyedContainer()
         }
-        func superEncoder() -> any Encoder { encoder.next("super").fallingBack() }
-        func superEncoder(forKey key: Key) -> any Encoder { next(key).fallingBack() }
+        func superEncoder() -> any Encoder { encoder.nextEncoder("super").triggerFallback() }
+        func superEncoder(forKey key: Key) -> any Encoder { nextEncoder(key).triggerFallback() }
     }
 
     private struct Unkeyed: UnkeyedEncodingContainer {
@@ -59,27 +59,27 @@ struct JSONOutputEncoder: Encoder {
         var codingPath: [any CodingKey] { encoder.codingPath }
         var count: Int
 
-        private mutating func next() -> JSONOutputEncoder {
+        private mutating func nextEncoder() -> JSONOutputEncoder {
             count += 1
-            return encoder.next()
+            return encoder.nextEncoder()
         }
 
-        mutating func encodeNil() { next().encodeNil() }
-        mutating func encode(_ value: Int128) { next().encode(value) }
-        mutating func encode(_ value: UInt128) { next().encode(value) }
-        mutating func encode(_ value: some Encodable) throws { try next().encode(value) }
+        mutating func encodeNil() { nextEncoder().encodeNil() }
+        mutating func encode(_ value: Int128) { nextEncoder().encode(value) }
+        mutating func encode(_ value: UInt128) { nextEncoder().encode(value) }
+        mutating func encode(_ value: some Encodable) throws { try nextEncoder().encode(value) }
         mutating func nestedContainer<Nested>(keyedBy type: Nested.Type) -> KeyedEncodingContainer<Nested> {
-            next().container(keyedBy: type)
+            nextEncoder().container(keyedBy: type)
         }
-        mutating func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { next().unkeyedContainer() }
-        mutating func superEncoder() -> any Encoder { next().fallingBack() }
+        mutating func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { nextEncoder().unkeyedContainer() }
+        mutating func superEncoder() -> any Encoder { nextEncoder().triggerFallback() }
     }
 }
 
 extension JSONOutputEncoder: SingleValueEncodingContainer {
     /// The output. Triggers the fallback if a value has already been written at this position.
     private var checkedOutput: JSONOutput {
-        if output.bytes.count != place.offset { output.needsFallback = true }
+        if output.bytes.count != position.offset { output.needsFallback = true }
         return output
     }
 

@@ -20,7 +20,7 @@ struct ValueLayout: Sendable {
     private var ranges: [Range<Int>] = []
 
     private static let cache = Mutex<[ObjectIdentifier: ValueLayout?]>([:])
-    private static let leaves: [Any.Type] = [String.self, Data.self, URL.self, Bool.self]
+    private static let leafTypes: [Any.Type] = [String.self, Data.self, URL.self, Bool.self]
 
     /// Returns the layout of a type, or nil if the type may contain shared mutable or opaque data: a class, a
     /// pointer, an existential, or an enum with a nontrivial payload.
@@ -34,11 +34,11 @@ struct ValueLayout: Sendable {
         }
     }
 
-    func isSame<Value>(_ one: Value, _ other: Value) -> Bool {
-        withUnsafePointer(to: one) { one in withUnsafePointer(to: other) { isSame(at: one, $0) } }
+    func areIdentical<Value>(_ one: Value, _ other: Value) -> Bool {
+        withUnsafePointer(to: one) { one in withUnsafePointer(to: other) { areIdentical(at: one, $0) } }
     }
 
-    func isSame(at one: UnsafeRawPointer, _ other: UnsafeRawPointer) -> Bool {
+    func areIdentical(at one: UnsafeRawPointer, _ other: UnsafeRawPointer) -> Bool {
         for range in ranges {
             var place = range.lowerBound
             while place + 8 <= range.upperBound {
@@ -65,11 +65,11 @@ struct ValueLayout: Sendable {
         }
         let (size, isPlain) = _openExistential(type, do: sizeAndIsPOD)
         if let container = type as? any ValueContainer.Type {
-            for content in container.contents where seen.insert(ObjectIdentifier(content)).inserted {
+            for content in container.elementTypes where seen.insert(ObjectIdentifier(content)).inserted {
                 var inner = ValueLayout()
                 guard seen.count < 1_000, inner.add(content, at: 0, &seen) else { return false }
             }
-        } else if !Self.leaves.contains(where: { $0 == type }), !(isPlain && type is any Numeric.Type) {
+        } else if !Self.leafTypes.contains(where: { $0 == type }), !(isPlain && type is any Numeric.Type) {
             // The runtime reports a field's type as `Void` if it cannot resolve the type.
             guard type != Void.self, let fields = Self.fields(of: type) else { return false }
             // An imported C type may have bit fields, which the runtime does not list.
@@ -88,10 +88,10 @@ struct ValueLayout: Sendable {
         var (open, seen) = ([root], Set<ObjectIdentifier>())
         while let type = open.popLast(), seen.count < 1_000 {
             guard seen.insert(ObjectIdentifier(type)).inserted, let encodable = type as? any Encodable.Type,
-                !leaves.contains(where: { $0 == type })
+                !leafTypes.contains(where: { $0 == type })
             else { continue }
             if type is AnyClass, hasMutableProperty(encodable) { return type }
-            open += (type as? any ValueContainer.Type)?.contents ?? fields(of: type)?.map(\.type) ?? []
+            open += (type as? any ValueContainer.Type)?.elementTypes ?? fields(of: type)?.map(\.type) ?? []
         }
         return nil
     }
@@ -132,13 +132,13 @@ struct ValueLayout: Sendable {
 }
 
 /// A standard library container that has value semantics if its elements do.
-private protocol ValueContainer { static var contents: [Any.Type] { get } }
+private protocol ValueContainer { static var elementTypes: [Any.Type] { get } }
 
-extension Array: ValueContainer { fileprivate static var contents: [Any.Type] { [Element.self] } }
-extension Set: ValueContainer { fileprivate static var contents: [Any.Type] { [Element.self] } }
-extension Optional: ValueContainer { fileprivate static var contents: [Any.Type] { [Wrapped.self] } }
+extension Array: ValueContainer { fileprivate static var elementTypes: [Any.Type] { [Element.self] } }
+extension Set: ValueContainer { fileprivate static var elementTypes: [Any.Type] { [Element.self] } }
+extension Optional: ValueContainer { fileprivate static var elementTypes: [Any.Type] { [Wrapped.self] } }
 extension Dictionary: ValueContainer {
-    fileprivate static var contents: [Any.Type] { [Key.self, Value.self] }
+    fileprivate static var elementTypes: [Any.Type] { [Key.self, Value.self] }
 }
 
 /// The layout of the runtime's `_FieldReflectionMetadata`. No API reports whether a class's field is a `var`.

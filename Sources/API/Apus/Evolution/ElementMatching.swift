@@ -2,17 +2,17 @@
 /// compare contents, from the strongest evidence to the weakest.
 struct ElementMatching {
     /// The old index of each new element; nil for an inserted element.
-    private(set) var sources: [Int?]
+    private(set) var oldIndices: [Int?]
     private var unmatchedOld: Set<Int>
 
     init(from old: [[UInt8]], to new: [[UInt8]]) {
-        sources = Array(repeating: nil, count: new.count)
+        oldIndices = Array(repeating: nil, count: new.count)
         unmatchedOld = Set(old.indices)
         if old.count == new.count {
             for index in new.indices where old[index] == new[index] { pair(index, index) }
         }
         pairEqual({ old[$0] }, { new[$0] })
-        guard !unmatchedOld.isEmpty, sources.contains(nil) else { return }
+        guard !unmatchedOld.isEmpty, oldIndices.contains(nil) else { return }
 
         let (before, after) = (old.map(JSONContainer.init), new.map(JSONContainer.init))
         pairEqual({ before[$0]?["id"] }, { after[$0]?["id"] })
@@ -30,13 +30,13 @@ struct ElementMatching {
     }
 
     private mutating func pair(_ old: Int, _ new: Int) {
-        if sources[new] == nil, unmatchedOld.remove(old) != nil { sources[new] = old }
+        if oldIndices[new] == nil, unmatchedOld.remove(old) != nil { oldIndices[new] = old }
     }
 
     /// Pairs unmatched elements that have equal keys, in order.
     private mutating func pairEqual(_ oldKey: (Int) -> [UInt8]?, _ newKey: (Int) -> [UInt8]?) {
         var candidates = Dictionary(grouping: unmatchedOld.sorted(by: >), by: oldKey)
-        for index in sources.indices where sources[index] == nil {
+        for index in oldIndices.indices where oldIndices[index] == nil {
             if let key = newKey(index), let old = candidates[key]?.popLast() { pair(old, index) }
         }
     }
@@ -67,9 +67,9 @@ struct ElementMatching {
     /// Treats an element as edited if it follows the same predecessor as an unmatched old element.
     private mutating func pairByPosition() {
         var next = 0
-        for index in sources.indices {
+        for index in oldIndices.indices {
             pair(next, index)
-            if let source = sources[index] { next = source + 1 }
+            if let source = oldIndices[index] { next = source + 1 }
         }
     }
 }

@@ -3,13 +3,13 @@
 struct EvolvingValue<Value: Codable> {
     private let coding: StateCoding = StateCoding(
         Value.self as? any DurableState.Type ?? NoState.self, migrates: false)
-    private var unread: UnreadValues?
+    private var unreadValues: UnreadValues?
 
-    var unreadPaths: [String] { Set(unread?.paths ?? []).sorted() }
+    var unreadPaths: [String] { Set(unreadValues?.paths ?? []).sorted() }
 
     /// Collects the unread members of a stored value, which `encode` then adds to each new value.
     mutating func keepUnreadMembers(of stored: [UInt8]) throws {
-        unread = try coding.read(Value.self, from: stored, coding.removals).unread
+        unreadValues = try coding.read(Value.self, from: stored, coding.removals).unreadValues
     }
 
     func decode(_ stored: [UInt8]) throws -> Value {
@@ -18,7 +18,7 @@ struct EvolvingValue<Value: Codable> {
 
     mutating func encode(_ value: Value) throws -> [UInt8] {
         let plain = try PayloadCoding.encode(value)
-        unread = unread?.following(plain)
-        return try coding.stored(unread?.merged ?? plain)
+        unreadValues = unreadValues?.reattached(plain)
+        return try coding.storedForm(unreadValues?.mergedJSON ?? plain)
     }
 }

@@ -12,7 +12,7 @@ struct JSONContainer {
         case UInt8(ascii: "{"):
             let members = JSONSlice.orderedMembers(of: json.span)
             names = members.map(\.name)
-            values = members.map { Array(json[$0.value.place]) }
+            values = members.map { Array(json[$0.value.range]) }
         case UInt8(ascii: "["):
             guard let places = try? JSONScanner.elements(json.span, in: json.indices) else { return nil }
             values = places.map { Array(json[$0]) }

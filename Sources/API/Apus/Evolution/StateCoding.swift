@@ -5,12 +5,12 @@ import Synchronization
 /// values and the number of applied migrations.
 package final class StateCoding: Sendable {
     /// A decoded state.
-    struct Loaded<State> {
+    struct LoadedState<State> {
         var state: State
         /// The plain `Codable` encoding of `state`, or an empty array if encoding failed.
-        var plain: [UInt8]
+        var nativeJSON: [UInt8]
         var collections: EncodedCollections?
-        var unread: UnreadValues?
+        var unreadValues: UnreadValues?
     }
 
     /// The JSON prefix of a migrated state. The number of applied migrations follows the prefix.
@@ -34,10 +34,10 @@ package final class StateCoding: Sendable {
     }
 
     /// Whether the stored form equals the type's own encoding, apart from unread values.
-    var isPlain: Bool { migrations.isEmpty && renames.isEmpty }
+    var storesNativeJSON: Bool { migrations.isEmpty && renames.isEmpty }
 
     /// Throws if the declarations are inconsistent.
-    func check(kind: String) throws {
+    func validate(kind: String) throws {
         let expected: [any DurableState.Type] = migrations.dropFirst().map { $0.source } + [type]
         for (migration, next) in zip(migrations, expected) where migration.target != next {
             throw EvolutionError(
@@ -68,11 +68,11 @@ package final class StateCoding: Sendable {
     }
 
     /// Converts the state in an actor's description to the type's own encoding.
-    package static func updating<State: DurableState>(
+    package static func migratingState<State: DurableState>(
         _: State.Type, in description: [UInt8]
     ) throws -> [UInt8] {
         let coding = StateCoding(State.self)
-        guard !coding.isPlain, var document = JSONContainer(description), let stored = document["state"]
+        guard !coding.storesNativeJSON, var document = JSONContainer(description), let stored = document["state"]
         else {
             return description
         }
@@ -81,7 +81,7 @@ package final class StateCoding: Sendable {
     }
 
     /// Decodes and migrates a stored state, and finds the values that it does not read.
-    func load<State: DurableState>(_: State.Type, from stored: [UInt8]) throws -> Loaded<State> {
+    func load<State: DurableState>(_: State.Type, from stored: [UInt8]) throws -> LoadedState<State> {
         let version = Self.version(of: stored)
         guard version != migrations.count else { return try read(State.self, from: stored, removals) }
         guard version < migrations.count else {
@@ -94,7 +94,7 @@ package final class StateCoding: Sendable {
         func readSource<Source: DurableState>(_: Source.Type) throws -> (any DurableState, UnreadValues?) {
             let coding = StateCoding(Source.self)
             let loaded = try coding.read(Source.self, from: stored, coding.removals + removals)
-            return (loaded.state, loaded.unread)
+            return (loaded.state, loaded.unreadValues)
         }
         let source = migrations[version].source
         let (old, unread) = try readSource(source)
@@ -102,7 +102,7 @@ package final class StateCoding: Sendable {
             throw EvolutionError("the last state migration must return \(State.self)")
         }
         let plain = try PayloadCoding.encode(state)
-        let kept = unread?.following(plain)
+        let kept = unread?.reattached(plain)
         if let lost = Set(unread?.paths ?? []).subtracting(kept?.paths ?? []).min() {
             throw EvolutionError(
                 """
@@ -110,26 +110,26 @@ package final class StateCoding: Sendable {
                 removed
                 """)
         }
-        return Loaded(state: state, plain: plain, unread: kept)
+        return LoadedState(state: state, nativeJSON: plain, unreadValues: kept)
     }
 
     func read<State: Codable>(
         _: State.Type, from stored: [UInt8], _ removed: [PropertyChange]
-    ) throws -> Loaded<State> {
+    ) throws -> LoadedState<State> {
         let json = withCurrentNames(stored)
-        var loaded = Loaded(state: try PayloadCoding.decodeWithPaths(State.self, from: json), plain: json)
+        var loaded = LoadedState(state: try PayloadCoding.decodeWithPaths(State.self, from: json), nativeJSON: json)
         loaded.collections = EncodedCollections()
         do {
             // If the re-encoded state equals the stored bytes, which is the usual case, no values are unread.
-            guard let plain = try PayloadCoding.encode(loaded.state, unless: json, &loaded.collections) else {
+            guard let plain = try PayloadCoding.encode(loaded.state, previous: json, &loaded.collections) else {
                 return loaded
             }
-            loaded.plain = plain
-        } catch { (loaded.plain, loaded.collections) = ([], nil) }
-        guard Self.unorderedHash(of: loaded.plain) != Self.unorderedHash(of: json) else { return loaded }
+            loaded.nativeJSON = plain
+        } catch { (loaded.nativeJSON, loaded.collections) = ([], nil) }
+        guard Self.unorderedHash(of: loaded.nativeJSON) != Self.unorderedHash(of: json) else { return loaded }
         var unread = try UnreadValues(in: json, PayloadCoding.trace(State.self, in: json), removed: removed)
-        if !loaded.plain.isEmpty { unread = unread.following(loaded.plain) }
-        if !unread.isEmpty { loaded.unread = unread }
+        if !loaded.nativeJSON.isEmpty { unread = unread.reattached(loaded.nativeJSON) }
+        if !unread.isEmpty { loaded.unreadValues = unread }
         return loaded
     }
 
@@ -179,7 +179,7 @@ package final class StateCoding: Sendable {
     // MARK: Writing
 
     /// Returns the stored form of a state's JSON.
-    func stored(_ json: [UInt8]) throws -> [UInt8] {
+    func storedForm(_ json: [UInt8]) throws -> [UInt8] {
         var json = json
         for rename in renames.reversed() {
             guard let name = rename.path.last, let former = rename.formerName else { continue }
@@ -200,7 +200,7 @@ package final class StateCoding: Sendable {
 
     /// Returns whether this is the first report of an unread path or another problem, so that each is logged
     /// only once.
-    package func isFirstReport(of path: String) -> Bool {
+    package func markReported(path: String) -> Bool {
         reportedPaths.withLock { $0.count < Self.reportedPathsMax && $0.insert(path).inserted }
     }
 

@@ -31,7 +31,7 @@ package struct StoredNames: Sendable {
     }
 
     /// Returns the request with current names, so that a former name cannot bypass `authorize`.
-    func current(_ request: AccessRequest) -> AccessRequest {
+    func withCurrentNames(_ request: AccessRequest) -> AccessRequest {
         var request = request
         switch request.operation {
         case .action(let name): request.operation = .action(actions.currentName(of: name))
@@ -42,7 +42,7 @@ package struct StoredNames: Sendable {
     }
 
     /// Throws if a rename makes a name ambiguous.
-    static func check(_ renames: [String: String], among stored: [String], in place: String) throws {
+    static func checkUnambiguous(_ renames: [String: String], among stored: [String], in place: String) throws {
         for (current, former) in renames.sorted(by: <)
         where stored.contains(current) || stored.count(where: { $0 == former }) > 1 {
             throw EvolutionError(
@@ -61,9 +61,9 @@ extension [String: String] {
 extension KindDefinition {
     func checkEvolution() throws {
         let actions = DeclarationTable<Definition.Actions>.shared.members.map(\.name)
-        try StoredNames.check(names.actions, among: actions, in: "\(name).Actions")
+        try StoredNames.checkUnambiguous(storedNames.actions, among: actions, in: "\(name).Actions")
         let queues = DeclarationTable<Definition.Queues>.shared.members.map(\.name)
-        try StoredNames.check(names.queues, among: queues, in: "\(name).Queues")
-        try stateCoding.check(kind: name)
+        try StoredNames.checkUnambiguous(storedNames.queues, among: queues, in: "\(name).Queues")
+        try stateCoding.validate(kind: name)
     }
 }

@@ -9,7 +9,7 @@ final class DecodingTrace {
     var hasMergedElements: Bool = false
 
     @discardableResult
-    func read(_ key: String) -> DecodingTrace {
+    func recordRead(_ key: String) -> DecodingTrace {
         let child = children[key] ?? DecodingTrace()
         children[key] = child
         return child
@@ -63,9 +63,9 @@ struct UnreadValues: Sendable {
     }
 
     /// The value with its unread members.
-    var merged: [UInt8] {
+    var mergedJSON: [UInt8] {
         guard !isEmpty, var container = JSONContainer(json) else { return json }
-        for (index, child) in children { container.values[index] = child.merged }
+        for (index, child) in children { container.values[index] = child.mergedJSON }
         for (name, member) in members { container[name] = member.json }
         return container.json
     }
@@ -73,7 +73,7 @@ struct UnreadValues: Sendable {
     // MARK: Following changes
 
     /// The objects that may have moved to another collection or property, by content and by identifier.
-    private struct Moves {
+    private struct MovedObjects {
         var objects: [[UInt8]: UnreadValues] = [:]
         /// Whether this pass places the moved objects. The first pass only collects them.
         var isPlacing: Bool = false
@@ -93,15 +93,15 @@ struct UnreadValues: Sendable {
     }
 
     /// Returns the unread members, attached to the corresponding objects of a changed value.
-    func following(_ new: [UInt8]) -> UnreadValues {
-        var moves = Moves()
-        let result = following(new, &moves)
+    func reattached(_ new: [UInt8]) -> UnreadValues {
+        var moves = MovedObjects()
+        let result = reattached(new, &moves)
         guard !moves.objects.isEmpty else { return result }
         moves.isPlacing = true
-        return following(new, &moves)
+        return reattached(new, &moves)
     }
 
-    private func following(_ new: [UInt8], _ moves: inout Moves) -> UnreadValues {
+    private func reattached(_ new: [UInt8], _ moves: inout MovedObjects) -> UnreadValues {
         guard new != json else { return self }
         var result = UnreadValues(json: new)
         guard !isEmpty || moves.isPlacing else { return result }
@@ -112,7 +112,7 @@ struct UnreadValues: Sendable {
         let before = JSONContainer(json)
         if after.names != nil { result.members = members.filter { after[$0.key] == nil } }
         var remaining = children
-        for (index, source) in Self.sources(of: after, in: before).enumerated() {
+        for (index, source) in Self.oldIndices(of: after, in: before).enumerated() {
             let value = after.values[index]
             var old = source.map {
                 remaining.removeValue(forKey: $0) ?? UnreadValues(json: before?.values[$0] ?? [])
@@ -128,7 +128,7 @@ struct UnreadValues: Sendable {
                     old = moves.objects[value] ?? Self.identity(of: object).flatMap { moves.objects[$0] }
                 }
             }
-            let child = (old ?? UnreadValues(json: [])).following(value, &moves)
+            let child = (old ?? UnreadValues(json: [])).reattached(value, &moves)
             if !child.isEmpty { result.children[index] = child }
         }
         for (_, child) in remaining.sorted(by: { $0.key < $1.key }) { moves.add(child) }
@@ -136,9 +136,9 @@ struct UnreadValues: Sendable {
     }
 
     /// Returns the former position of each value of a container.
-    private static func sources(of after: JSONContainer, in before: JSONContainer?) -> [Int?] {
+    private static func oldIndices(of after: JSONContainer, in before: JSONContainer?) -> [Int?] {
         guard let names = after.names else {
-            return ElementMatching(from: before?.values ?? [], to: after.values).sources
+            return ElementMatching(from: before?.values ?? [], to: after.values).oldIndices
         }
         let positions = Dictionary(zip(before?.names ?? [], 0...)) { first, _ in first }
         return names.map { positions[$0] }

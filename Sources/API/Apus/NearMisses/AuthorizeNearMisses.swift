@@ -41,45 +41,45 @@ public protocol _AuthorizeNearMisses {
 extension _AuthorizeNearMisses {
     public var _ignoredGuards: [String] { [] }
     public func authorize(caller: Caller, request: AccessRequest) async throws -> _AuthorizeMiss {
-        throw Unused()
+        throw PlaceholderError()
     }
-    public func authorize(_: Caller, request: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
-    public func authorize(caller: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
-    public func authorize(_: Caller, for _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
-    public func authorize(_: Caller, to _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
-    public func authorize(_: AccessRequest, _: Caller) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(_: Caller, request: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorize(caller: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorize(_: Caller, for _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorize(_: Caller, to _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorize(_: AccessRequest, _: Caller) async throws -> _AuthorizeMiss { throw PlaceholderError() }
     public func authorize(request: AccessRequest, caller: Caller) async throws -> _AuthorizeMiss {
-        throw Unused()
+        throw PlaceholderError()
     }
-    public func authorize(_: Caller?, _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
-    public func authorize(_: Caller, _: String) async throws -> _AuthorizeMiss { throw Unused() }
-    public func authorize(_: Caller) async throws -> _AuthorizeMiss { throw Unused() }
-    public func authorize(caller: Caller) async throws -> _AuthorizeMiss { throw Unused() }
-    public func authorize(_: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
-    public func authorize(request: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
+    public func authorize(_: Caller?, _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorize(_: Caller, _: String) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorize(_: Caller) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorize(caller: Caller) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorize(_: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorize(request: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
     public func authorize(_: Caller, _: AccessRequest, _: _AuthorizeExtra) async throws -> _AuthorizeMiss {
-        throw Unused()
+        throw PlaceholderError()
     }
     public func authorize(_: Caller, _: AccessRequest, state: _AuthorizeExtra) async throws -> _AuthorizeMiss
-    { throw Unused() }
-    public func authorise(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
-    public func onAuthorize(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw Unused() }
+    { throw PlaceholderError() }
+    public func authorise(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func onAuthorize(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
     public static func authorize(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss {
-        throw Unused()
+        throw PlaceholderError()
     }
     public static func authorize(caller: Caller, request: AccessRequest) async throws -> _AuthorizeMiss {
-        throw Unused()
+        throw PlaceholderError()
     }
 }
 
 extension DurableActor {
     @_documentation(visibility: internal)
     public func authorize(_: inout Turn<Self>, _: Caller, _: AccessRequest) async throws -> _TurnAuthorizeMiss
-    { throw Unused() }
+    { throw PlaceholderError() }
     @_documentation(visibility: internal)
     public func authorize(
         _: inout Turn<Self>, caller: Caller, request: AccessRequest
-    ) async throws -> _TurnAuthorizeMiss { throw Unused() }
+    ) async throws -> _TurnAuthorizeMiss { throw PlaceholderError() }
 }
 
-private struct Unused: Error {}
+private struct PlaceholderError: Error {}

@@ -17,7 +17,7 @@ enum MisnamedGroups {
             ("Events", Definition.Events.self), ("SearchAttributes", Definition.SearchAttributes.self),
         ]
         return groups.filter { $0.1 == NoDeclarations.self }.flatMap { expected, _ in
-            (names[expected] ?? []).filter { nested($0, in: type) is any Declarations.Type }.map {
+            (names[expected] ?? []).filter { nestedType($0, in: type) is any Declarations.Type }.map {
                 """
                 \(kind): `struct \($0): Declarations` would be ignored; rename it to `struct \(expected): \
                 Declarations`
@@ -27,7 +27,7 @@ enum MisnamedGroups {
     }
 
     /// Looks up a nested struct by its mangled name. This works only for non-generic types.
-    private static func nested(_ name: String, in type: any Any.Type) -> (any Any.Type)? {
+    private static func nestedType(_ name: String, in type: any Any.Type) -> (any Any.Type)? {
         #if DEBUG
         _mangledTypeName(type).flatMap { _typeByName("\($0)\(name.utf8.count)\(name)V") }
         #else

@@ -4,25 +4,25 @@ import ApusBase
 /// Finds declarations that compile but that Apus ignores. A node logs them, and the deploy checks fail.
 package enum NearMisses {
     /// Returns one message, with its remedy, for each near miss in a registry and its kinds.
-    package static func all(in registry: some Registry, kinds: [any ActorKindDefinition]) -> [String] {
+    package static func warnings(in registry: some Registry, kinds: [any ActorKindDefinition]) -> [String] {
         let served: [String] = Mirror(reflecting: registry).children.map {
             String(reflecting: type(of: $0.value))
         }
-        let missing = unstored(in: registry).filter {
+        let missing = nonStoredProperties(in: registry).filter {
             !served.contains($0.type) && TypeMember.protocols(of: $0.type).contains("Apus.DurableActor")
         }
-        return missing.map { "\(type(of: registry)): \(notStored($0))" } + kinds.flatMap(\.diagnostics)
+        return missing.map { "\(type(of: registry)): \(notStoredWarning($0))" } + kinds.flatMap(\.diagnostics)
     }
 
     /// Returns the near misses of one kind.
-    static func all<Definition: DurableActor>(in definition: Definition, named kind: String) -> [String] {
+    static func warnings<Definition: DurableActor>(in definition: Definition, named kind: String) -> [String] {
         let members = TypeMember.all(of: definition)
-        var found: [String] = hooks.filter { $0.isMissed(by: members) }.map(\.warning)
-        found += definition._ignoredGuards + settings(of: definition, members)
-        found += group(Definition.Actions.self, "Actions") + group(Definition.Queues.self, "Queues")
-        found += group(Definition.Events.self, "Events")
-        found += group(Definition.SearchAttributes.self, "SearchAttributes")
-        found += stateSettings(of: Definition.State.self, members)
+        var found: [String] = hooks.filter { $0.isMisdeclared(in: members) }.map(\.warning)
+        found += definition._ignoredGuards + settingWarnings(of: definition, members)
+        found += groupWarnings(Definition.Actions.self, "Actions") + groupWarnings(Definition.Queues.self, "Queues")
+        found += groupWarnings(Definition.Events.self, "Events")
+        found += groupWarnings(Definition.SearchAttributes.self, "SearchAttributes")
+        found += stateWarnings(of: Definition.State.self, members)
         if let shared = ValueLayout.mutableClass(in: Definition.State.self) {
             found.append(
                 "State contains the class `\(shared)`, whose changes survive a failed turn; use a struct")
@@ -44,7 +44,7 @@ package enum NearMisses {
             "`\(name)` has the wrong signature and would never be called; write `func \(name)\(signature)`"
         }
 
-        func isMissed(by members: [TypeMember]) -> Bool {
+        func isMisdeclared(in members: [TypeMember]) -> Bool {
             let similar = members.filter { $0.name.lowercased() == name.lowercased() }
             return similar.contains {
                 $0.mentions(["Turn", "Workflow"]) || $0.isMethod && $0.shape.hasPrefix("()")
@@ -83,7 +83,7 @@ package enum NearMisses {
     // MARK: Settings
 
     /// Reports each setting that has its default value although the kind has a member that resembles it.
-    private static func settings(of definition: some DurableActor, _ members: [TypeMember]) -> [String] {
+    private static func settingWarnings(of definition: some DurableActor, _ members: [TypeMember]) -> [String] {
         func check(
             _ name: String, _ type: String, isDefault: @autoclosure () -> Bool,
             resembles: (TypeMember) -> Bool
@@ -125,8 +125,8 @@ package enum NearMisses {
 
     /// Reports `propertyChanges` and `stateMigrations` declarations that are misnamed, or that are declared
     /// on the kind instead of its state.
-    private static func stateSettings(of state: any DurableState.Type, _ members: [TypeMember]) -> [String] {
-        let own = TypeMember.declared(in: String(reflecting: state))
+    private static func stateWarnings(of state: any DurableState.Type, _ members: [TypeMember]) -> [String] {
+        let own = TypeMember.declaredMembers(in: String(reflecting: state))
         return [
             ("propertyChanges", "PropertyChange", state.propertyChanges.isEmpty),
             ("stateMigrations", "StateMigration", state.stateMigrations.isEmpty),
@@ -147,25 +147,25 @@ package enum NearMisses {
         "Event", "Signal", "ActorSearchAttribute",
     ]
 
-    private static func group<Group: Declarations>(_: Group.Type, _ name: String) -> [String] {
+    private static func groupWarnings<Group: Declarations>(_: Group.Type, _ name: String) -> [String] {
         guard Group.self != NoDeclarations.self else { return [] }
         let table = DeclarationTable<Group>.shared
         guard !table.members.isEmpty else {
             return ["\(name) has no declarations; declare each as a stored property: `let name = …`"]
         }
-        return unstored(in: table.group).filter { member in
+        return nonStoredProperties(in: table.group).filter { member in
             declarationTypes.contains(member.shape) && !table.members.contains { $0.name == member.name }
-        }.map { "in \(name), \(notStored($0))" }
+        }.map { "in \(name), \(notStoredWarning($0))" }
     }
 
     /// Returns the computed and static properties of a value's type.
-    private static func unstored(in value: Any) -> [TypeMember] {
+    private static func nonStoredProperties(in value: Any) -> [TypeMember] {
         let stored = Mirror(reflecting: value).children.map(\.label)
-        return TypeMember.declared(in: String(reflecting: type(of: value)))
+        return TypeMember.declaredMembers(in: String(reflecting: type(of: value)))
             .filter { !$0.isMethod && !stored.contains($0.name) }.sorted { $0.name < $1.name }
     }
 
-    private static func notStored(_ member: TypeMember) -> String {
+    private static func notStoredWarning(_ member: TypeMember) -> String {
         """
         the \(member.isStatic ? "static" : "computed") property `\(member.name)` would be ignored; write \
         `let \(member.name) = …`

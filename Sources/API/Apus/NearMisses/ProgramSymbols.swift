@@ -29,7 +29,7 @@ enum ProgramSymbols {
         guard count > 0, let start = mmap(nil, count, PROT_READ, MAP_PRIVATE, file, 0), start != MAP_FAILED
         else { return [] }
         defer { munmap(start, count) }
-        guard let table = names(in: UnsafeRawBufferPointer(start: start, count: count)) else { return [] }
+        guard let table = stringTableRange(in: UnsafeRawBufferPointer(start: start, count: count)) else { return [] }
         var (symbols, offset) = ([String](), table.lowerBound)
         let length = prefix.utf8.count
         prefix.withCString { prefix in
@@ -51,7 +51,7 @@ enum ProgramSymbols {
     }
 
     /// Locates the symbol names in a 64-bit ELF file; nil if the file is stripped.
-    private static func names(in file: UnsafeRawBufferPointer) -> Range<Int>? {
+    private static func stringTableRange(in file: UnsafeRawBufferPointer) -> Range<Int>? {
         func field<Value: FixedWidthInteger & BitwiseCopyable>(_ offset: Int, _: Value.Type) -> Int {
             guard offset <= file.count - 8 else { return 0 }
             return min(file.count, Int(clamping: file.loadUnaligned(fromByteOffset: offset, as: Value.self)))

@@ -31,7 +31,7 @@ package struct TypeMember: Sendable {
         }
         let name = String(reflecting: Swift.type(of: value))
         if let members = cache.withLock({ $0[name] }) { return stored + members }
-        let members = ([name] + protocols(of: name)).flatMap(declared(in:))
+        let members = ([name] + protocols(of: name)).flatMap(declaredMembers(in:))
         cache.withLock { $0[name] = members }
         return stored + members
     }
@@ -41,19 +41,19 @@ package struct TypeMember: Sendable {
         let prefix = "protocol conformance descriptor for "
         let name = withoutGenericArguments(type)
         let start = prefix + name
-        return symbols(near: name).filter { $0.hasPrefix(start) }.compactMap { symbol in
+        return symbols(inModuleOf: name).filter { $0.hasPrefix(start) }.compactMap { symbol in
             let words = withoutGenericArguments(String(symbol.dropFirst(prefix.count))).split(separator: " ")
             return words.count > 2 && words[0] == name ? String(words[2]) : nil
         }
     }
 
     /// Returns the members of a type that have symbols. Private types cannot be looked up by name.
-    static func declared(in type: String) -> [TypeMember] {
+    static func declaredMembers(in type: String) -> [TypeMember] {
         let owner = withoutGenericArguments(type) + "."
         let extended = "(extension in \(owner.prefix { $0 != "." })):" + owner
         let prefixes: [String] = [owner, extended, "static " + owner, "static " + extended]
         let pattern = #/\(?(\w+)(?: in _\w+\))?(?:\.getter : (.*)|([<(].*))/#
-        return symbols(near: owner).compactMap { symbol in
+        return symbols(inModuleOf: owner).compactMap { symbol in
             guard let prefix = prefixes.first(where: { symbol.hasPrefix($0) }),
                 let (_, name, property, method) = symbol.dropFirst(prefix.count).wholeMatch(of: pattern)?
                     .output
@@ -64,7 +64,7 @@ package struct TypeMember: Sendable {
         }
     }
 
-    private static func symbols(near type: String) -> [String] {
+    private static func symbols(inModuleOf type: String) -> [String] {
         let module = String(type.prefix { $0 != "." })
         return ["Swift", "Apus", "ApusAgents"].contains(module) ? [] : ProgramSymbols.all(in: module)
     }

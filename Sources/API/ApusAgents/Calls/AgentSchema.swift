@@ -17,11 +17,11 @@ enum AgentSchema: String {
     case details = "agent_details"
 
     /// A statement that returns one row if the tables exist.
-    var probe: SQL {
+    var existenceQuery: SQL {
         "SELECT 1 FROM sqlite_master WHERE name = \(rawValue)"
     }
 
-    func exists(in db: Database) throws -> Bool { try !db.rows(probe).isEmpty }
+    func exists(in db: Database) throws -> Bool { try !db.rows(existenceQuery).isEmpty }
 
     func create(in db: Database) throws {
         guard try !exists(in: db) else { return }
@@ -31,7 +31,7 @@ enum AgentSchema: String {
 
     /// Adds a column that an earlier release did not create, unless the table has it.
     func addColumn(_ definition: String, in db: Database) throws {
-        guard try db.rows("\(probe) AND instr(sql, \(definition))").isEmpty else { return }
+        guard try db.rows("\(existenceQuery) AND instr(sql, \(definition))").isEmpty else { return }
         try db.execute(SQL(text: "ALTER TABLE \(rawValue) ADD COLUMN \(definition)"))
     }
 

@@ -39,7 +39,7 @@ struct AttemptFailureReason: Codable, Sendable {
     var blamesContent: Bool?
 
     /// Whether the provider rejected its own signed reasoning, usually because earlier messages have changed.
-    var blamesReasoning: Bool {
+    var isReasoningRejected: Bool {
         blamesContent == true
             && ["signature", "thinking", "reasoning", "encrypted"].contains {
                 message.lowercased().contains($0)
@@ -54,7 +54,7 @@ extension AttemptFailureReason {
     init(_ error: any Error) {
         let known = error as? ModelError
         self.init(
-            code: known?.code ?? .unavailable, message: (known?.message ?? "\(error)").clipped(to: 2_000),
+            code: known?.code ?? .unavailable, message: (known?.message ?? "\(error)").truncated(to: 2_000),
             isRejection: known?.status != nil)
         if code == .invalidRequest, [400, 422].contains(known?.status) { blamesContent = true }
         switch (error as? any RetryAdvising)?.retryAdvice ?? .byPolicy {
@@ -88,15 +88,15 @@ struct RetryState: Codable, Sendable {
     /// Whether requests omit signed reasoning, because the provider has rejected it.
     var omitsReasoning: Bool?
 
-    var attempts: Int { failures + interruptions + (redirections ?? 0) }
+    var attemptCount: Int { failures + interruptions + (redirections ?? 0) }
 
     /// Counts a failed attempt that is followed by a different request.
-    mutating func redirect() { redirections = (redirections ?? 0) + 1 }
+    mutating func countRedirection() { redirections = (redirections ?? 0) + 1 }
 
     /// Counts a failed attempt, and returns the delay before the next one.
     /// - Parameter chance: A number in `0..<1` that determines the jitter.
-    mutating func delay(
-        after reason: AttemptFailureReason, policy: RetryPolicy, chance: Double
+    mutating func nextDelay(
+        after reason: AttemptFailureReason, policy: RetryPolicy, jitter chance: Double
     ) throws(ModelCallFailed) -> Duration {
         var reason = reason
         if reason.message.hasPrefix(ModelResponse.mismatchPrefix) { correction = reason.message }
@@ -104,7 +104,7 @@ struct RetryState: Codable, Sendable {
             interruptions += 1
             if interruptions < Self.interruptionsMax { return .zero }
         } else if reason.hasFallback == true {
-            redirect()
+            countRedirection()
             fallback = (fallback ?? -1) + 1
             if reason.isRetryable { transient = reason }
             return .zero
@@ -120,6 +120,6 @@ struct RetryState: Codable, Sendable {
                 return reason.retryAfter ?? policy.delay(after: UInt64(failures), chance: chance)
             }
         }
-        throw ModelCallFailed(code: reason.code, message: reason.message, attempts: attempts)
+        throw ModelCallFailed(code: reason.code, message: reason.message, attempts: attemptCount)
     }
 }

@@ -4,7 +4,7 @@ import ApusTracing
 
 /// Spans in OpenTelemetry's conventions for generative AI. They contain no messages, arguments or results.
 extension TraceSpan {
-    static func modelCall(_ request: ModelRequest, to model: any ChatModel) -> TraceSpan? {
+    static func startModelCall(_ request: ModelRequest, to model: any ChatModel) -> TraceSpan? {
         let identity = model.identity
         return startChild(identity.map { "chat \($0.name)" } ?? "chat", kind: .client) {
             $0["gen_ai.operation.name"] = "chat"
@@ -36,7 +36,7 @@ extension TraceSpan {
 
     /// Starts the span of a tool call. For a workflow tool, which may sleep for days or move to another node,
     /// call this when the tool ends and pass its duration as `elapsed`.
-    static func toolCall(_ call: ToolCall, elapsed: Duration = .zero) -> TraceSpan? {
+    static func startToolCall(_ call: ToolCall, elapsed: Duration = .zero) -> TraceSpan? {
         startChild("execute_tool \(call.name)", elapsed: elapsed) {
             $0["gen_ai.operation.name"] = "execute_tool"
             $0["gen_ai.tool.name"] = call.name

@@ -87,7 +87,7 @@ final class ModelAttempt: Sendable {
         _ model: any ChatModel, to request: ModelRequest, step: StepAttempt, observer: Observer?
     ) async throws -> ModelResponse {
         let isCancelled = CancellationFlag()
-        let span = TraceSpan.modelCall(request, to: model)
+        let span = TraceSpan.startModelCall(request, to: model)
         let call = Task {
             try await span.asCurrent {
                 try await model.respond(to: request) { delta in
@@ -132,12 +132,12 @@ private final class CancellationFlag: Sendable {
 }
 
 extension Workflow {
-    private static var modelStep: String { "model" }
+    private static var modelStepName: String { "model" }
 
     /// Waits for capacity under the step limit. Call it before the turn that counts an attempt, because
     /// hibernating after that turn would lose the in-memory request.
     func reserveModelCall(_ options: ModelOptions, before turn: String) async throws {
-        try await reserve(options.limit, forStep: Self.modelStep, after: turn)
+        try await reserve(options.limit, forStep: Self.modelStepName, after: turn)
     }
 
     /// Sends an admitted attempt in a step, and commits its usage together with `commit`.
@@ -150,7 +150,7 @@ extension Workflow {
         // The step itself is retried only to report a timeout. Each new request is a new step.
         let retry = RetryPolicy(retries: 3, initial: .zero, retryOnTimeout: true)
         let outcome: AttemptOutcome<Value> = try await step(
-            Self.modelStep, limit: options.limit, retry: retry, timeout: options.silence
+            Self.modelStepName, limit: options.limit, retry: retry, timeout: options.silence
         ) {
             (step: StepAttempt) in
             let models = ([model] + options.fallbacks).dropFirst((retries.fallback ?? -1) + 1)
@@ -175,7 +175,7 @@ extension Workflow {
     mutating func backOff(
         after reason: AttemptFailureReason, _ retries: inout RetryState, _ options: ModelOptions
     ) async throws {
-        let delay = try retries.delay(after: reason, policy: options.retry, chance: random())
+        let delay = try retries.nextDelay(after: reason, policy: options.retry, jitter: random())
         if delay > .zero { try await sleep("backoff", for: delay) }
     }
 }

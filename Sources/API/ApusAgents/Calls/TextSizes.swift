@@ -28,9 +28,9 @@ extension ModelRequest {
 
 extension String {
     /// Returns the first `bytesMax` bytes of a longer text, followed by a note about the omission.
-    func clipped(to bytesMax: Int) -> String {
+    func truncated(to bytesMax: Int) -> String {
         guard utf8.count > bytesMax else { return self }
-        let head = self[...].head(bytesMax: bytesMax)
+        let head = self[...].utf8Prefix(bytesMax: bytesMax)
         return "\(head)\n[truncated: \(utf8.count - head.utf8.count) more bytes]"
     }
 
@@ -38,7 +38,7 @@ extension String {
     func pieces(bytesMax: Int) -> [String] {
         var (rest, pieces) = (self[...], [String]())
         while !rest.isEmpty {
-            let head = rest.head(bytesMax: bytesMax)
+            let head = rest.utf8Prefix(bytesMax: bytesMax)
             pieces.append(String(head))
             rest = Substring(rest.utf8[head.endIndex...])
         }
@@ -47,7 +47,7 @@ extension String {
 }
 
 extension Substring {
-    fileprivate func head(bytesMax: Int) -> Substring {
+    fileprivate func utf8Prefix(bytesMax: Int) -> Substring {
         var end = utf8.index(startIndex, offsetBy: bytesMax, limitedBy: endIndex) ?? endIndex
         while end < endIndex, UTF8.isContinuation(utf8[end]) { end = utf8.index(before: end) }
         return Substring(utf8[..<end])

@@ -74,7 +74,7 @@ struct UsageLedger {
     func enclosingScope(_ toolScope: String?) throws -> String {
         try AgentSchema.usage.create(in: db)
         if let toolScope, try !lineage(of: toolScope).isEmpty { return toolScope }
-        guard try AgentSchema.chat.exists(in: db), let exchange = try Transcript(db: db).unfinished().first,
+        guard try AgentSchema.chat.exists(in: db), let exchange = try Transcript(db: db).unfinishedExchanges().first,
             exchange.status == .running
         else { return Self.rootScope }
         return Self.scope(ofExchange: exchange.number)
@@ -88,7 +88,7 @@ struct UsageLedger {
     private static func scope(ofGrant id: String) -> String { "grant-\(id)" }
 
     /// The budget of a grant; `nil` unless the grant is reserved.
-    func grant(_ id: String) throws -> Budget? { try budget(of: Self.scope(ofGrant: id)) }
+    func grantBudget(_ id: String) throws -> Budget? { try budget(of: Self.scope(ofGrant: id)) }
 
     /// Reserves up to `limit` from the budgets of `scope` and its ancestors. The unused budget is divided
     /// among `shares` parallel grants.
@@ -119,7 +119,7 @@ struct UsageLedger {
 
     /// Releases a grant and charges the actual usage instead. Does nothing if the grant is already settled.
     func settle(grant id: String, _ usage: Usage) throws {
-        guard try grant(id) != nil else { return }
+        guard try grantBudget(id) != nil else { return }
         try charge(usage, to: Self.scope(ofGrant: id))
         try release(grant: id)
     }
@@ -128,7 +128,7 @@ struct UsageLedger {
     func release(grant id: String) throws { _ = try close(Self.scope(ofGrant: id)) }
 
     /// Returns the IDs of the unsettled grants that belong to answers.
-    func grantsOfAnswers() throws -> [String] {
+    func answerGrantIDs() throws -> [String] {
         try db.query(String.self, "SELECT substr(scope, 7) FROM agent_usage WHERE scope GLOB 'grant-*'")
             .filter { id in
                 try lineage(of: Self.scope(ofGrant: id)).contains { $0.name.hasPrefix("exchange-") }
@@ -214,7 +214,7 @@ struct UsageLedger {
         let query: SQL =
             "SELECT scope, input_tokens FROM agent_attempts WHERE id = \(attempt) AND outcome = 'unknown'"
         guard let open = try db.first(OpenAttempt.self, query) else { return }
-        let reported = cost.reported?.bounded ?? TokenUsage()
+        let reported = cost.reported?.clamped ?? TokenUsage()
         var tokens = reported
         if result != .unsent, result != .rejected {
             if tokens.inputTokens == 0 { tokens.inputTokens = open.inputTokens }
@@ -288,12 +288,12 @@ extension Usage {
 
 extension TokenUsage {
     /// The counts, clamped so that they are never negative and cannot overflow a total.
-    fileprivate var bounded: TokenUsage {
+    fileprivate var clamped: TokenUsage {
         func bound(_ count: Int) -> Int { min(max(0, count), 1 << 32) }
         return TokenUsage(
             inputTokens: bound(inputTokens), outputTokens: bound(outputTokens),
             cachedInputTokens: bound(cachedInputTokens)
-        ).reasoning(reasoningTokens.map(bound))
+        ).withReasoningTokens(reasoningTokens.map(bound))
     }
 }
 

@@ -41,7 +41,7 @@ extension Workflow {
         options: ModelOptions = ModelOptions()
     ) async throws -> Generation<Output> {
         let schema = TypedSchema(output)
-        try await reject(schema.problem, unlessRecorded: "\(name)-budget")
+        try await checkSchema(schema.problem, unlessRecorded: "\(name)-budget")
         let loop = ToolLoop(model: model, tools: tools, budget: budget, options: options) {
             // Ignore the finish reason, because replays also run this closure. The loop checks it.
             try ModelResponse(message: $0.message, finishReason: .stop).output(schema)
@@ -63,7 +63,7 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
     ) async throws -> Generation<Output> {
         let toolbox = try await Toolbox(tools, name: "\(name)-tools", in: &workflow)
         try toolbox.rejectApprovals()
-        try await workflow.reject(toolbox.problem, unlessRecorded: "\(name)-budget")
+        try await workflow.checkSchema(toolbox.schemaProblem, unlessRecorded: "\(name)-budget")
         let (scope, outer) = ("generate-\(workflow.uuid())", UsageLedger.toolScope)
         try await workflow.turn("\(name)-budget") { turn in
             let ledger = UsageLedger(db: turn.db)
@@ -87,7 +87,7 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
                     throw failure
                 }
                 if !hasCalls { _ = try decode(response) }
-                return toolbox.screened(response)
+                return toolbox.markingInvalidCalls(response)
             }
             request.messages.append(response.message)
             defer { round += 1 }
@@ -101,12 +101,12 @@ private struct ToolLoop<Definition: DurableActor, Output: Sendable>: Sendable {
                     output: try decode(response), messages: Array(request.messages[inputCount...]),
                     finishReason: response.finishReason, usage: usage)
             }
-            let delegations = toolbox.delegations(in: calls)
+            let delegations = toolbox.delegationCount(in: calls)
             let outputs: [ToolOutput] = try await workflow.fanOut("\(name)-calls-\(round)", over: calls) {
                 branch, call in
                 try await toolbox.run(
-                    ToolCallContext(call: call, delegations: delegations, usageScope: scope), in: &branch)
-                    ?? .changed
+                    ToolCallContext(call: call, delegationCount: delegations, usageScope: scope), in: &branch)
+                    ?? .toolChanged
             }
             request.messages.append(.tool(zip(calls, outputs).map { $1.result(of: $0) }))
         }

@@ -24,7 +24,7 @@ extension Workflow {
         options: ModelOptions = ModelOptions()
     ) async throws -> Output {
         let schema = TypedSchema(output)
-        try await reject(schema.problem, unlessRecorded: name)
+        try await checkSchema(schema.problem, unlessRecorded: name)
         var request = request
         request.outputSchema = schema.json
         return try await callModel(name, model, request, options, scope: UsageLedger.toolScope) {
@@ -33,7 +33,7 @@ extension Workflow {
     }
 
     /// Throws if there is a schema `problem`, unless the history already contains the operation `name`.
-    func reject(_ problem: String?, unlessRecorded name: String) async throws {
+    func checkSchema(_ problem: String?, unlessRecorded name: String) async throws {
         guard let problem, try await remainingOperations()[name] == nil else { return }
         throw InvalidTools(description: problem)
     }
@@ -43,7 +43,7 @@ extension Workflow {
         scope: String?, runsTools: Bool = false, accept: @escaping @Sendable (ModelResponse) throws -> Value
     ) async throws -> Value {
         let result: CallResult<Value> = try await loop(name, state: RetryState()) { loop, retries in
-            let (attempt, isRetry) = (ModelAttempt(), retries.attempts > 0)
+            let (attempt, isRetry) = (ModelAttempt(), retries.attemptCount > 0)
             let request = request.revised(after: retries)
             try await loop.reserveModelCall(options, before: "count")
             let admission: UsageLedger.Admission = try await loop.turn("count") { turn in
@@ -59,8 +59,8 @@ extension Workflow {
                 {
                 case .success(let value): return .done(.success(value: value))
                 case .failure(let reason)
-                where reason.blamesReasoning && request.messages.contains { $0.portable != $0 }:
-                    retries.redirect()
+                where reason.isReasoningRejected && request.messages.contains { $0.withoutProviderData != $0 }:
+                    retries.countRedirection()
                     retries.omitsReasoning = true
                     return .again
                 case .failure(let reason):
@@ -85,7 +85,7 @@ extension ModelRequest {
     fileprivate func revised(after retries: RetryState) -> ModelRequest {
         var request = self
         if retries.omitsReasoning == true {
-            request.messages = messages.map(\.portable).filter { !$0.parts.isEmpty }
+            request.messages = messages.map(\.withoutProviderData).filter { !$0.parts.isEmpty }
         }
         if let correction = retries.correction {
             request.messages.append(

@@ -26,7 +26,7 @@ struct AnswerCursor {
     private var sentParts: [Exchange.Part] = []
     private var hasStarted = false
     /// The tag of the attempt that is streaming.
-    private var tag = ""
+    private var attemptTag = ""
     /// Whether `sentParts` is the stored message, which makes the remaining deltas obsolete.
     private var isStored = false
 
@@ -35,7 +35,7 @@ struct AnswerCursor {
     /// Creates a cursor for a reader that has the stored message, but not the current states of its calls.
     init(step: MessageKey, continuing parts: [Exchange.Part]) {
         self.step = step
-        sentParts = parts.map { if case .tool(let use) = $0 { Self.draft(use.id, use.name) } else { $0 } }
+        sentParts = parts.map { if case .tool(let use) = $0 { Self.placeholderCall(use.id, use.name) } else { $0 } }
         (hasStarted, isStored) = (true, true)
     }
 
@@ -49,12 +49,12 @@ struct AnswerCursor {
             sentParts.merge(.reasoning(text: text))
             return start() + [.reasoning(delta: text)]
         case .callStart(let place, let name, let tag):
-            self.tag = tag
+            self.attemptTag = tag
             let id = CallKey(message: step, place: place).publicID(tag: tag)
-            sentParts.append(Self.draft(id, name))
+            sentParts.append(Self.placeholderCall(id, name))
             return start() + [.toolStart(id: id, name: name)]
         case .callArguments(let place, let text):
-            let id = CallKey(message: step, place: place).publicID(tag: tag)
+            let id = CallKey(message: step, place: place).publicID(tag: attemptTag)
             // The start of the call is missing if the stream was trimmed.
             return sentParts.toolUses.contains { $0.id == id } ? [.toolArguments(id: id, delta: text)] : []
         case .reset: return reset()
@@ -70,9 +70,9 @@ struct AnswerCursor {
             let old = index < sentParts.count ? sentParts[index] : nil
             switch part {
             case .text(let text):
-                if let rest = Self.rest(of: text, after: old) { events.append(.text(delta: rest)) }
+                if let rest = Self.unsentSuffix(of: text, after: old) { events.append(.text(delta: rest)) }
             case .reasoning(let text):
-                if let rest = Self.rest(of: text, after: old) { events.append(.reasoning(delta: rest)) }
+                if let rest = Self.unsentSuffix(of: text, after: old) { events.append(.reasoning(delta: rest)) }
             case .tool(let use):
                 if old == nil { events.append(.toolStart(id: use.id, name: use.name)) }
                 if old != part { events.append(.tool(use: use)) }
@@ -96,7 +96,7 @@ struct AnswerCursor {
         }
     }
 
-    private static func rest(of text: String, after old: Exchange.Part?) -> String? {
+    private static func unsentSuffix(of text: String, after old: Exchange.Part?) -> String? {
         let count =
             switch old {
             case .text(let old), .reasoning(let old): old.utf8.count
@@ -107,7 +107,7 @@ struct AnswerCursor {
 
     /// Returns a placeholder for a tool call that is not stored yet. It never equals a stored call, because
     /// stored calls have output only when they are finished.
-    private static func draft(_ id: String, _ name: String) -> Exchange.Part {
+    private static func placeholderCall(_ id: String, _ name: String) -> Exchange.Part {
         .tool(use: ToolUse(id: id, name: name, arguments: "", state: .running, output: ""))
     }
 

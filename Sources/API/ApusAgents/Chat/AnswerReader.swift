@@ -10,7 +10,7 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
     let context: ActionContext<Definition>
 
     func exchanges(_ query: SQL) async throws -> [ExchangeRow] {
-        guard try await !context.db.rows(AgentSchema.chat.probe).isEmpty else { return [] }
+        guard try await !context.db.rows(AgentSchema.chat.existenceQuery).isEmpty else { return [] }
         return try await context.db.query(ExchangeRow.self, query)
     }
 
@@ -24,7 +24,7 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
     func messages(where condition: SQL) async throws -> [StoredMessage] {
         let messages = try await context.db.query(MessageRow.self, MessageRow.query(where: condition))
         guard !messages.isEmpty else { return [] }
-        let hasDetails = try await !context.db.rows(AgentSchema.details.probe).isEmpty
+        let hasDetails = try await !context.db.rows(AgentSchema.details.existenceQuery).isEmpty
         let calls = try await context.db.query(
             CallRow.self, CallRow.query(where: condition, withDetails: hasDetails))
         return StoredMessage.join(messages, calls)

@@ -13,13 +13,13 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
     /// A model response and how to run each of its tool calls. Both are recorded, so that a deploy cannot
     /// change them.
     private struct Reply: Codable, Sendable {
-        struct Treatment: Codable, Sendable {
+        struct CallPlan: Codable, Sendable {
             var needsApproval, isWorkflow: Bool
             var workflowKind: WorkflowToolKind?
         }
 
         var response: ModelResponse
-        var treatments: [Treatment]
+        var treatments: [CallPlan]
         var tag: String
 
         func calls(in step: MessageKey) -> [PendingCall] {
@@ -38,7 +38,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
     /// The latest attempt of this execution, whose usage is settled if a stop cancels its step.
     private let latestAttempt = Mutex<ModelAttempt?>(nil)
     /// The number of deleted exchanges when the latest summary was planned.
-    private let deletedAtPlan: Mutex<Int?> = .init(nil)
+    private let deletedCountAtPlan: Mutex<Int?> = .init(nil)
 
     init(exchange: Int, planner: StepPlanner, model: any ChatModel) {
         self.exchange = exchange
@@ -78,7 +78,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             let outcome = try await loop.run("work", until: \.chat.signals, where: isStop) {
                 [self] branch -> [PendingCall] in
                 try await branch.loop("steps", state: CallProgress()) { loop, progress in
-                    try await step(toolbox, &progress, &loop)
+                    try await runStep(toolbox, &progress, &loop)
                 }
             }
             guard case .finished(let calls) = outcome else { return .done(false) }
@@ -91,7 +91,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
     /// Makes one model attempt and runs the resulting tool calls.
     /// - Returns: `.again` to continue, `.done([])` if the answer is finished, or `.done` with the pending
     ///   calls if they include a workflow tool, in which case the caller runs them.
-    private func step(
+    private func runStep(
         _ toolbox: Toolbox<Definition>, _ progress: inout CallProgress, _ workflow: inout Workflow<Definition>
     ) async throws -> LoopStep<[PendingCall]> {
         let attempt = ModelAttempt()
@@ -100,7 +100,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             latestAttempt.withLock { $0 = attempt }
             let plan = try planner.plan(exchange, progress, toolbox, attempt, in: &turn)
             if case .summarize = plan, let count = try Transcript(db: turn.db).deletedCount() {
-                deletedAtPlan.withLock { $0 = count }
+                deletedCountAtPlan.withLock { $0 = count }
             }
             return plan
         }
@@ -126,9 +126,9 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 }
                 // Do not remove messages that only a fallback model rejects.
                 if reason.blamesContent == true || reason.code == .contextTooLong, !reason.isRetryable,
-                    progress.retries.fallback == nil || reason.blamesReasoning && repair == nil
+                    progress.retries.fallback == nil || reason.isReasoningRejected && repair == nil
                 {
-                    progress.retries.redirect()
+                    progress.retries.countRedirection()
                     progress.rejection = reason
                     return .again
                 }
@@ -153,7 +153,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             attempt, id: id, to: model, planner.options.model, after: progress.retries,
             observer: { try await writer.write($0, in: $1) },
             accept: { response in
-                let response = toolbox.screened(response)
+                let response = toolbox.markingInvalidCalls(response)
                 // Only the first response must have content. After tool results, an empty response is valid.
                 if key.position == 1, response.finishReason.isNormal, response.message.toolCalls.isEmpty,
                     response.message.text.allSatisfy(\.isWhitespace)
@@ -163,7 +163,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                 // Calls truncated by the output limit get error results, so that the model can try again.
                 let continues = response.finishReason.isNormal || response.finishReason == .length
                 let treatments = response.message.toolCalls.prefix(continues ? Self.callsMax : 0).map {
-                    Reply.Treatment(
+                    Reply.CallPlan(
                         needsApproval: toolbox.needsApproval($0), isWorkflow: toolbox.isWorkflow($0),
                         workflowKind: toolbox.workflowKind(of: $0))
                 }
@@ -199,9 +199,9 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             )
         }
         guard reply.treatments.isEmpty, reply.response.isPaused != true else {
-            return try turn.noteChange(of: key)
+            return try turn.publishChange(of: key)
         }
-        try turn.end(
+        try turn.endAnswer(
             row, as: error == nil ? .completed : .failed, error: error, reason: reply.response.finishReason)
     }
 
@@ -223,7 +223,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
             commit: { [self] turn, text in
                 // Discard the summary if a message was deleted in the meantime, because it may describe that
                 // message.
-                guard try Transcript(db: turn.db).deletedCount() == deletedAtPlan.withLock({ $0 }) else {
+                guard try Transcript(db: turn.db).deletedCount() == deletedCountAtPlan.withLock({ $0 }) else {
                     return
                 }
                 try turn.db.execute(

@@ -12,7 +12,7 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
     func run(_ calls: [PendingCall], in workflow: inout Workflow<Definition>) async throws {
         // A single call needs no fork, which saves a commit.
         guard calls.count > 1 else { return try await run(calls[0], delegations: 1, in: &workflow) }
-        let delegations = toolbox.delegations(in: calls.map(\.call))
+        let delegations = toolbox.delegationCount(in: calls.map(\.call))
         try await workflow.fanOut("calls", over: calls) { branch, call in
             try await run(call, delegations: delegations, in: &branch)
             return NoOutput()
@@ -24,7 +24,7 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
     ) async throws {
         do { try await perform(pending, delegations: delegations, in: &workflow) } catch {
             // A deploy check ends its replay with an error inside each unfinished call.
-            if let report = workflow.deployCheck, let problem = toolbox.rejection(of: pending.call) {
+            if let report = workflow.reportDeployProblem, let problem = toolbox.rejection(of: pending.call) {
                 report(
                     "a call of the tool \"\(pending.call.name)\" in an unfinished answer "
                         + "cannot run: \(problem)")
@@ -37,9 +37,9 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
         _ pending: PendingCall, delegations: Int, in workflow: inout Workflow<Definition>
     ) async throws {
         let key = pending.key
-        if pending.needsApproval, try await !isApproved(key, &workflow) { return }
+        if pending.needsApproval, try await !waitForApproval(key, &workflow) { return }
         let site = ToolCallContext<Definition>(
-            call: pending.call, delegations: delegations, key: key, workflowKind: pending.workflowKind
+            call: pending.call, delegationCount: delegations, key: key, workflowKind: pending.workflowKind
         ) {
             turn, output in
             let changes = try turn.db.execute(
@@ -50,7 +50,7 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
                 """)
             guard changes.changedRows > 0 else { return false }
             try CallDetails(files: output.files).store(for: key, in: turn.db)
-            try turn.noteChange(of: key.message)
+            try turn.publishChange(of: key.message)
             return true
         }
         let output = try await toolbox.run(site, in: &workflow) { [watchesForStop] scope, work in
@@ -62,7 +62,7 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
 
     /// Waits for the decision on a call. The decision is read from the database; a signal only triggers the
     /// read.
-    private func isApproved(_ key: CallKey, _ workflow: inout Workflow<Definition>) async throws -> Bool {
+    private func waitForApproval(_ key: CallKey, _ workflow: inout Workflow<Definition>) async throws -> Bool {
         try await workflow.loop("approval") { loop in
             let state: ToolUse.State? = try await loop.turn("read") {
                 try Transcript(db: $0.db).call(key)?.state

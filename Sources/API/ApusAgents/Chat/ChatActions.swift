@@ -36,7 +36,7 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
     }
 
     let subAgent: ActorAsyncAction<Definition, SubAgentRequest, SubAgentRequest.Status> = .init(
-        name: SubAgentRequest.action
+        name: SubAgentRequest.actionName
     ) { context, request in try await context.perform(request) }
 
     /// Returns a page of the transcript.

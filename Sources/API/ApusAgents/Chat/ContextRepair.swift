@@ -28,7 +28,7 @@ struct ContextRepair: Codable, Sendable {
         let suspectsHistory =
             step.position == 1 && (reason.code != .contextTooLong || accepted < step.exchange - 1)
         var starts: [MessageKey] =
-            suspectsHistory || reason.blamesReasoning ? [.start(of: step.exchange)] : []
+            suspectsHistory || reason.isReasoningRejected ? [.start(of: step.exchange)] : []
         if suspectsHistory {
             starts += [.start(of: accepted + 1), lastAnswer, .start(of: accepted), .start(of: 0)]
         }
@@ -47,7 +47,7 @@ struct ContextFilter {
     private var repairs: [ContextRepair]
     /// The first omitted position of each affected exchange.
     private var omissions: [Int: Int] = [:]
-    private var stopped: Set<Int> = []
+    private var stoppedExchanges: Set<Int> = []
 
     init(from first: Int, trying repair: ContextRepair?, db: Database) throws {
         repairs = repair.map { [$0] } ?? []
@@ -68,7 +68,7 @@ struct ContextFilter {
             } else if row.status == .stopped, row.position == 1 {
                 let hasBegun =
                     try UsageLedger(db: db).usage(of: UsageLedger.scope(ofExchange: row.number)).steps > 0
-                if hasBegun { stopped.insert(row.number) } else { omissions[row.number] = 0 }
+                if hasBegun { stoppedExchanges.insert(row.number) } else { omissions[row.number] = 0 }
             }
         }
     }
@@ -76,7 +76,7 @@ struct ContextFilter {
     func apply(to messages: [StoredMessage]) -> [StoredMessage] {
         let answered = Set(
             messages.filter {
-                stopped.contains($0.key.exchange) && $0.key.position > 0 && !$0.modelMessages.isEmpty
+                stoppedExchanges.contains($0.key.exchange) && $0.key.position > 0 && !$0.modelMessages.isEmpty
             }.map(\.key.exchange))
         let signedFrom = repairs.map { MessageKey(exchange: $0.exchange, position: $0.position) }.max()
         return messages.compactMap { stored in
@@ -92,8 +92,8 @@ struct ContextFilter {
                 let note = "[These tools ran successfully, but their results were removed: \(names).]"
                 return names.isEmpty ? nil : StoredMessage(key: key, message: .user(note))
             }
-            if let signedFrom, key < signedFrom { stored.message = stored.message.portable }
-            if key.position == 0, stopped.contains(key.exchange), !answered.contains(key.exchange) {
+            if let signedFrom, key < signedFrom { stored.message = stored.message.withoutProviderData }
+            if key.position == 0, stoppedExchanges.contains(key.exchange), !answered.contains(key.exchange) {
                 stored.message = .user(
                     stored.message.text + "\n\n[The user stopped this request.]", files: stored.message.files)
             }
@@ -104,7 +104,7 @@ struct ContextFilter {
 
 extension ChatMessage {
     /// The message without reasoning, signatures and other data that is valid only in its original context.
-    var portable: ChatMessage {
+    var withoutProviderData: ChatMessage {
         ChatMessage(
             role: role,
             parts: parts.compactMap { part in

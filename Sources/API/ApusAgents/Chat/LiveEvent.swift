@@ -50,7 +50,7 @@ final class LiveWriter: Sendable {
                 ids.append(id)
                 return ids.count - 1
             }
-            return [.callStart(place: place, name: name.clipped(to: 256), tag: tag)]
+            return [.callStart(place: place, name: name.truncated(to: 256), tag: tag)]
         case .toolCallArguments(let id, let text):
             guard let place = callIDs.withLock({ $0.lastIndex(of: id) }) else { return [] }
             return text.pieces(bytesMax: Self.pieceBytesMax).map { .callArguments(place: place, text: $0) }

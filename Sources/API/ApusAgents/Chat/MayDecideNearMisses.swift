@@ -29,22 +29,22 @@ public protocol _MayDecideNearMisses {
 extension _MayDecideNearMisses {
     @_disfavoredOverload
     public func mayDecide(on: ToolUse, caller: RequestContext?) {}
-    public func mayDecide(on: ToolUse, caller: Caller?) throws -> _DecideMiss { throw Unused() }
-    public func mayDecide(on: ToolUse, caller: Caller) throws -> _DecideMiss { throw Unused() }
-    public func mayDecide(on: ToolUse, caller: RequestContext) throws -> _DecideMiss { throw Unused() }
-    public func mayDecide(on: ToolCall, caller: Caller?) throws -> _DecideMiss { throw Unused() }
-    public func mayDecide(on: ToolCall, caller: Caller) throws -> _DecideMiss { throw Unused() }
+    public func mayDecide(on: ToolUse, caller: Caller?) throws -> _DecideMiss { throw PlaceholderError() }
+    public func mayDecide(on: ToolUse, caller: Caller) throws -> _DecideMiss { throw PlaceholderError() }
+    public func mayDecide(on: ToolUse, caller: RequestContext) throws -> _DecideMiss { throw PlaceholderError() }
+    public func mayDecide(on: ToolCall, caller: Caller?) throws -> _DecideMiss { throw PlaceholderError() }
+    public func mayDecide(on: ToolCall, caller: Caller) throws -> _DecideMiss { throw PlaceholderError() }
     public func mayDecide(on: ToolCall, caller: RequestContext?) throws -> _DecideMiss {
-        throw Unused()
+        throw PlaceholderError()
     }
-    public func mayDecide(_: ToolUse, caller: RequestContext?) throws -> _DecideMiss { throw Unused() }
-    public func mayDecide(_: ToolUse, _: RequestContext?) throws -> _DecideMiss { throw Unused() }
+    public func mayDecide(_: ToolUse, caller: RequestContext?) throws -> _DecideMiss { throw PlaceholderError() }
+    public func mayDecide(_: ToolUse, _: RequestContext?) throws -> _DecideMiss { throw PlaceholderError() }
     public func mayDecide(use: ToolUse, caller: RequestContext?) throws -> _DecideMiss {
-        throw Unused()
+        throw PlaceholderError()
     }
-    public func mayDecide(on: ToolUse) throws -> _DecideMiss { throw Unused() }
+    public func mayDecide(on: ToolUse) throws -> _DecideMiss { throw PlaceholderError() }
     public static func mayDecide(on: ToolUse, caller: RequestContext?) throws -> _DecideMiss {
-        throw Unused()
+        throw PlaceholderError()
     }
 }
 
@@ -79,4 +79,4 @@ extension ChatAgent {
     }
 }
 
-private struct Unused: Error {}
+private struct PlaceholderError: Error {}

@@ -42,7 +42,7 @@ struct ModelContext {
     /// The current prompt, if it has been summarized. The model always receives the current prompt verbatim
     /// as well.
     private let coveredPrompt: StoredMessage?
-    private var recent: [StoredMessage]
+    private var recentMessages: [StoredMessage]
 
     /// Loads the context of an exchange. Prompts that are queued behind the exchange are excluded.
     init(exchange: Int, trying repair: ContextRepair?, db: Database) throws {
@@ -62,7 +62,7 @@ struct ModelContext {
                 (exchange, position) > (\(summary?.exchange ?? 0), \(summary?.position ?? 0))
                 AND exchange <= \(exchange)
                 """)
-        recent = try ContextFilter(from: summary?.exchange ?? 0, trying: repair, db: db).apply(to: stored)
+        recentMessages = try ContextFilter(from: summary?.exchange ?? 0, trying: repair, db: db).apply(to: stored)
         coveredPrompt =
             summary?.exchange == exchange
             ? try transcript.message(MessageKey(exchange: exchange, position: 0)) : nil
@@ -73,7 +73,7 @@ struct ModelContext {
     var hasProviderData: Bool {
         // Only the built-in protocols count. A custom model expects the current context in the system prompt.
         let protocols: Set<String?> = ["anthropic", "openai", "openai-output", "openai-responses"]
-        return recent.lazy.flatMap(\.message.parts).contains { part in
+        return recentMessages.lazy.flatMap(\.message.parts).contains { part in
             switch part {
             case .reasoning(let reasoning): protocols.contains(reasoning.providerFields?.provider)
             case .opaque(let fields): protocols.contains(fields.provider)
@@ -85,10 +85,10 @@ struct ModelContext {
     /// Truncates the tool results of the last message, which is never summarized, if the context exceeds
     /// `tokensMax`.
     mutating func clipResults(toFit tokensMax: Int) {
-        guard tokens > tokensMax, let last = recent.indices.last else { return }
-        let limit = max(Self.excerptBytesMin, 4 * tokensMax / max(1, recent[last].calls.count))
-        for (index, call) in recent[last].calls.enumerated() {
-            recent[last].calls[index].row.output = call.row.output?.clipped(to: limit)
+        guard tokenEstimate > tokensMax, let last = recentMessages.indices.last else { return }
+        let limit = max(Self.excerptBytesMin, 4 * tokensMax / max(1, recentMessages[last].calls.count))
+        for (index, call) in recentMessages[last].calls.enumerated() {
+            recentMessages[last].calls[index].row.output = call.row.output?.truncated(to: limit)
         }
     }
 
@@ -109,7 +109,7 @@ struct ModelContext {
             results[results.count - 1].content += "\n\n" + update.message.text
             messages[messages.count - 1] = .tool(results)
         }
-        for stored in recent {
+        for stored in recentMessages {
             while let next = updates.first, next.step <= stored.key,
                 stored.key.position == 0 || messages.last?.role != .assistant
             { add(updates.removeFirst()) }
@@ -120,7 +120,7 @@ struct ModelContext {
         return messages
     }
 
-    var tokens: Int { estimatedTokens(bytes: (summary?.text.utf8.count ?? 0) + recent.contentBytes) }
+    var tokenEstimate: Int { estimatedTokens(bytes: (summary?.text.utf8.count ?? 0) + recentMessages.contentBytes) }
 
     /// Returns a request that summarizes the oldest messages, or `nil` if no summary is needed or possible.
     ///
@@ -128,17 +128,17 @@ struct ModelContext {
     func summaryRequest(
         thresholdTokens: Int, instructions: String
     ) -> (request: ModelRequest, lastCovered: MessageKey)? {
-        guard tokens > thresholdTokens else { return nil }
+        guard tokenEstimate > thresholdTokens else { return nil }
         // Keep the last message verbatim, plus preceding messages up to a quarter of the threshold.
-        var older = recent.dropLast()
-        var keptBytes = Array(recent.suffix(1)).contentBytes
+        var older = recentMessages.dropLast()
+        var keptBytes = Array(recentMessages.suffix(1)).contentBytes
         while older.count > 1, let last = older.last {
             keptBytes += [last].contentBytes
             guard estimatedTokens(bytes: keptBytes) <= thresholdTokens / 4 else { break }
             older.removeLast()
         }
         // Summarizing only the current prompt would save nothing.
-        guard let first = older.first, let newest = recent.last,
+        guard let first = older.first, let newest = recentMessages.last,
             older.count > 1 || first.key != MessageKey(exchange: newest.key.exchange, position: 0)
         else { return nil }
         var text = summary.map { "Summary of the earlier conversation:\n\($0.text)\n\n" } ?? ""
@@ -160,11 +160,11 @@ struct ModelContext {
         let limit =
             [stored].contentBytes <= bytesMax
             ? bytesMax : max(bytesMax / (1 + 2 * stored.calls.count), excerptBytesMin)
-        var lines = ["\(stored.message.role): \(stored.message.text.clipped(to: limit))"]
+        var lines = ["\(stored.message.role): \(stored.message.text.truncated(to: limit))"]
         lines += stored.modelMessages.flatMap(\.files).map { "file: \($0.name ?? $0.contentType)" }
         for (call, row) in stored.calls {
-            lines.append("tool call \(call.name): \(call.arguments.clipped(to: limit))")
-            lines.append("tool \(row.state): \((row.output ?? "").clipped(to: limit))")
+            lines.append("tool call \(call.name): \(call.arguments.truncated(to: limit))")
+            lines.append("tool \(row.state): \((row.output ?? "").truncated(to: limit))")
         }
         return lines.joined(separator: "\n") + "\n\n"
     }

@@ -50,7 +50,7 @@ struct StepPlanner: Sendable {
         case resume(calls: [PendingCall])
     }
 
-    let system: String?
+    let systemPrompt: String?
     let context: (@Sendable (Database) throws -> String)?
     let options: ChatOptions
 
@@ -76,13 +76,13 @@ struct StepPlanner: Sendable {
             try turn.db.execute(
                 "UPDATE agent_exchanges SET position = \(row.position) WHERE number = \(exchange)")
         }
-        var (repair, error) = (progress.repair, toolbox.problem)
+        var (repair, error) = (progress.repair, toolbox.schemaProblem)
         if let reason = progress.rejection {
             repair = try nextRepair(after: repair, reason, at: row.step, turn.db)
             if repair == nil {
                 error =
                     ModelCallFailed(
-                        code: reason.code, message: reason.message, attempts: progress.retries.attempts
+                        code: reason.code, message: reason.message, attempts: progress.retries.attemptCount
                     ).description
             }
         }
@@ -97,7 +97,7 @@ struct StepPlanner: Sendable {
         // A summary costs tokens, but it is not one of the answer's steps.
         let admission = try attempt.admit(
             request, in: UsageLedger.scope(ofExchange: exchange),
-            isRetry: summary != nil || progress.retries.attempts > 0, runsTools: true, db: turn.db)
+            isRetry: summary != nil || progress.retries.attemptCount > 0, runsTools: true, db: turn.db)
         switch admission {
         case .denied(let error):
             try turn.interrupt(row, as: .failed, error: error.description)
@@ -105,9 +105,9 @@ struct StepPlanner: Sendable {
         case .admitted(let id):
             turn.publish(.reset, in: row.step)
             return summary.map {
-                .summarize(attempt: id, lastCovered: $0.lastCovered, contextTokens: context.tokens)
+                .summarize(attempt: id, lastCovered: $0.lastCovered, contextTokens: context.tokenEstimate)
             }
-                ?? .respond(attempt: id, step: row.step, contextTokens: context.tokens, repair: repair)
+                ?? .respond(attempt: id, step: row.step, contextTokens: context.tokenEstimate, repair: repair)
         }
     }
 
@@ -139,7 +139,7 @@ struct StepPlanner: Sendable {
                 try ContextVersion.update(
                     to: $0(db), at: step, keepsPrefix: conversation.hasProviderData, db: db)
             } ?? []
-        let parts = [system, versions.first?.text].compactMap(\.self).filter { !$0.isEmpty }
+        let parts = [systemPrompt, versions.first?.text].compactMap(\.self).filter { !$0.isEmpty }
         return ModelRequest(
             system: parts.isEmpty ? nil : parts.joined(separator: "\n\n"),
             messages: conversation.messages(with: versions.dropFirst()), tools: tools)

@@ -14,7 +14,7 @@ struct Transcript {
     }
 
     /// Returns the running exchange, if any, followed by the queued exchanges.
-    func unfinished() throws -> [ExchangeRow] { try db.query(ExchangeRow.self, ExchangeRow.unfinished) }
+    func unfinishedExchanges() throws -> [ExchangeRow] { try db.query(ExchangeRow.self, ExchangeRow.unfinishedQuery) }
 
     func isInProgress(_ step: MessageKey) throws -> Bool {
         try exchange(step.exchange).map { $0.status == .running && $0.step == step } ?? false
@@ -111,7 +111,7 @@ extension Exchange {
 extension Exchange.Part {
     fileprivate var abbreviated: Exchange.Part {
         guard case .tool(var use) = self else { return self }
-        use.output = use.output?.clipped(to: 4 << 10)
+        use.output = use.output?.truncated(to: 4 << 10)
         return .tool(use: use)
     }
 }

@@ -68,7 +68,7 @@ struct ExchangeRow: Decodable, Sendable {
         id.hasSuffix("-answer") ? String(id[..<(id.lastIndex(of: "~") ?? id.endIndex)]) : id
     }
 
-    static var unfinished: SQL { query(where: "status IN ('queued', 'running') ORDER BY number") }
+    static var unfinishedQuery: SQL { query(where: "status IN ('queued', 'running') ORDER BY number") }
 
     func answer(text: String, usage: Usage) -> Answer {
         Answer(
@@ -115,7 +115,7 @@ struct StoredMessage: Sendable {
     /// Each tool call of the message with its row.
     var calls: [(call: ToolCall, row: CallRow)] = []
     /// The calls of sub-agents that need approval.
-    var relayed: [(call: RelayedCall, row: CallRow)] = []
+    var relayedCalls: [(call: RelayedCall, row: CallRow)] = []
 
     static func condition(for key: MessageKey) -> SQL {
         "exchange = \(key.exchange) AND position = \(key.position)"
@@ -132,7 +132,7 @@ struct StoredMessage: Sendable {
                     ($0, row)
                 }
             }
-            return StoredMessage(key: key, message: message, calls: Array(zip(calls, own)), relayed: relayed)
+            return StoredMessage(key: key, message: message, calls: Array(zip(calls, own)), relayedCalls: relayed)
         }
     }
 
@@ -171,7 +171,7 @@ struct StoredMessage: Sendable {
             case .toolResult, .opaque: continue
             }
         }
-        for (call, row) in relayed {
+        for (call, row) in relayedCalls {
             guard let parent = calls.first(where: { $0.row.place == call.parentPlace })?.row else { continue }
             var use = call.use
             (use.id, use.parentID) = (row.key.publicID(tag: row.tag), parent.key.publicID(tag: parent.tag))

@@ -6,9 +6,9 @@ import ApusModels
 /// response. The run only receives a signal to cancel or continue its work.
 extension Turn where Definition: ChatAgent {
     private static var promptBytesMax: Int { 256 << 10 }
-    private static var unfinishedMax: Int { 100 }
+    private static var unfinishedAnswersMax: Int { 100 }
     /// A query that generates a prompt ID. IDs ascend, so that inserting one moves no other index entries.
-    private static var nextID: SQL {
+    private static var nextIDQuery: SQL {
         """
         SELECT printf('%08x', coalesce(max(number), 0) + 1) || lower(hex(randomblob(4)))
         FROM agent_exchanges
@@ -37,7 +37,7 @@ extension Turn where Definition: ChatAgent {
             return id
         }
         try applyBusyPolicy(prompt.whenBusy ?? .queue)
-        let id = try prompt.id ?? db.first(String.self, Self.nextID) ?? ""
+        let id = try prompt.id ?? db.first(String.self, Self.nextIDQuery) ?? ""
         let number = try db.execute("INSERT INTO agent_exchanges (id, status) VALUES (\(id), 'queued')")
         let exchange = Int(number.lastRowID)
         if let budget = prompt.budget {
@@ -81,7 +81,7 @@ extension Turn where Definition: ChatAgent {
     @discardableResult
     mutating func stopStoredAnswers(id: String? = nil) throws -> [String] {
         guard try AgentSchema.chat.exists(in: db) else { return [] }
-        let rows = try Transcript(db: db).unfinished().filter { id == nil || $0.id == id }
+        let rows = try Transcript(db: db).unfinishedExchanges().filter { id == nil || $0.id == id }
         for row in rows {
             let calls = try interrupt(row, as: .stopped)
             guard row.status == .running else { continue }
@@ -108,7 +108,7 @@ extension Turn where Definition: ChatAgent {
             throw ActorError(
                 "approval_closed", "the call \(use.id) does not await approval; its state is \(use.state)")
         }
-        let reason = approval.reason.map { " Reason: \($0.clipped(to: 4 << 10))" } ?? ""
+        let reason = approval.reason.map { " Reason: \($0.truncated(to: 4 << 10))" } ?? ""
         let output = approval.approved ? nil : "The user denied this call, so it was not run.\(reason)"
         try db.execute(
             """
@@ -120,7 +120,7 @@ extension Turn where Definition: ChatAgent {
         try CallDetails(decidedBy: person, decidedAt: time).store(for: key, in: db)
         // Notify readers only if the step is in progress: a sub-agent can finish before this decision is
         // recorded.
-        if try Transcript(db: db).isInProgress(key.message) { try noteChange(of: key.message) }
+        if try Transcript(db: db).isInProgress(key.message) { try publishChange(of: key.message) }
         audit("\(approval.approved ? "approve" : "deny") tool \(use.name) \(use.id)", by: person)
         guard use.parentID == nil else { return }
         requireRun()
@@ -166,12 +166,12 @@ extension Turn where Definition: ChatAgent {
     }
 
     private mutating func applyBusyPolicy(_ policy: Prompt.BusyPolicy) throws {
-        let unfinished = try Transcript(db: db).unfinished().count
+        let unfinished = try Transcript(db: db).unfinishedExchanges().count
         switch policy {
         case .interrupt: try stopStoredAnswers()
         case .reject where unfinished > 0:
             throw ActorError("chat_busy", "an answer is in progress; wait for it or stop it")
-        case .queue where unfinished >= Self.unfinishedMax:
+        case .queue where unfinished >= Self.unfinishedAnswersMax:
             throw ActorError("chat_full", "\(unfinished) prompts are unanswered; wait for them or stop them")
         case .reject, .queue: break
         }
@@ -186,13 +186,13 @@ extension Turn where Definition: ChatAgent {
     /// A call that was running is not repeated, because its steps would get new idempotency keys.
     mutating func resumeAnswers() throws {
         try releaseGrants()
-        for row in try Transcript(db: db).unfinished() {
+        for row in try Transcript(db: db).unfinishedExchanges() {
             open(row.step.stream)
             signal(.submitted)
             let calls = try Transcript(db: db).message(row.step)?.calls.map(\.row) ?? []
             for call in calls where call.state == .running {
                 try fail(call.key, with: ToolOutput.restarted.content)
-                try noteChange(of: row.step)
+                try publishChange(of: row.step)
             }
         }
     }
@@ -207,7 +207,7 @@ extension QueueOf: CleanupHook where Body == ChatSignal {
     /// Fails the unfinished answers when the run is cancelled, so that no approval request remains open.
     package func cleanUp<Definition>(_ turn: inout Turn<Definition>) throws {
         guard try AgentSchema.chat.exists(in: turn.db) else { return }
-        for row in try Transcript(db: turn.db).unfinished() {
+        for row in try Transcript(db: turn.db).unfinishedExchanges() {
             try turn.interrupt(row, as: .failed, error: "the actor's run was cancelled")
         }
         try turn.releaseGrants()
@@ -253,7 +253,7 @@ extension Turn {
                 ? ToolOutput.stopped.content : "The answer was stopped before this call was approved."
             try fail(call.key, with: output)
         }
-        try end(row, as: status, error: error)
+        try endAnswer(row, as: status, error: error)
         return calls.map(\.key)
     }
 
@@ -262,7 +262,7 @@ extension Turn {
     }
 
     /// Sets the final status of an answer. Ending the stream prevents any later output.
-    mutating func end(
+    mutating func endAnswer(
         _ row: ExchangeRow, as status: AnswerStatus, error: String? = nil,
         reason: ModelResponse.FinishReason? = nil
     ) throws {

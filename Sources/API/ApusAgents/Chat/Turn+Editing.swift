@@ -7,7 +7,7 @@ extension Turn where Definition: ChatAgent {
     /// - Throws: The `ActorError` `unknown_message`.
     public mutating func deleteExchange(id: String) throws {
         let row = try exchange(id)
-        try delete(row.number...row.number)
+        try deleteExchanges(row.number...row.number)
         broadcast(\.chat.prompted, row.id)
     }
 
@@ -18,7 +18,7 @@ extension Turn where Definition: ChatAgent {
     public mutating func regenerateAnswer(id: String) throws {
         let old = try exchange(id)
         let messages = try Transcript(db: db).messages(where: "exchange = \(old.number)")
-        try delete(old.number...Int.max)
+        try deleteExchanges(old.number...Int.max)
         let prompt = messages.first?.message
         try submit(Prompt(prompt?.text ?? "", files: prompt?.files ?? [], id: old.id))
         let kept = messages.dropFirst().prefix {
@@ -54,7 +54,7 @@ extension Turn where Definition: ChatAgent {
         {
             return
         }
-        try delete(try exchange(id).number...Int.max)
+        try deleteExchanges(try exchange(id).number...Int.max)
     }
 
     private func exchange(_ messageID: String) throws -> ExchangeRow {
@@ -65,8 +65,8 @@ extension Turn where Definition: ChatAgent {
         return row
     }
 
-    private mutating func delete(_ numbers: ClosedRange<Int>) throws {
-        for row in try Transcript(db: db).unfinished() where numbers.contains(row.number) {
+    private mutating func deleteExchanges(_ numbers: ClosedRange<Int>) throws {
+        for row in try Transcript(db: db).unfinishedExchanges() where numbers.contains(row.number) {
             try stopStoredAnswers(id: row.id)
         }
         let range: SQL = "BETWEEN \(numbers.lowerBound) AND \(numbers.upperBound)"

@@ -42,7 +42,7 @@ extension Workflow where Definition: ChatAgent {
         onAnswer: (@Sendable (inout Turn<Definition>, Answer) throws -> Void)? = nil
     ) async throws -> Never {
         let chat = ChatLoop(
-            planner: StepPlanner(system: system, context: context, options: options), model: model,
+            planner: StepPlanner(systemPrompt: system, context: context, options: options), model: model,
             tools: tools, onAnswer: onAnswer)
         try await turn("chat-start") { turn in
             try AgentSchema.chat.create(in: turn.db)
@@ -97,7 +97,7 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
     private func answerOldest(_ workflow: inout Workflow<Definition>) async throws {
         let options = planner.options
         let number: Int? = try await workflow.turn("begin") { turn in
-            guard let number = try Transcript(db: turn.db).unfinished().first?.number else { return nil }
+            guard let number = try Transcript(db: turn.db).unfinishedExchanges().first?.number else { return nil }
             try turn.db.execute("UPDATE agent_exchanges SET status = 'running' WHERE number = \(number)")
             // No tool is running, so any remaining budget grant is orphaned.
             try turn.releaseGrants()

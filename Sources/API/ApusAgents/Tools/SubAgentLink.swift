@@ -33,27 +33,27 @@ extension Turn {
     mutating func add(_ link: SubAgentLink, id: String) throws {
         try AgentSchema.links.create(in: db)
         try db.execute("INSERT OR REPLACE INTO agent_links VALUES (\(id), \(link))")
-        if link.call != nil { start(.poll(id: id, stops: false)) }
+        if link.call != nil { scheduleRequest(.poll(id: id, stops: false)) }
     }
 
     /// Frees a grant whose call has ended. The sub-agent is then stopped, and its usage charged.
     mutating func releaseGrant(_ id: String) throws {
         let ledger = UsageLedger(db: db)
-        guard try ledger.grant(id) != nil else { return }
+        guard try ledger.grantBudget(id) != nil else { return }
         try ledger.release(grant: id)
-        if try SubAgentLink.load(id, from: db) != nil { start(.poll(id: id, stops: true)) }
+        if try SubAgentLink.load(id, from: db) != nil { scheduleRequest(.poll(id: id, stops: true)) }
     }
 
     /// Releases the budget grants of `call`, or those of all answers if `call` is nil.
     mutating func releaseGrants(of call: CallKey? = nil) throws {
-        for id in try UsageLedger(db: db).grantsOfAnswers()
+        for id in try UsageLedger(db: db).answerGrantIDs()
         where try call == nil || SubAgentLink.load(id, from: db)?.call == call {
             try releaseGrant(id)
         }
     }
 
     /// Notifies the readers of a step, and the agent that waits for its answer, that a call has changed.
-    mutating func noteChange(of step: MessageKey) throws {
+    mutating func publishChange(of step: MessageKey) throws {
         publish(.changed, in: step)
         try reportAttention()
         guard try AgentSchema.links.exists(in: db) else { return }
@@ -62,15 +62,15 @@ extension Turn {
             AND EXISTS (SELECT 1 FROM agent_calls WHERE \(StoredMessage.condition(for: step))
                 AND (state = 'awaitingApproval' OR approved IS NOT NULL))
             """
-        if let id = try db.first(String.self, query) { start(.notify(id: id)) }
+        if let id = try db.first(String.self, query) { scheduleRequest(.notify(id: id)) }
     }
 
     /// Schedules a request to run after this turn. A schedule is used because it is durable but adds nothing
     /// to the run's history.
-    mutating func start(_ request: SubAgentRequest, after delay: Duration = .zero) {
+    mutating func scheduleRequest(_ request: SubAgentRequest, after delay: Duration = .zero) {
         guard
             DeclarationTable<Definition.Actions>.shared.members.contains(where: {
-                $0.name == SubAgentRequest.action
+                $0.name == SubAgentRequest.actionName
             })
         else { return }
         schedule(after: delay) { _ in request.call }

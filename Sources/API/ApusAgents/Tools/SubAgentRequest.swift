@@ -18,18 +18,18 @@ enum SubAgentRequest: Codable, Sendable, InternalMessage {
         var usage: Usage = .init()
     }
 
-    static let action: String = "chat-sub-agent"
+    static let actionName: String = "chat-sub-agent"
     /// The maximum number of retries of a request. The delay doubles each time, so they span about three
     /// days.
     fileprivate static let failuresMax: Int = 18
 
-    var call: ActionCall<Status> { ActionCall(Self.action, self) }
+    var call: ActionCall<Status> { ActionCall(Self.actionName, self) }
 }
 
 extension ActionContext where Definition: ChatAgent {
     func perform(_ request: SubAgentRequest) async throws -> SubAgentRequest.Status {
         guard caller == nil else {
-            throw ActorError(.forbidden, "only agents may call \(SubAgentRequest.action)")
+            throw ActorError(.forbidden, "only agents may call \(SubAgentRequest.actionName)")
         }
         switch request {
         case .poll(let id, let stops, let failures):
@@ -62,7 +62,7 @@ extension ActionContext where Definition: ChatAgent {
                 stored.visibleParts.toolUses.contains(where: {
                     $0.id == approval.id && $0.state == .awaitingApproval
                 }),
-                let relayed = stored.relayed.first(where: { $0.row.key == key })?.call,
+                let relayed = stored.relayedCalls.first(where: { $0.row.key == key })?.call,
                 let link = try await link(relayed.link)
             else { continue }
             guard link.sharesApprovals || user?.name == nil else {
@@ -76,7 +76,7 @@ extension ActionContext where Definition: ChatAgent {
     }
 
     private func link(_ id: String) async throws -> SubAgentLink? {
-        guard try await !db.rows(AgentSchema.links.probe).isEmpty else { return nil }
+        guard try await !db.rows(AgentSchema.links.existenceQuery).isEmpty else { return nil }
         return try await db.first(SubAgentLink.Row.self, SubAgentLink.query(id))?.link
     }
 
@@ -93,7 +93,7 @@ extension ActionContext where Definition: ChatAgent {
 
     private func retry(_ request: SubAgentRequest, after failures: Int) async throws {
         guard failures < SubAgentRequest.failuresMax else { return }
-        try await turn("retry") { $0.start(request, after: .seconds(1 << failures)) }
+        try await turn("retry") { $0.scheduleRequest(request, after: .seconds(1 << failures)) }
     }
 
     @discardableResult
@@ -128,10 +128,10 @@ extension Turn where Definition: ChatAgent {
     fileprivate mutating func relay(_ uses: [ToolUse], of link: String, beside call: CallKey) throws {
         let (transcript, step) = (Transcript(db: db), call.message)
         guard !uses.isEmpty, let stored = try transcript.message(step) else { return }
-        var place = stored.calls.count + stored.relayed.count
+        var place = stored.calls.count + stored.relayedCalls.count
         for use in uses {
             let details = CallDetails(decidedBy: use.decidedBy, decidedAt: use.decidedAt)
-            if let known = stored.relayed.first(where: { $0.call.link == link && $0.call.use.id == use.id })?
+            if let known = stored.relayedCalls.first(where: { $0.call.link == link && $0.call.use.id == use.id })?
                 .row
             {
                 // Statuses can arrive out of order, so a call never returns to an earlier state.
@@ -154,6 +154,6 @@ extension Turn where Definition: ChatAgent {
                 place += 1
             }
         }
-        if try transcript.isInProgress(step) { try noteChange(of: step) }
+        if try transcript.isInProgress(step) { try publishChange(of: step) }
     }
 }

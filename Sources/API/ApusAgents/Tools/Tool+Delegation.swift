@@ -35,7 +35,7 @@ extension Tool {
             ToolDefinition(name: name, description: description, inputSchema: schema.json), isWorkflow: true,
             approval: false, decode: { try schema.decode($0) },
             execute: { workflow, input, site in
-                try await workflow.toolBranch(name, site) { try await delegation.ask(input.task, site, &$0) }
+                try await workflow.runToolBranch(name, site) { try await delegation.ask(input.task, site, &$0) }
             })
         function.isAgent = true
         function.endDelegation = { workflow, site in
@@ -63,7 +63,7 @@ where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
     ) async throws -> String {
         let id = site.delegationID
         let grant = try await workflow.reserveBudget(
-            "reserve", upTo: budget, id: id, shares: site.delegations
+            "reserve", upTo: budget, id: id, shares: site.delegationCount
         ) { turn, scope in
             let address = try ActorAddress.of(kind, [key ?? id])
             try turn.add(
@@ -85,7 +85,7 @@ where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
         _ task: String, _ site: ToolCallContext<Definition>, _ workflow: inout Workflow<Definition>
     ) async throws {
         let (id, timeout) = (site.delegationID, Self.stopTimeout)
-        let reserved: Budget? = try await workflow.turn("grant") { try UsageLedger(db: $0.db).grant(id) }
+        let reserved: Budget? = try await workflow.turn("grant") { try UsageLedger(db: $0.db).grantBudget(id) }
         guard let reserved else { return }
         let (prompt, key) = (Prompt(task, id: id, budget: reserved), key ?? id)
         do {

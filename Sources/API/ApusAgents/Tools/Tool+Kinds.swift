@@ -4,7 +4,7 @@ import ApusTracing
 
 extension Tool {
     /// The result of a tool that returns nothing.
-    private static var done: String { "Done." }
+    private static var emptyResult: String { "Done." }
 
     // MARK: Steps
 
@@ -22,8 +22,8 @@ extension Tool {
         retry: RetryPolicy = .upTo(3), timeout: Duration? = .seconds(30),
         _ effect: @escaping @Sendable (Input) async throws -> Output
     ) -> Tool {
-        typed(name, description, needsApproval) { workflow, input, site in
-            try await workflow.toolStep(site, retry, timeout) { ToolOutput(try await effect(input)) }
+        typedTool(name, description, needsApproval) { workflow, input, site in
+            try await workflow.runToolStep(site, retry, timeout) { ToolOutput(try await effect(input)) }
         }
     }
 
@@ -36,7 +36,7 @@ extension Tool {
         step(name, description, needsApproval: needsApproval, retry: retry, timeout: timeout) {
             (input: Input) -> String in
             try await effect(input)
-            return done
+            return emptyResult
         }
     }
 
@@ -62,7 +62,7 @@ extension Tool {
             }
             return call
         } execute: { workflow, call, site in
-            try await workflow.toolStep(site, retry, timeout) { try await effect(call) }
+            try await workflow.runToolStep(site, retry, timeout) { try await effect(call) }
         }
         return Tool(content: .function(function))
     }
@@ -76,11 +76,11 @@ extension Tool {
         _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
         _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Output
     ) -> Tool {
-        typed(name, description, needsApproval, operation: .turn) { workflow, input, site in
+        typedTool(name, description, needsApproval, operation: .turn) { workflow, input, site in
             try await OversizedTurn.$fails.withValue(true) {
                 try await workflow.turn("tool") { turn -> ToolOutput in
                     let output = ToolOutput(
-                        try TraceSpan.toolCall(site.call).enclosingTurn { try body(&turn, input) })
+                        try TraceSpan.startToolCall(site.call).enclosingTurn { try body(&turn, input) })
                     try site.storeOrThrow(output, in: &turn)
                     return output
                 }
@@ -95,7 +95,7 @@ extension Tool {
     ) -> Tool {
         turn(name, description, needsApproval: needsApproval) { (turn, input: Input) -> String in
             try body(&turn, input)
-            return done
+            return emptyResult
         }
     }
 
@@ -108,8 +108,8 @@ extension Tool {
         _ name: String, _ description: String, needsApproval: ApprovalRule<Input> = false,
         _ body: @escaping @Sendable (inout Workflow<Definition>, Input) async throws -> Output
     ) -> Tool {
-        typed(name, description, needsApproval, operation: .join) { workflow, input, site in
-            try await workflow.toolBranch(name, site) { try await body(&$0, input) }
+        typedTool(name, description, needsApproval, operation: .join) { workflow, input, site in
+            try await workflow.runToolBranch(name, site) { try await body(&$0, input) }
         }
     }
 
@@ -120,7 +120,7 @@ extension Tool {
     ) -> Tool {
         workflow(name, description, needsApproval: needsApproval) { (scope, input: Input) -> String in
             try await body(&scope, input)
-            return done
+            return emptyResult
         }
     }
 
@@ -131,9 +131,9 @@ extension Tool {
         _ name: String, _ description: String, model: any ChatModel, system: String? = nil,
         tools: [Tool] = [], budget: Budget = .default, options: ModelOptions = ModelOptions()
     ) -> Tool {
-        typed(name, description, false, operation: .join, isAgent: true) {
+        typedTool(name, description, false, operation: .join, isAgent: true) {
             (workflow, input: SubAgentInput, site) in
-            try await workflow.toolBranch(name, site) { scope -> String in
+            try await workflow.runToolBranch(name, site) { scope -> String in
                 let answer = try await scope.generate(
                     "agent", model: model, system: system, messages: [.user(input.task)], tools: tools,
                     budget: budget, options: options)
@@ -145,7 +145,7 @@ extension Tool {
         }
     }
 
-    private static func typed<Input: Codable & Sendable>(
+    private static func typedTool<Input: Codable & Sendable>(
         _ name: String, _ description: String, _ approval: ApprovalRule<Input>,
         operation: RemovedOperation = .step, isAgent: Bool = false,
         execute:
@@ -158,7 +158,7 @@ extension Tool {
             ToolDefinition(name: name, description: description, inputSchema: schema.json),
             isWorkflow: operation == .join, approval: approval, decode: { try schema.decode($0) },
             execute: execute)
-        (function.operation, function.isAgent, function.problem) = (operation, isAgent, schema.problem)
+        (function.operation, function.isAgent, function.schemaProblem) = (operation, isAgent, schema.problem)
         function.validate = { try schema.validate($0) }
         return Tool(content: .function(function))
     }
@@ -168,7 +168,7 @@ struct SubAgentInput: Codable, Sendable { var task: String }
 
 extension Workflow {
     /// Runs the body of a workflow tool.
-    mutating func toolBranch<Output: Encodable & SendableMetatype>(
+    mutating func runToolBranch<Output: Encodable & SendableMetatype>(
         _ name: String, _ site: ToolCallContext<Definition>,
         _ body: @escaping @Sendable (inout Workflow<Definition>) async throws -> Output
     ) async throws -> ToolOutput {
@@ -187,13 +187,13 @@ extension Workflow {
         return try await join("tool", branch)
     }
 
-    fileprivate mutating func toolStep(
+    fileprivate mutating func runToolStep(
         _ site: ToolCallContext<Definition>, _ retry: RetryPolicy, _ timeout: Duration?,
         _ effect: @escaping @Sendable () async throws -> ToolOutput
     ) async throws -> ToolOutput {
         try await step(
             "tool", retry: retry, retryIf: { $0 is any RetryAdvising }, timeout: timeout,
-            { try await TraceSpan.toolCall(site.call).enclosing(effect) },
+            { try await TraceSpan.startToolCall(site.call).enclosing(effect) },
             commit: { turn, output in _ = try site.store(&turn, output) })
     }
 }

@@ -25,7 +25,7 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
     /// Whether a call runs a sub-agent, which needs a share of the budget.
     var isAgent: Bool = false
     /// The reason why the schema is incomplete, if it is.
-    var problem: String?
+    var schemaProblem: String?
     /// Validates the arguments of a new call. It rejects ambiguous JSON, which an approver and the tool could
     /// interpret differently.
     var validate: @Sendable (String) throws -> Void = {
@@ -63,7 +63,7 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
 struct ToolCallContext<Definition: DurableActor>: Sendable {
     let call: ToolCall
     /// The number of calls in the response that run sub-agents.
-    let delegations: Int
+    let delegationCount: Int
     /// The call's place in the transcript, if it belongs to a chat.
     var key: CallKey?
     /// The kind that the tool had when the model called it, if that was recorded.
@@ -88,7 +88,7 @@ struct ToolOutput: Codable, Sendable {
     static let bytesMax = 256 << 10
     static let stopped = ToolOutput(
         error: "The answer was stopped before this call finished. The call may have had an effect.")
-    static let changed: Self = ToolOutput(
+    static let toolChanged: Self = ToolOutput(
         error: "The tool was changed or removed during this call. Any effects were not rolled back.")
     static let restarted = ToolOutput(
         error: "The agent was restarted before this call finished. The call may have had an effect.")
@@ -97,12 +97,12 @@ struct ToolOutput: Codable, Sendable {
     let isError: Bool
     private(set) var files: [Blob]?
 
-    init(error message: String) { (content, isError) = (message.clipped(to: 8 << 10), true) }
+    init(error message: String) { (content, isError) = (message.truncated(to: 8 << 10), true) }
 
     /// Converts a tool's return value. A value that cannot be encoded becomes an error result.
     init(_ value: some Encodable) {
         if let value = value as? ToolContent {
-            (content, isError) = (value.text.clipped(to: Self.bytesMax), false)
+            (content, isError) = (value.text.truncated(to: Self.bytesMax), false)
             files = value.files.isEmpty ? nil : value.files
             return
         }
@@ -111,7 +111,7 @@ struct ToolOutput: Codable, Sendable {
         encoder.dateEncodingStrategy = .iso8601
         do {
             let text = try value as? String ?? String(decoding: encoder.encode(value), as: UTF8.self)
-            (content, isError) = (text.clipped(to: Self.bytesMax), false)
+            (content, isError) = (text.truncated(to: Self.bytesMax), false)
         } catch {
             (content, isError) = ("The tool ran, but its result cannot be encoded as JSON: \(error)", true)
         }

@@ -61,11 +61,11 @@ struct Toolbox<Definition: DurableActor>: Sendable {
     }
 
     /// The reason why the schema of a tool is incomplete, if there is such a tool.
-    var problem: String? { definitions.compactMap { functions[$0.name]?.problem }.first }
+    var schemaProblem: String? { definitions.compactMap { functions[$0.name]?.schemaProblem }.first }
 
     /// Marks unsafe tool calls as truncated, so that they cannot run even after a deploy. A call is unsafe if
     /// its response ended abnormally, or if its invalid arguments would bypass approval.
-    func screened(_ response: ModelResponse) -> ModelResponse {
+    func markingInvalidCalls(_ response: ModelResponse) -> ModelResponse {
         var response = response
         for case (let index, .toolCall(var call)) in response.message.parts.enumerated() {
             let isGuarded = functions[call.name]?.needsApproval != nil
@@ -87,7 +87,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         return !function.isAgent ? .workflow : function.endDelegation == nil ? .localAgent : .remoteAgent
     }
 
-    func delegations(in calls: [ToolCall]) -> Int { calls.count { functions[$0.name]?.isAgent == true } }
+    func delegationCount(in calls: [ToolCall]) -> Int { calls.count { functions[$0.name]?.isAgent == true } }
 
     /// Wraps the work of a call, and returns `nil` if the call was stopped or denied.
     typealias Supervisor =
@@ -104,7 +104,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         _ site: ToolCallContext<Definition>, in workflow: inout Workflow<Definition>,
         supervisor: Supervisor = { try await $1(&$0) }
     ) async throws -> ToolOutput? {
-        try await workflow.derivingKeys(from: "\(site.call.name) \(site.call.arguments)") {
+        try await workflow.withDerivedKeys(from: "\(site.call.name) \(site.call.arguments)") {
             try await execute(site, in: &$0, supervisor: supervisor)
         }
     }
@@ -125,13 +125,13 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         }
         guard site.workflowKind == nil || !isWorkflow(call) || site.workflowKind == workflowKind(of: call),
             recorded.isEmpty
-                || hasBegun && isWorkflow(call) == (recorded["call"] != nil) && matches(call, recorded)
+                || hasBegun && isWorkflow(call) == (recorded["call"] != nil) && canReplay(call, recorded)
         else {
             return try await abandon(site, recorded, in: &workflow)
         }
         let work: @Sendable (inout Workflow<Definition>) async throws -> ToolOutput = { scope in
-            if hasBegun, case let inner = try await scope.remainingOperations(), !matches(call, inner) {
-                return try await abandon(site, inner, in: &scope) ?? .changed
+            if hasBegun, case let inner = try await scope.remainingOperations(), !canReplay(call, inner) {
+                return try await abandon(site, inner, in: &scope) ?? .toolChanged
             }
             return try await execution(&scope, site)
         }
@@ -149,7 +149,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             return try await scope.turn("result") { turn -> ToolOutput in
                 guard let output else { throw ToolError(ToolOutput.stopped.content) }
                 try site.storeOrThrow(output, in: &turn)
-                TraceSpan.toolCall(call, elapsed: turn.now.since(start))?.end()
+                TraceSpan.startToolCall(call, elapsed: turn.now.since(start))?.end()
                 return output
             }
         }
@@ -164,7 +164,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
     }
 
     /// Returns whether the recorded operations of a call are compatible with the tool's current kind.
-    private func matches(_ call: ToolCall, _ recorded: [String: RemovedOperation]) -> Bool {
+    private func canReplay(_ call: ToolCall, _ recorded: [String: RemovedOperation]) -> Bool {
         recorded["tool-changed"] == nil && [nil, functions[call.name]?.operation].contains(recorded["tool"])
     }
 
@@ -175,7 +175,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
     ) async throws -> ToolOutput? {
         try await workflow.skip(recorded.filter { !$0.key.hasPrefix("tool-changed") })
         try await workflow.turn("tool-changed") { turn in
-            _ = try site.store(&turn, .changed)
+            _ = try site.store(&turn, .toolChanged)
             if let key = site.key { try turn.releaseGrants(of: key) }
         }
         // Discard the call's compensations, because their code no longer exists.
@@ -213,7 +213,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
             _ = try site.store(&turn, output)
             if !site.delegationID.isEmpty { try turn.releaseGrant(site.delegationID) }
             if let start {
-                TraceSpan.toolCall(site.call, elapsed: turn.now.since(start))?.end(error: "ToolError")
+                TraceSpan.startToolCall(site.call, elapsed: turn.now.since(start))?.end(error: "ToolError")
             }
         }
         return output

@@ -48,11 +48,11 @@ struct ChatRequest: Codable, Sendable {
 
     func command() throws(ActorError) -> Command {
         guard let last = message ?? messages?.last else {
-            throw Self.unsupported("the request has no message")
+            throw Self.unsupportedError("the request has no message")
         }
         if last.role == "user" {
             if let other = last.parts.first(where: { $0.type != "text" && $0.type != "file" }) {
-                throw Self.unsupported(
+                throw Self.unsupportedError(
                     "a prompt can contain only text and files, not \"\(other.type.prefix(50))\"")
             }
             let content = last.parts.compactMap(\.text).joined(separator: "\n")
@@ -67,12 +67,12 @@ struct ChatRequest: Codable, Sendable {
             return decision.approved.map { Approval(id: decision.id, approved: $0, reason: decision.reason) }
         }
         guard !approvals.isEmpty else {
-            throw Self.unsupported("the last message is neither a user message nor a response to an approval")
+            throw Self.unsupportedError("the last message is neither a user message nor a response to an approval")
         }
         return .decide(approvals)
     }
 
-    fileprivate static func unsupported(_ message: String) -> ActorError {
+    fileprivate static func unsupportedError(_ message: String) -> ActorError {
         ActorError("unsupported_request", message)
     }
 }
@@ -84,7 +84,7 @@ extension Turn {
         guard url.starts(with: "data:".utf8) else {
             let path = Substring(url.prefix { $0 != UInt8(ascii: "?") }).split(separator: "/").suffix(2)
             guard path.first == "blobs", let id = path.last else {
-                throw ChatRequest.unsupported("a file needs a data URL, or the path of a blob of this chat")
+                throw ChatRequest.unsupportedError("a file needs a data URL, or the path of a blob of this chat")
             }
             return try blobs.get(String(id))
         }
@@ -92,11 +92,11 @@ extension Turn {
         guard Substring(header).hasSuffix(";base64"),
             let bytes = Data(base64Encoded: Data(url.dropFirst(header.count + 1)))
         else {
-            throw ChatRequest.unsupported("the data URL of a file is not valid Base64")
+            throw ChatRequest.unsupportedError("the data URL of a file is not valid Base64")
         }
         let limit = definition.options.uploadBytesMax
         guard limit > 0 else {
-            throw ChatRequest.unsupported("this chat accepts no files; set uploadBytesMax in its options")
+            throw ChatRequest.unsupportedError("this chat accepts no files; set uploadBytesMax in its options")
         }
         guard bytes.count <= limit else { throw ActorError.tooLarge("the file", limit: limit) }
         return blobs.store(bytes, name: part.filename, contentType: part.mediaType)

@@ -11,7 +11,7 @@ extension ActionContext where Definition: ChatAgent {
         let path = request.path
         guard path.first == "chat" else { return nil }
         switch (request.method, Array(path.dropFirst())) {
-        case (.post, []): return try await routes.post()
+        case (.post, []): return try await routes.handlePost()
         case (.post, ["stop"]): return try await routes.stop()
         case (.post, ["approvals"]):
             try await decide([try request.decode(Approval.self)], as: caller)
@@ -33,7 +33,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
     /// Whether the stream stays open while the answer waits for approval. `useChat` needs it to end there.
     private var staysOpenForApproval: Bool { request.query("hold") == "true" }
 
-    func post() async throws -> ActorHTTPResponse {
+    func handlePost() async throws -> ActorHTTPResponse {
         switch try request.decode(ChatRequest.self).command() {
         case .submit(let prompt, let files): return try await submit(prompt, files, regenerates: false)
         case .regenerate(let prompt, let files): return try await submit(prompt, files, regenerates: true)
@@ -83,8 +83,8 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
 
     /// Stops each earlier answer as soon as it waits for approval. `useChat` can approve calls only in its
     /// last message, so such an answer would block the new prompt.
-    private func overtakeApprovals(before row: ExchangeRow) async throws {
-        for earlier in try await reader.exchanges(ExchangeRow.unfinished) where earlier.number < row.number {
+    private func stopPausedAnswers(before row: ExchangeRow) async throws {
+        for earlier in try await reader.exchanges(ExchangeRow.unfinishedQuery) where earlier.number < row.number {
             try await reader.follow(earlier, endsAtPause: true) { _ in }
             try await reader.context.turn("overtake-\(earlier.number)") { turn in
                 let transcript = Transcript(db: turn.db)
@@ -101,7 +101,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
         if let id = request.query("message") {
             return stream(try await reader.exchange(messageID: id))
         }
-        guard let row = try await reader.exchanges(ExchangeRow.unfinished).first else {
+        guard let row = try await reader.exchanges(ExchangeRow.unfinishedQuery).first else {
             return ActorHTTPResponse(status: .noContent)
         }
         if !staysOpenForApproval, try await reader.parts(of: row.step)?.isPaused == true {
@@ -117,13 +117,13 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
     }
 
     func messages() async throws -> ActorHTTPResponse {
-        let page = TranscriptPage(before: try integer("before"), limit: try integer("limit"))
+        let page = TranscriptPage(before: try integerParameter("before"), limit: try integerParameter("limit"))
         let body = try await reader.uiMessages(page)
         return ActorHTTPResponse(
             headers: [.contentType: "application/json", .cacheControl: "no-store"], body: body.bytes)
     }
 
-    private func integer(_ name: String) throws -> Int? {
+    private func integerParameter(_ name: String) throws -> Int? {
         guard let text = request.query(name) else { return nil }
         guard let value = Int(text) else {
             throw ActorError.validation("\(name) must be an integer", field: name)
@@ -148,7 +148,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
                     bytes += "\n\n".utf8
                 }
                 if !bytes.isEmpty { try await writer.write(bytes) }
-                if overtakes, case .start? = events.first { try await overtakeApprovals(before: row) }
+                if overtakes, case .start? = events.first { try await stopPausedAnswers(before: row) }
             }
             try await writer.event("[DONE]")
         }

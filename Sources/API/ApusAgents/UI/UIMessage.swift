@@ -36,7 +36,7 @@ enum UIMessage {
         let parts = exchange.steps.filter { !$0.isEmpty }.flatMap { [stepStart] + $0.map(part) }
         return [
             "id": .string(answerID(for: exchange.answer.id)), "role": "assistant", "parts": .array(parts),
-            "metadata": exchange.answer.uiMetadata.setting([
+            "metadata": exchange.answer.uiMetadata.merging([
                 "finishedAt": exchange.finishedAt.map(RawJSON.string)
             ]),
         ]

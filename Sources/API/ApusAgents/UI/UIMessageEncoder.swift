@@ -6,10 +6,10 @@ struct UIMessageEncoder {
     private var partCount = 0
     private var isInStep = false
     /// The calls whose complete input the client has received.
-    private var announced: Set<String>
+    private var sentCallIDs: Set<String>
 
     /// Creates an encoder. `announced` contains the IDs of the calls that the client has already received.
-    init(announced: Set<String> = []) { self.announced = announced }
+    init(announced: Set<String> = []) { self.sentCallIDs = announced }
 
     mutating func chunks(for event: AnswerEvent) -> [RawJSON] {
         switch event {
@@ -24,7 +24,7 @@ struct UIMessageEncoder {
         case .text(let delta): return append(delta, to: "text")
         case .reasoning(let delta): return append(delta, to: "reasoning")
         case .toolStart(let id, let name):
-            announced.remove(id)
+            sentCallIDs.remove(id)
             return closePart() + [
                 ["type": "tool-input-start", "toolCallId": .string(id), "toolName": .string(name)]
             ]
@@ -33,7 +33,7 @@ struct UIMessageEncoder {
                 ["type": "tool-input-delta", "toolCallId": .string(id), "inputTextDelta": .string(delta)]
             ]
         case .tool(let use): return chunks(for: use)
-        case .end(let answer): return closeStep() + Self.ending(answer)
+        case .end(let answer): return closeStep() + Self.finalChunks(answer)
         }
     }
 
@@ -44,7 +44,7 @@ struct UIMessageEncoder {
             "input": use.uiInput,
         ]
         var chunks: [RawJSON] = []
-        if announced.insert(use.id).inserted {
+        if sentCallIDs.insert(use.id).inserted {
             chunks.append(input)
             if use.state == .awaitingApproval || use.state == .denied {
                 chunks.append(["type": "tool-approval-request", "toolCallId": id, "approvalId": id])
@@ -66,7 +66,7 @@ struct UIMessageEncoder {
         return chunks
     }
 
-    private static func ending(_ answer: Answer) -> [RawJSON] {
+    private static func finalChunks(_ answer: Answer) -> [RawJSON] {
         let metadata: RawJSON = ["type": "message-metadata", "messageMetadata": answer.uiMetadata]
         switch answer.status {
         case .stopped: return [metadata, ["type": "abort"]]

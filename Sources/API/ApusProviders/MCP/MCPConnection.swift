@@ -6,7 +6,7 @@ import Synchronization
 final class MCPConnection: Sendable {
     private let transport: any MCPTransport
     private let headers: [String: String]
-    private let requests: Atomic<Int> = .init(0)
+    private let requestCounter: Atomic<Int> = .init(0)
     private let isNegotiating: Atomic<Bool> = .init(false)
     private let session: Mutex<MCPSession?> = .init(nil)
 
@@ -39,11 +39,11 @@ final class MCPConnection: Sendable {
         if let known = session.withLock({ $0 }) { return known }
         let new: MCPSession
         if process == nil {
-            new = try await isStateless() ? .stateless : try await initialize()
+            new = try await probeStateless() ? .stateless : try await initialize()
         } else {
             // An older stdio server can exit or stay silent unless its first request is `initialize`.
             do { new = try await initialize() } catch let error as MCPError where error.code != nil {
-                guard try await isStateless() else { throw error }
+                guard try await probeStateless() else { throw error }
                 new = .stateless
             }
         }
@@ -51,7 +51,7 @@ final class MCPConnection: Sendable {
         return new
     }
 
-    private func isStateless() async throws -> Bool {
+    private func probeStateless() async throws -> Bool {
         do {
             let server = try await send(MCPRequest("server/discover"), in: .stateless).result
             return server["supportedVersions"]?.elements?.contains(.string(MCPSession.stateless.version))
@@ -90,7 +90,7 @@ final class MCPConnection: Sendable {
     private func send(
         _ request: MCPRequest, in session: MCPSession?
     ) async throws -> (result: RawJSON, sessionID: String?) {
-        let id = RawJSON.integer(requests.add(1, ordering: .relaxed).newValue)
+        let id = RawJSON.integer(requestCounter.add(1, ordering: .relaxed).newValue)
         var (parameters, headers) = (request.parameters, headers(in: session))
         if session == .stateless {
             let meta: RawJSON = [

@@ -19,17 +19,17 @@ final class MCPProcess: MCPTransport {
     private static let lineBytesMax: Int = 16 << 20
     /// The environment variables that the server inherits. All others are withheld, because they can contain
     /// the node's secrets.
-    private static let inherited: [String] = ["PATH", "HOME", "USER", "LANG", "TMPDIR"]
+    private static let inheritedVariables: [String] = ["PATH", "HOME", "USER", "LANG", "TMPDIR"]
 
     private let name: String
     private let socket: Int32
-    private let writer: DispatchQueue = .init(label: "apus.mcp.write")
+    private let writeQueue: DispatchQueue = .init(label: "apus.mcp.write")
     /// The requests that await a response, by ID; `nil` after the process has ended.
     private let waiters: Mutex<[RawJSON: Waiter]?> = .init([:])
 
     init(command: [String], environment: [String: String]) throws(MCPError) {
         var variables = environment
-        for name in Self.inherited where variables[name] == nil {
+        for name in Self.inheritedVariables where variables[name] == nil {
             variables[name] = getenv(name).map { String(cString: $0) }
         }
         let child = try Self.spawn(command, variables.map { "\($0)=\($1)" })
@@ -64,7 +64,7 @@ final class MCPProcess: MCPTransport {
     }
 
     func post(_ message: RawJSON, headers: [String: String]) {
-        writer.async {
+        writeQueue.async {
             // Removing line breaks is safe, because valid JSON has them only between tokens.
             var rest = (message.bytes.filter { $0 != 0x0A && $0 != 0x0D } + [0x0A])[...]
             while !rest.isEmpty {

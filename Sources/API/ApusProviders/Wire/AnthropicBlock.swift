@@ -8,12 +8,12 @@ struct AnthropicBlock: Sendable {
     private let name: String
     /// Whether the provider abandoned the block before its end.
     var isIncomplete: Bool = false
-    private var initial: RawJSON
+    private var initialJSON: RawJSON
     /// The text, the reasoning or the tool input, depending on the type.
     private var content = StreamedText()
     /// The signature as it was written between its quotes, so that its escapes are preserved.
     private var signature: [UInt8] = []
-    private var unknown = UnknownFields()
+    private var unknownFields = UnknownFields()
 
     /// Creates a block from the JSON of its start event. Returns `nil` if a required member is missing.
     init?(_ json: RawJSON) {
@@ -23,19 +23,19 @@ struct AnthropicBlock: Sendable {
         callID = type == "tool_use" ? fields["id"]?.nonEmptyString : nil
         name = fields["name"]?.string ?? ""
         guard type != "tool_use" || callID != nil && !name.isEmpty else { return nil }
-        initial = json
-        unknown.merge(json, except: ["type", "text", "thinking", "signature", "id", "name", "input"])
+        initialJSON = json
+        unknownFields.merge(json, except: ["type", "text", "thinking", "signature", "id", "name", "input"])
     }
 
     /// Returns the deltas for the content that the block started with.
     mutating func start() -> [ModelDelta] {
-        callID.map { [.toolCallStart(id: $0, name: name)] } ?? consume(initial.fields)
+        callID.map { [.toolCallStart(id: $0, name: name)] } ?? consume(initialJSON.fields)
     }
 
     mutating func consume(_ delta: [String: RawJSON]) -> [ModelDelta] {
         switch type {
         case "text":
-            if let citation = delta["citation"] { unknown.merge(["citations": [citation]], except: []) }
+            if let citation = delta["citation"] { unknownFields.merge(["citations": [citation]], except: []) }
             let piece = content.append(delta["text"])
             return piece.isEmpty ? [] : [.text(piece)]
         case "thinking":
@@ -48,7 +48,7 @@ struct AnthropicBlock: Sendable {
             if callID == nil, delta["partial_json"] == nil, delta["type"] != .string(type) {
                 // A block such as `compaction` receives its members in a delta.
                 let members = delta.filter { $0.key != "type" }.sorted { $0.key < $1.key }
-                initial = initial.setting(.object(members.map { ($0, $1) }))
+                initialJSON = initialJSON.merging(.object(members.map { ($0, $1) }))
             }
             let piece = content.append(delta["partial_json"])
             guard let callID, !piece.isEmpty else { return [] }
@@ -56,34 +56,34 @@ struct AnthropicBlock: Sendable {
         }
     }
 
-    func parts(isCutShort: Bool) -> [MessagePart] {
+    func parts(isTruncated isCutShort: Bool) -> [MessagePart] {
         let provider = AnthropicRequest.provider
         if let callID {
             // A server that does not stream the input puts all of it in the block's start.
-            let whole = initial["input"].flatMap { $0.members?.isEmpty == false ? $0.description : nil }
+            let whole = initialJSON["input"].flatMap { $0.members?.isEmpty == false ? $0.description : nil }
             var call = ToolCall(
                 id: callID, name: name, streamed: content.text.isEmpty ? whole ?? "" : content.text,
-                isCutShort: isCutShort, fields: unknown.providerFields(provider))
+                isCutShort: isCutShort, fields: unknownFields.providerFields(provider))
             if isIncomplete { call.isTruncated = true }
             return [.toolCall(call)]
         }
         switch type {
         case "text":
             guard !content.text.isEmpty else { return [] }
-            return [.text(content.text)] + (unknown.providerFields(provider).map { [.opaque($0)] } ?? [])
+            return [.text(content.text)] + (unknownFields.providerFields(provider).map { [.opaque($0)] } ?? [])
         case _ where isIncomplete: return []
         case "thinking":
             let quote = [UInt8(ascii: "\"")]
             let json = RawJSON.object(
-                [("signature", RawJSON(bytes: quote + signature + quote))] + unknown.members)
+                [("signature", RawJSON(bytes: quote + signature + quote))] + unknownFields.members)
             let fields = ProviderFields(provider: provider, json: json)
             return [.reasoning(Reasoning(text: content.text, providerFields: fields))]
         default:
             // A server-side tool streams its input like any other tool.
             let json = RawJSON(parsing: content.text).map {
-                initial.setting(["input": $0])
+                initialJSON.merging(["input": $0])
             }
-            return [.opaque(ProviderFields(provider: provider, json: json ?? initial))]
+            return [.opaque(ProviderFields(provider: provider, json: json ?? initialJSON))]
         }
     }
 }

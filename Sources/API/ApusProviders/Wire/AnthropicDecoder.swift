@@ -11,13 +11,13 @@ package struct AnthropicDecoder: ResponseDecoder {
     private var stopReason: String?
     private var containerID: RawJSON?
     /// The latest value of each counter. `message_delta` may repeat only some of them.
-    private var counts: [String: Int] = [:]
+    private var tokenCounts: [String: Int] = [:]
 
     package init() {}
 
     package mutating func consume(_ event: ServerSentEvent) throws(ModelError) -> [ModelDelta] {
         guard !hasEnded, event.name == "message" || Self.knownEvents.contains(event.name) else { return [] }
-        let json = try limits.json(of: event)
+        let json = try limits.countAndParse(event: event)
         let fields = json.fields
         switch fields["type"]?.string ?? event.name {
         case "message_start":
@@ -26,9 +26,9 @@ package struct AnthropicDecoder: ResponseDecoder {
             let message = fields["message"]?.fields ?? [:]
             stopReason = message["stop_reason"]?.nonEmptyString
             containerID = message["container"]?["id"]
-            var deltas = count(message["usage"])
+            var deltas = updateUsage(message["usage"])
             for (index, block) in (message["content"]?.elements ?? []).enumerated() {
-                deltas += try start(block, at: index)
+                deltas += try startBlock(block, at: index)
             }
             return deltas
         case "content_block_stop" where fields["incomplete"] == true:
@@ -36,7 +36,7 @@ package struct AnthropicDecoder: ResponseDecoder {
             if let place = fields["index"]?.integer.flatMap({ blockPositions.removeValue(forKey: $0) }) {
                 blocks[place].isIncomplete = true
             }
-        case "content_block_start": return try start(fields["content_block"], at: fields["index"]?.integer)
+        case "content_block_start": return try startBlock(fields["content_block"], at: fields["index"]?.integer)
         case "content_block_delta":
             guard let place = fields["index"]?.integer.flatMap({ blockPositions[$0] }) else {
                 throw ModelError(.invalidResponse, "a delta belongs to a content block that has not started")
@@ -48,7 +48,7 @@ package struct AnthropicDecoder: ResponseDecoder {
         case "message_delta":
             stopReason = fields["delta"]?["stop_reason"]?.nonEmptyString ?? stopReason
             containerID = fields["delta"]?["container"]?["id"] ?? containerID
-            return count(fields["usage"])
+            return updateUsage(fields["usage"])
         case "message_stop": hasEnded = true
         case "error": throw ModelError(body: json.bytes, status: nil)
         default: break
@@ -61,7 +61,7 @@ package struct AnthropicDecoder: ResponseDecoder {
         "error", "content_block_stop",
     ]
 
-    private mutating func start(_ json: RawJSON?, at index: Int?) throws(ModelError) -> [ModelDelta] {
+    private mutating func startBlock(_ json: RawJSON?, at index: Int?) throws(ModelError) -> [ModelDelta] {
         guard let json, let index, var block = AnthropicBlock(json), blockPositions[index] == nil,
             block.callID == nil || !blocks.contains(where: { $0.callID == block.callID })
         else { throw ModelError(.invalidResponse, "a content block is incomplete or repeated") }
@@ -72,16 +72,16 @@ package struct AnthropicDecoder: ResponseDecoder {
         return deltas
     }
 
-    private mutating func count(_ json: RawJSON?) -> [ModelDelta] {
+    private mutating func updateUsage(_ json: RawJSON?) -> [ModelDelta] {
         guard let fields = json?.fields else { return [] }
         let iterations = fields["iterations"]?.elements ?? []
         for name in Self.inputCounters + ["output_tokens"] {
             // The top-level counters exclude the iterations that compact the conversation.
             let total = iterations.reduce(0) { $0 + ($1[name]?.tokenCount ?? 0) }
-            counts[name] = max(counts[name] ?? 0, fields[name]?.tokenCount ?? 0, min(total, 1 << 30))
+            tokenCounts[name] = max(tokenCounts[name] ?? 0, fields[name]?.tokenCount ?? 0, min(total, 1 << 30))
         }
-        counts["thinking"] =
-            fields["output_tokens_details"]?["thinking_tokens"]?.tokenCount ?? counts["thinking"]
+        tokenCounts["thinking"] =
+            fields["output_tokens_details"]?["thinking_tokens"]?.tokenCount ?? tokenCounts["thinking"]
         return [.usage(usage)]
     }
 
@@ -92,10 +92,10 @@ package struct AnthropicDecoder: ResponseDecoder {
 
     private var usage: TokenUsage {
         TokenUsage(
-            inputTokens: Self.inputCounters.compactMap { counts[$0] }.reduce(0, +),
-            outputTokens: counts["output_tokens"] ?? 0,
-            cachedInputTokens: counts["cache_read_input_tokens"] ?? 0
-        ).reasoning(counts["thinking"])
+            inputTokens: Self.inputCounters.compactMap { tokenCounts[$0] }.reduce(0, +),
+            outputTokens: tokenCounts["output_tokens"] ?? 0,
+            cachedInputTokens: tokenCounts["cache_read_input_tokens"] ?? 0
+        ).withReasoningTokens(tokenCounts["thinking"])
     }
 
     package func response() throws(ModelError) -> ModelResponse {
@@ -108,7 +108,7 @@ package struct AnthropicDecoder: ResponseDecoder {
                 blocks.contains { $0.callID != nil } ? .toolCalls : .stop
             default: .other
             }
-        var parts = blocks.flatMap { $0.parts(isCutShort: !reason.isNormal) }
+        var parts = blocks.flatMap { $0.parts(isTruncated: !reason.isNormal) }
         if let containerID {
             parts.append(
                 .opaque(

@@ -41,7 +41,7 @@ package struct AnthropicRequest {
                 ("messages", .array(Self.messages(of: request, caches: cachesPrompts))),
                 ("stream", .boolean(true)),
                 ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
-                ("tool_choice", hasTools ? Self.choice(request.toolChoice) : nil),
+                ("tool_choice", hasTools ? Self.toolChoice(request.toolChoice) : nil),
                 ("temperature", request.temperature.map(RawJSON.number)),
                 ("output_config", config), ("container", Self.container(of: request.messages)),
             ], adding: extraBody)
@@ -79,7 +79,7 @@ package struct AnthropicRequest {
         // A cache marker on the last block caches the whole request. Gateways accept this form, but not a
         // top-level `cache_control`.
         if caches, turns.last?.isAssistant == false, let last = turns[turns.count - 1].blocks.popLast() {
-            turns[turns.count - 1].blocks.append(last.setting(["cache_control": ["type": "ephemeral"]]))
+            turns[turns.count - 1].blocks.append(last.merging(["cache_control": ["type": "ephemeral"]]))
         }
         return turns.map {
             ["role": .string($0.isAssistant ? "assistant" : "user"), "content": .array($0.blocks)]
@@ -144,7 +144,7 @@ package struct AnthropicRequest {
         ]
     }
 
-    private static func choice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
+    private static func toolChoice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
         switch choice {
         case .automatic: nil
         case .disabled: ["type": "none"]
@@ -156,15 +156,15 @@ package struct AnthropicRequest {
 
 /// Adapts the call IDs of other providers, which may repeat or contain characters that Anthropic rejects.
 private struct CallIDs {
-    private var latest: [String: String] = [:]
-    private var used: Set<String> = []
+    private var assignedIDs: [String: String] = [:]
+    private var usedIDs: Set<String> = []
 
     mutating func assign(_ id: String) -> RawJSON {
         var valid = String(id.map { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") ? $0 : "_" })
-        while valid.isEmpty || !used.insert(valid).inserted { valid += "_\(used.count)" }
-        latest[id] = valid
+        while valid.isEmpty || !usedIDs.insert(valid).inserted { valid += "_\(usedIDs.count)" }
+        assignedIDs[id] = valid
         return .string(valid)
     }
 
-    subscript(id: String) -> RawJSON { .string(latest[id] ?? id) }
+    subscript(id: String) -> RawJSON { .string(assignedIDs[id] ?? id) }
 }

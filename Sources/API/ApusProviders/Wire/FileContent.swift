@@ -72,11 +72,11 @@ enum FileContent {
 
     var completionsPart: RawJSON {
         switch self {
-        case .image(let type, let data): ["type": "image_url", "image_url": ["url": Self.url(type, data)]]
+        case .image(let type, let data): ["type": "image_url", "image_url": ["url": Self.dataURL(type, data)]]
         case .pdf(let name, let data):
             [
                 "type": "file",
-                "file": ["filename": .string(name), "file_data": Self.url("application/pdf", data)],
+                "file": ["filename": .string(name), "file_data": Self.dataURL("application/pdf", data)],
             ]
         case .text(let text): ["type": "text", "text": .string(text)]
         }
@@ -85,14 +85,14 @@ enum FileContent {
     var responsesPart: RawJSON {
         switch self {
         case .image(let type, let data):
-            ["type": "input_image", "image_url": Self.url(type, data), "detail": "auto"]
+            ["type": "input_image", "image_url": Self.dataURL(type, data), "detail": "auto"]
         case .pdf(let name, let data):
-            ["type": "input_file", "filename": .string(name), "file_data": Self.url("application/pdf", data)]
+            ["type": "input_file", "filename": .string(name), "file_data": Self.dataURL("application/pdf", data)]
         case .text(let text): ["type": "input_text", "text": .string(text)]
         }
     }
 
-    private static func url(_ type: String, _ base64: String) -> RawJSON {
+    private static func dataURL(_ type: String, _ base64: String) -> RawJSON {
         .string("data:\(type);base64,\(base64)")
     }
 }

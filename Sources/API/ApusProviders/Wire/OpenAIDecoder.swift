@@ -9,7 +9,7 @@ package struct OpenAIDecoder: ResponseDecoder {
     private var reasoning = StreamedText()
     private var reasoningName: String?
     private var calls: OpenAIToolCalls
-    private var unknown = UnknownFields()
+    private var unknownFields = UnknownFields()
     private var otherContent: [MessagePart] = []
     private var hasRefused = false
     private var finishReason: String?
@@ -21,7 +21,7 @@ package struct OpenAIDecoder: ResponseDecoder {
     package mutating func consume(_ event: ServerSentEvent) throws(ModelError) -> [ModelDelta] {
         if event.data.hasPrefix("[DONE]") { hasEnded = true }
         guard !hasEnded, !event.data.isEmpty, ["message", "error"].contains(event.name) else { return [] }
-        let json = try limits.json(of: event)
+        let json = try limits.countAndParse(event: event)
         let chunk = (json.elements?.first ?? json).fields
         guard chunk["error"] == nil, event.name != "error" else {
             throw ModelError(body: json.bytes, status: nil)
@@ -56,11 +56,11 @@ package struct OpenAIDecoder: ResponseDecoder {
                 let thoughts = part["thinking"]?.elements?.map { $0["text"] } ?? [part["thinking"]]
                 deltas += thoughts.map { reasoning.append($0) }.filter { !$0.isEmpty }.map(
                     ModelDelta.reasoning)
-            default: try keep(part)
+            default: try storeOpaque(part)
             }
         }
         for name in ["annotations", "audio"] where delta[name] ?? [] != [] {
-            try keep(.object([(name, delta[name])]))
+            try storeOpaque(.object([(name, delta[name])]))
         }
         guard delta["function_call"]?["name"]?.nonEmptyString == nil else {
             throw ModelError(.invalidResponse, "the server sent a function_call instead of tool_calls")
@@ -71,12 +71,12 @@ package struct OpenAIDecoder: ResponseDecoder {
         }
         if !piece.isEmpty { deltas.append(.text(piece)) }
         for call in delta["tool_calls"]?.elements ?? [] { deltas += try calls.consume(call) }
-        if !Self.knownNames.isSuperset(of: delta.keys) { unknown.merge(json, except: Self.knownNames) }
+        if !Self.knownNames.isSuperset(of: delta.keys) { unknownFields.merge(json, except: Self.knownNames) }
         return deltas
     }
 
     /// Stores response content that must not be sent back in a later request, such as a citation.
-    private mutating func keep(_ json: RawJSON) throws(ModelError) {
+    private mutating func storeOpaque(_ json: RawJSON) throws(ModelError) {
         otherContent.append(.opaque(ProviderFields(provider: "openai-output", json: json)))
         try ResponseLimits.check(parts: otherContent.count)
     }
@@ -110,7 +110,7 @@ package struct OpenAIDecoder: ResponseDecoder {
                 .stop
             default: .other
             }
-        let toolCalls = try calls.completed(isCutShort: reason != .stop)
+        let toolCalls = try calls.toolCalls(isTruncated: reason != .stop)
         var parts: [MessagePart] = []
         if !reasoning.text.isEmpty {
             let fields = reasoningName.map {
@@ -120,7 +120,7 @@ package struct OpenAIDecoder: ResponseDecoder {
         }
         if !text.text.isEmpty { parts.append(.text(text.text)) }
         parts += toolCalls.map(MessagePart.toolCall)
-        if let fields = unknown.providerFields(OpenAIRequest.provider) { parts.append(.opaque(fields)) }
+        if let fields = unknownFields.providerFields(OpenAIRequest.provider) { parts.append(.opaque(fields)) }
         // Gemini and vLLM report "stop" even if the response contains tool calls.
         return ModelResponse(
             message: ChatMessage(role: .assistant, parts: parts + otherContent),
@@ -139,6 +139,6 @@ extension TokenUsage {
         outputTokens = max(visible, (counts["total_tokens"]?.tokenCount ?? 0) - inputTokens)
         let hidden = counts["\(output)_details"]?["reasoning_tokens"]?.tokenCount ?? outputTokens - visible
         if hidden > outputTokens { outputTokens += hidden }
-        self = reasoning(hidden)
+        self = withReasoningTokens(hidden)
     }
 }

@@ -27,8 +27,8 @@ package struct OpenAIRequest {
                 ("model", .string(model)), ("messages", .array(messages)), ("stream", .boolean(true)),
                 ("stream_options", .object([("include_usage", .boolean(true))])),
                 ("tools", hasTools ? .array(request.tools.map(tool)) : nil),
-                ("tool_choice", hasTools ? Self.choice(request.toolChoice) : nil),
-                ("response_format", request.outputSchema.map(format)),
+                ("tool_choice", hasTools ? Self.toolChoice(request.toolChoice) : nil),
+                ("response_format", request.outputSchema.map(responseFormat)),
                 (outputLimitName, request.outputTokensMax.map(RawJSON.integer)),
                 ("temperature", request.temperature.map(RawJSON.number)),
             ], adding: extraBody)
@@ -56,7 +56,7 @@ package struct OpenAIRequest {
     }
 
     private static func messages(_ message: ChatMessage, in request: ModelRequest) -> [RawJSON] {
-        guard message.role != .assistant else { return assistant(message).map { [$0] } ?? [] }
+        guard message.role != .assistant else { return assistantMessage(message).map { [$0] } ?? [] }
         let results = message.toolResults.map { result -> RawJSON in
             // The protocol has no flag for a failed call.
             let content = result.isError ? "Error: \(result.content)" : result.content
@@ -70,8 +70,8 @@ package struct OpenAIRequest {
         return results + (message.text.isEmpty ? [] : [Self.message("user", .string(message.text))])
     }
 
-    private static func assistant(_ message: ChatMessage) -> RawJSON? {
-        let (text, calls) = (message.text, message.toolCalls.map(call))
+    private static func assistantMessage(_ message: ChatMessage) -> RawJSON? {
+        let (text, calls) = (message.text, message.toolCalls.map(toolCall))
         guard !text.isEmpty || !calls.isEmpty else { return nil }
         var json: RawJSON = [
             "role": "assistant", "content": text.isEmpty ? RawJSON.null : .string(text),
@@ -86,12 +86,12 @@ package struct OpenAIRequest {
             {
                 extra = .object([(name, .string(reasoning.text))])
             }
-            json = json.setting(extra)
+            json = json.merging(extra)
         }
         return json
     }
 
-    private static func call(_ call: ToolCall) -> RawJSON {
+    private static func toolCall(_ call: ToolCall) -> RawJSON {
         let function: RawJSON = [
             "name": .string(call.name), "arguments": .string(call.argumentsObject.description),
         ]
@@ -100,19 +100,19 @@ package struct OpenAIRequest {
             overriddenBy: call.providerFields.json(for: provider))
     }
 
-    private func strict(_ schema: RawJSON) -> RawJSON? {
+    private func strictFlag(_ schema: RawJSON) -> RawJSON? {
         isStrict && schema.isEnforceable(allowsOptionalFields: false) ? .boolean(true) : nil
     }
 
     private func tool(_ tool: ToolDefinition) -> RawJSON {
         let function: RawJSON = [
             "name": .string(tool.name), "description": .string(tool.description),
-            "parameters": tool.inputSchema, "strict": strict(tool.inputSchema),
+            "parameters": tool.inputSchema, "strict": strictFlag(tool.inputSchema),
         ]
         return ["type": "function", "function": function]
     }
 
-    private static func choice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
+    private static func toolChoice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
         switch choice {
         case .automatic: nil
         case .disabled: .string("none")
@@ -121,10 +121,10 @@ package struct OpenAIRequest {
         }
     }
 
-    private func format(_ schema: RawJSON) -> RawJSON {
+    private func responseFormat(_ schema: RawJSON) -> RawJSON {
         [
             "type": "json_schema",
-            "json_schema": ["name": "output", "schema": schema, "strict": strict(schema)],
+            "json_schema": ["name": "output", "schema": schema, "strict": strictFlag(schema)],
         ]
     }
 }

@@ -12,7 +12,7 @@ struct OpenAIToolCalls: Sendable {
         var id: String
         var name: String?
         var arguments = StreamedText()
-        var unknown = UnknownFields()
+        var unknownFields = UnknownFields()
 
         var hasCompleteArguments: Bool {
             arguments.text.utf8.last == UInt8(ascii: "}") && RawJSON(parsing: arguments.text) != nil
@@ -29,14 +29,14 @@ struct OpenAIToolCalls: Sendable {
         let function = piece["function"]?.fields ?? [:]
         let (index, id) = (piece["index"]?.integer, piece["id"]?.nonEmptyString)
         let (name, arguments) = (function["name"]?.nonEmptyString, function["arguments"] ?? "")
-        let place = place(index: index, id: id, name: name, hasArguments: arguments != "") ?? calls.count
+        let place = continuedCallIndex(index: index, id: id, name: name, hasArguments: arguments != "") ?? calls.count
         if place == calls.count {
             try ResponseLimits.check(parts: calls.count + 1)
             var unique = id ?? "\(idPrefix)_\(place)"
             while calls.contains(where: { $0.id == unique }) { unique += "_\(place)" }
             calls.append(Call(index: index, serverID: id, id: unique))
         }
-        calls[place].unknown.merge(json, except: ["index", "id", "type", "function"])
+        calls[place].unknownFields.merge(json, except: ["index", "id", "type", "function"])
         // Some servers send the arguments as an object instead of a string.
         var added =
             arguments.isObject
@@ -55,7 +55,7 @@ struct OpenAIToolCalls: Sendable {
 
     /// Returns the position in `calls` of the call that a fragment continues, or `nil` if the fragment starts
     /// a new call.
-    private func place(index: Int?, id: String?, name: String?, hasArguments: Bool) -> Int? {
+    private func continuedCallIndex(index: Int?, id: String?, name: String?, hasArguments: Bool) -> Int? {
         let sameIndex = calls.indices.filter { index == nil || calls[$0].index == index }
         guard let place = sameIndex.last(where: { id != nil && calls[$0].serverID == id }) ?? sameIndex.last
         else {
@@ -70,7 +70,7 @@ struct OpenAIToolCalls: Sendable {
         return isAnother ? nil : place
     }
 
-    func completed(isCutShort: Bool) throws(ModelError) -> [ToolCall] {
+    func toolCalls(isTruncated isCutShort: Bool) throws(ModelError) -> [ToolCall] {
         if !isCutShort, calls.contains(where: { $0.name == nil && !$0.arguments.text.isEmpty }) {
             throw ModelError(.invalidResponse, "a tool call has no name")
         }
@@ -78,7 +78,7 @@ struct OpenAIToolCalls: Sendable {
             call.name.map {
                 ToolCall(
                     id: call.id, name: $0, streamed: call.arguments.text, isCutShort: isCutShort,
-                    fields: call.unknown.providerFields(OpenAIRequest.provider))
+                    fields: call.unknownFields.providerFields(OpenAIRequest.provider))
             }
         }
     }

@@ -34,9 +34,9 @@ extension ModelError {
     private static func code(status: Int?, labels: Set<String>, message: String) -> Code {
         if let code = labels.sorted().lazy.compactMap({ specificLabels[$0] }).first { return code }
         let isRejection = status.map { [400, 413, 422].contains($0) } ?? !labels.contains("rate_limit_error")
-        if isRejection, contextPhrases.contains(where: { message.contains($0) }) { return .contextTooLong }
+        if isRejection, overflowPhrases.contains(where: { message.contains($0) }) { return .contextTooLong }
         if message.contains("credit balance is too low") { return .quotaExceeded }
-        switch status ?? labels.sorted().lazy.compactMap({ statusesOfLabels[$0] }).first ?? 500 {
+        switch status ?? labels.sorted().lazy.compactMap({ statusByLabel[$0] }).first ?? 500 {
         case 401, 403: return .unauthorized
         case 402: return .quotaExceeded
         case 413: return .contextTooLong
@@ -55,14 +55,14 @@ extension ModelError {
     ]
 
     /// The HTTP status that corresponds to each error label, for errors that arrive inside a stream.
-    private static let statusesOfLabels = [
+    private static let statusByLabel = [
         "invalid_request_error": 400, "invalid_prompt": 400, "content_filter": 400,
         "authentication_error": 401, "permission_error": 403,
         "not_found_error": 404, "request_too_large": 413, "rate_limit_error": 429, "rate_limit_exceeded": 429,
     ]
 
     /// Phrases that indicate a context overflow, which some providers report only in the error message.
-    private static let contextPhrases = [
+    private static let overflowPhrases = [
         "prompt is too long", "context length", "context window", "context limit",
         "exceeds the maximum number of tokens", "context size", "prompt length", "input is too long",
         "input length", "reduce the length", "too large for model", "maximum model length",

@@ -21,7 +21,7 @@ struct ResponseLimits: Sendable {
     private var streamBytes = 0
 
     /// Parses an event's data as JSON. Throws if the data is invalid or the stream exceeds its size limit.
-    mutating func json(of event: ServerSentEvent) throws(ModelError) -> RawJSON {
+    mutating func countAndParse(event: ServerSentEvent) throws(ModelError) -> RawJSON {
         streamBytes += event.data.utf8.count
         guard streamBytes <= Self.streamBytesMax else {
             throw ModelError(
@@ -74,7 +74,7 @@ extension RawJSON {
                 return (name, extra)
             }
             // A request that forbids or forces a call takes precedence over the model's settings.
-            return (name, name == "tool_choice" ? own : own.setting(extra))
+            return (name, name == "tool_choice" ? own : own.merging(extra))
         }
         return .object(members, overriddenBy: .object(changes))
     }

@@ -18,7 +18,7 @@ package struct ResponsesDecoder: ResponseDecoder {
 
     package mutating func consume(_ event: ServerSentEvent) throws(ModelError) -> [ModelDelta] {
         guard !hasEnded, !event.data.isEmpty, !event.data.hasPrefix("[DONE]") else { return [] }
-        let json = try limits.json(of: event)
+        let json = try limits.countAndParse(event: event)
         let fields = json.fields
         switch fields["type"]?.string ?? event.name {
         case "response.output_text.delta", "response.refusal.delta":
@@ -29,7 +29,7 @@ package struct ResponsesDecoder: ResponseDecoder {
             return [.reasoning(reasoning.append(text: "\n\n"))]
         case "response.output_item.added":
             try ResponseLimits.check(parts: startedCalls.count + 1)
-            return fields["item"].flatMap { Self.call($0, isCutShort: false) }.map {
+            return fields["item"].flatMap { Self.toolCall($0, isTruncated: false) }.map {
                 start($0, at: fields["output_index"])
             } ?? []
         case "response.function_call_arguments.delta":
@@ -76,7 +76,7 @@ package struct ResponsesDecoder: ResponseDecoder {
             default: isComplete && response["status"] ?? "completed" == "completed" ? .stop : .other
             }
         var message = ChatMessage(
-            role: .assistant, parts: items.flatMap { Self.parts(of: $0, isCutShort: reason != .stop) })
+            role: .assistant, parts: items.flatMap { Self.parts(of: $0, isTruncated: reason != .stop) })
         if message.text.isEmpty, !text.text.isEmpty { message.parts.append(.text(text.text)) }
         let calls = message.toolCalls
         var deltas = calls.flatMap { start($0, at: nil) }
@@ -95,7 +95,7 @@ package struct ResponsesDecoder: ResponseDecoder {
         return deltas + [.usage(usage)]
     }
 
-    private static func call(_ item: RawJSON, isCutShort: Bool) -> ToolCall? {
+    private static func toolCall(_ item: RawJSON, isTruncated isCutShort: Bool) -> ToolCall? {
         let fields = item.fields
         guard fields["type"] == "function_call", let name = fields["name"]?.string,
             let id = (fields["call_id"] ?? fields["id"])?.string
@@ -107,12 +107,12 @@ package struct ResponsesDecoder: ResponseDecoder {
             isCutShort: isCutShort, fields: unknown.providerFields(ResponsesRequest.provider))
     }
 
-    private static func parts(of item: RawJSON, isCutShort: Bool) -> [MessagePart] {
+    private static func parts(of item: RawJSON, isTruncated isCutShort: Bool) -> [MessagePart] {
         func kept(_ json: RawJSON) -> ProviderFields {
             ProviderFields(provider: ResponsesRequest.provider, json: json)
         }
         func text(_ part: RawJSON) -> String? { (part["text"] ?? part["refusal"])?.string }
-        if let call = call(item, isCutShort: isCutShort) { return [.toolCall(call)] }
+        if let call = toolCall(item, isTruncated: isCutShort) { return [.toolCall(call)] }
         let content = item["content"]?.elements ?? []
         switch item["type"]?.string {
         case "message":

@@ -21,8 +21,8 @@ package struct ResponsesRequest {
                 ("stream", .boolean(true)),
                 ("store", .boolean(false)), ("include", .array(["reasoning.encrypted_content"])),
                 ("tools", hasTools ? .array(request.tools.map(Self.tool)) : nil),
-                ("tool_choice", hasTools ? Self.choice(request.toolChoice) : nil),
-                ("text", request.outputSchema.map(Self.format)),
+                ("tool_choice", hasTools ? Self.toolChoice(request.toolChoice) : nil),
+                ("text", request.outputSchema.map(Self.responseFormat)),
                 ("max_output_tokens", request.outputTokensMax.map(RawJSON.integer)),
                 ("temperature", request.temperature.map(RawJSON.number)),
             ], adding: extraBody)
@@ -46,7 +46,7 @@ package struct ResponsesRequest {
                     "type": "function_call", "call_id": .string(call.id), "name": .string(call.name),
                     "arguments": .string(call.argumentsObject.description),
                 ]
-                items.append(item.setting(call.providerFields.json(for: provider)))
+                items.append(item.merging(call.providerFields.json(for: provider)))
             case .toolResult(let result):
                 let output = result.isError ? "Error: \(result.content)" : result.content
                 items.append([
@@ -59,7 +59,7 @@ package struct ResponsesRequest {
                 if fields.json["type"] != nil {
                     items.append(fields.json)
                 } else if let text = items.popLast() {
-                    items.append(text.setting(["phase": fields.json["phase"]]))
+                    items.append(text.merging(["phase": fields.json["phase"]]))
                 }
             case .text, .opaque:
                 guard let blob = part.blob else { continue }
@@ -71,24 +71,24 @@ package struct ResponsesRequest {
         return items
     }
 
-    /// Returns the `strict` flag for a schema. The flag is always sent, because the API otherwise makes
+    /// Returns the `strictFlag` flag for a schema. The flag is always sent, because the API otherwise makes
     /// optional fields required.
-    private static func strict(_ schema: RawJSON) -> RawJSON {
+    private static func strictFlag(_ schema: RawJSON) -> RawJSON {
         .boolean(schema.isEnforceable(allowsOptionalFields: false))
     }
 
     private static func tool(_ tool: ToolDefinition) -> RawJSON {
         [
             "type": "function", "name": .string(tool.name), "description": .string(tool.description),
-            "parameters": tool.inputSchema, "strict": strict(tool.inputSchema),
+            "parameters": tool.inputSchema, "strict": strictFlag(tool.inputSchema),
         ]
     }
 
-    private static func format(_ schema: RawJSON) -> RawJSON {
-        ["format": ["type": "json_schema", "name": "output", "schema": schema, "strict": strict(schema)]]
+    private static func responseFormat(_ schema: RawJSON) -> RawJSON {
+        ["format": ["type": "json_schema", "name": "output", "schema": schema, "strict": strictFlag(schema)]]
     }
 
-    private static func choice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
+    private static func toolChoice(_ choice: ModelRequest.ToolChoice) -> RawJSON? {
         switch choice {
         case .automatic: nil
         case .disabled: .string("none")

@@ -41,14 +41,14 @@ struct UnknownFields: Sendable {
                     || last.json["signature"] == fields["signature"]
             {
                 let known = (fragment.members ?? []).filter { !$0.value.isNull && $0.value != "" }
-                blocks[blocks.count - 1].json = last.json.setting(.object(known.map { ($0, $1) }))
+                blocks[blocks.count - 1].json = last.json.merging(.object(known.map { ($0, $1) }))
             } else {
                 blocks.append((fragment, name, StreamedText()))
             }
             if let name { _ = blocks[blocks.count - 1].text.append(fields[name]) }
         }
         return blocks.map { block in
-            block.textName.map { block.json.setting(.object([($0, .string(block.text.text))])) } ?? block.json
+            block.textName.map { block.json.merging(.object([($0, .string(block.text.text))])) } ?? block.json
         }
     }
 

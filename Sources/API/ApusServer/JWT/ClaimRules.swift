@@ -3,7 +3,7 @@ import ApusProtocol
 
 /// Checks the claims of a correctly signed token, and derives its permissions.
 struct ClaimRules {
-    private static let skew: Double = VerifiedJWT.clockSkewMax / .seconds(1)
+    private static let clockSkewSeconds: Double = VerifiedJWT.clockSkewMax / .seconds(1)
     private static let permissionNames = ["may", "kinds", "keys", "operations"]
 
     let issuer: JWTIssuer
@@ -75,7 +75,7 @@ struct ClaimRules {
             throw .invalidJWT("expires in more than 31 days; set \"exp\" in seconds since 1970")
         }
         for name in ["nbf", "iat"] where claims.contains(name) {
-            guard let start = claims.number(name), start <= seconds + skew else {
+            guard let start = claims.number(name), start <= seconds + clockSkewSeconds else {
                 throw .invalidJWT("is not valid yet; check its \"\(name)\" claim and the issuer's clock")
             }
         }

@@ -21,11 +21,11 @@ struct JSONObject {
     func string(_ name: String) -> String? { members[name]?.string(in: bytes.span) }
     /// Returns a member that is a string or an array of strings, as an array.
     func strings(_ name: String) -> [String]? { members[name]?.strings(in: bytes.span) }
-    func object(_ name: String) -> JSONObject? { members[name].flatMap { Self(Array(bytes[$0.place])) } }
+    func object(_ name: String) -> JSONObject? { members[name].flatMap { Self(Array(bytes[$0.range])) } }
 
     /// Returns a string member, or nil if it is empty. Some providers write an absent member as an empty
     /// string.
-    func text(_ name: String) -> String? { string(name).flatMap { $0.isEmpty ? nil : $0 } }
+    func nonEmptyString(_ name: String) -> String? { string(name).flatMap { $0.isEmpty ? nil : $0 } }
 
     /// Returns the string member named `path`. If no such member exists, treats `path` as a nested path such
     /// as `org.id`.
@@ -35,12 +35,12 @@ struct JSONObject {
     }
 
     func number(_ name: String) -> Double? {
-        members[name].flatMap { Double(String(decoding: bytes[$0.place], as: UTF8.self)) }
+        members[name].flatMap { Double(String(decoding: bytes[$0.range], as: UTF8.self)) }
     }
 
     /// Returns the objects in an array member, skipping elements of other types.
     func objects(_ name: String) -> [JSONObject]? {
-        guard let place = members[name]?.place, bytes[place.lowerBound] == UInt8(ascii: "["),
+        guard let place = members[name]?.range, bytes[place.lowerBound] == UInt8(ascii: "["),
             let elements = try? JSONScanner.elements(bytes.span, in: place)
         else { return nil }
         return elements.compactMap { Self(Array(bytes[$0])) }

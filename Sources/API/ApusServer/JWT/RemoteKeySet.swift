@@ -31,7 +31,7 @@ final class RemoteKeySet: Sendable {
     private let logger: Logger
     private let recheckInterval: Duration
     private let state = Mutex(State())
-    private let requests: AsyncStream<Void>.Continuation
+    private let reloadRequests: AsyncStream<Void>.Continuation
 
     init(
         url: String, algorithms: [String], timing: TrustedIssuers.Timing, logger: Logger,
@@ -39,8 +39,8 @@ final class RemoteKeySet: Sendable {
     ) {
         (self.url, self.algorithms, self.download, self.logger) = (url, algorithms, download, logger)
         let (stream, requests) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))
-        self.requests = requests
-        recheckInterval = timing.recheck
+        self.reloadRequests = requests
+        recheckInterval = timing.recheckInterval
         requests.yield()
         Task { [weak self] in
             var timer: Task<Void, any Error>?
@@ -48,17 +48,17 @@ final class RemoteKeySet: Sendable {
                 timer?.cancel()
                 guard let isReachable = await self?.reload() else { break }
                 timer = Task {
-                    try await Task.sleep(for: isReachable ? timing.refresh : timing.retry)
+                    try await Task.sleep(for: isReachable ? timing.refreshInterval : timing.retryInterval)
                     requests.yield()
                 }
                 // Rate-limit downloads, because anyone can trigger one with an unknown key ID.
-                try? await Task.sleep(for: timing.spacing)
+                try? await Task.sleep(for: timing.intervalMin)
             }
             timer?.cancel()
         }
     }
 
-    deinit { requests.finish() }
+    deinit { reloadRequests.finish() }
 
     var keys: [SigningKey] { state.withLock { $0.keys } }
     /// Whether the last download succeeded.
@@ -77,7 +77,7 @@ final class RemoteKeySet: Sendable {
             state.waiters.append(waiter)
             return true
         }
-        if isWaiting { requests.yield() } else { completion() }
+        if isWaiting { reloadRequests.yield() } else { completion() }
     }
 
     /// Downloads the key set and notifies the waiters. Returns whether the download succeeded.
@@ -108,7 +108,7 @@ final class RemoteKeySet: Sendable {
     private func load() async -> [SigningKey]? {
         do {
             var skipped: [String] = []
-            let keys = SigningKey.keys(inSet: try await document(), algorithms: algorithms) {
+            let keys = SigningKey.keys(inSet: try await downloadKeySet(), algorithms: algorithms) {
                 skipped.append($0)
             }
             guard let keys else {
@@ -130,7 +130,7 @@ final class RemoteKeySet: Sendable {
     }
 
     /// Downloads the key set, either directly or through an OpenID Connect discovery document.
-    private func document() async throws -> [UInt8] {
+    private func downloadKeySet() async throws -> [UInt8] {
         let document = try await download(url)
         guard let location = JSONObject(document)?.string("jwks_uri") else { return document }
         try Self.check(url: location, allowsLoopback: !url.lowercased().hasPrefix("https://"))

@@ -19,23 +19,23 @@ struct SignedToken {
             throw .invalidJWT("is longer than \(VerifiedJWT.bytesMax) bytes; remove some claims")
         }
         let parts = text.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-        guard parts.count == 3, let header = Self.decoded(parts[0]).flatMap(JSONObject.init),
-            let claims = Self.decoded(parts[1]).flatMap(JSONObject.init),
-            let signature = Self.decoded(parts[2]), let algorithm = header.string("alg")
+        guard parts.count == 3, let header = Self.decodeBase64URL(parts[0]).flatMap(JSONObject.init),
+            let claims = Self.decodeBase64URL(parts[1]).flatMap(JSONObject.init),
+            let signature = Self.decodeBase64URL(parts[2]), let algorithm = header.string("alg")
         else { throw .invalidJWT("is malformed") }
         guard !header.contains("crit") else { throw .invalidJWT("requires an unsupported extension (crit)") }
         // An issuer signs logout tokens and other notices with the same keys (RFC 8725 section 3.11).
-        let type = (header.text("typ") ?? "jwt").lowercased().trimmingPrefix("application/")
+        let type = (header.nonEmptyString("typ") ?? "jwt").lowercased().trimmingPrefix("application/")
         guard ["jwt", "at+jwt", "jose", "jws"].contains(type) else {
             throw .invalidJWT("has the type \"\(type.prefix(40))\"; use an access token or an ID token")
         }
-        (self.algorithm, keyID) = (SigningKey.canonical(algorithm), header.text("kid"))
+        (self.algorithm, keyID) = (SigningKey.canonical(algorithm), header.nonEmptyString("kid"))
         (self.claims, self.signature) = (claims, signature)
         signedBytes = Array(text.utf8[..<parts[1].endIndex])
     }
 
     /// Decodes base64url.
-    static func decoded(_ part: Substring.UTF8View) -> [UInt8]? {
+    static func decodeBase64URL(_ part: Substring.UTF8View) -> [UInt8]? {
         let standard = part.map { byte in
             byte == UInt8(ascii: "-")
                 ? UInt8(ascii: "+") : byte == UInt8(ascii: "_") ? UInt8(ascii: "/") : byte

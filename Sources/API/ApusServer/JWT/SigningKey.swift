@@ -4,14 +4,14 @@ import ApusCrypto
 /// A key together with the one algorithm that it verifies, so that a token cannot choose how a key is used.
 struct SigningKey: Sendable {
     /// The fingerprint of keys that stay configured as long as the node runs.
-    static let permanent: UInt64 = 0
+    static let permanentFingerprint: UInt64 = 0
     static let secretAlgorithms = ["HS256", "HS384", "HS512"]
     static let publicAlgorithms = [
         "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA",
     ]
 
     var id: String?
-    var fingerprint = permanent
+    var fingerprint = permanentFingerprint
     let algorithm: String
     private let isValid: @Sendable (_ signature: [UInt8], _ signedBytes: [UInt8]) -> Bool
 
@@ -34,7 +34,7 @@ extension SigningKey {
     ) -> [SigningKey]? {
         guard let entries = JSONObject(document)?.objects("keys") else { return nil }
         var keys: [SigningKey] = []
-        for entry in entries where entry.text("use") ?? "sig" == "sig" {
+        for entry in entries where entry.nonEmptyString("use") ?? "sig" == "sig" {
             let operations = entry.strings("key_ops") ?? []
             guard operations.isEmpty || operations.contains("verify") || operations.contains("sign") else {
                 continue
@@ -42,10 +42,10 @@ extension SigningKey {
             let members = ["kid", "n", "e", "x", "y"].map { entry.string($0) ?? "" }
             let material = members.joined(separator: " ") + (certificate(of: entry) ?? "")
             let count = keys.count
-            defer { if keys.count == count { skipped(entry.text("kid") ?? "(no ID)") } }
-            for algorithm in algorithms where canonical(entry.text("alg") ?? algorithm) == algorithm {
+            defer { if keys.count == count { skipped(entry.nonEmptyString("kid") ?? "(no ID)") } }
+            for algorithm in algorithms where canonical(entry.nonEmptyString("alg") ?? algorithm) == algorithm {
                 guard var key = SigningKey(.webKey(entry), algorithm: algorithm) else { continue }
-                key.id = entry.text("kid")
+                key.id = entry.nonEmptyString("kid")
                 key.fingerprint = XXH64.hash(Array((algorithm + material).utf8)) | 1
                 keys.append(key)
             }
@@ -55,7 +55,7 @@ extension SigningKey {
 
     /// Returns the Base64 certificate of a key set entry, or nil if the entry contains its key directly.
     private static func certificate(of entry: JSONObject) -> String? {
-        entry.text("n") == nil && entry.text("x") == nil ? entry.strings("x5c")?.first : nil
+        entry.nonEmptyString("n") == nil && entry.nonEmptyString("x") == nil ? entry.strings("x5c")?.first : nil
     }
 
     enum Source {
@@ -91,7 +91,7 @@ extension SigningKey {
             self.init(algorithm: algorithm) { hash.isValid(hmac: $0, of: $1, key: Array(secret.utf8)) }
             return
         case .pem(let text): key = Self.schemes[algorithm].flatMap { Self.key(pem: text, scheme: $0) }
-        case .webKey(let entry): key = Self.schemes[algorithm].flatMap { Self.key(web: entry, scheme: $0) }
+        case .webKey(let entry): key = Self.schemes[algorithm].flatMap { Self.key(jwk: entry, scheme: $0) }
         }
         guard let key else { return nil }
         self.init(algorithm: algorithm) { key.isValid(signature: $0, of: $1) }
@@ -102,23 +102,23 @@ extension SigningKey {
         let parts = pem.filter { !$0.isWhitespace }.split(
             separator: "-----", omittingEmptySubsequences: false)
         guard parts.count == 5, parts[1].hasPrefix("BEGIN"), parts[3] == "END" + parts[1].dropFirst(5),
-            let der = SignedToken.decoded(parts[2].utf8)
+            let der = SignedToken.decodeBase64URL(parts[2].utf8)
         else { return nil }
         return VerifyingKey(der: der, scheme: scheme)
     }
 
     /// Reads the public members of a JSON Web Key (RFC 7518 section 6, and RFC 8037).
-    private static func key(web entry: JSONObject, scheme: VerifyingKey.Scheme) -> VerifyingKey? {
+    private static func key(jwk entry: JSONObject, scheme: VerifyingKey.Scheme) -> VerifyingKey? {
         func bytes(_ name: String) -> [UInt8]? {
-            entry.string(name).flatMap { SignedToken.decoded($0[...].utf8) }
+            entry.string(name).flatMap { SignedToken.decodeBase64URL($0[...].utf8) }
         }
         let textMembers = ["alg", "kid", "crv", "n", "e", "d", "p", "q", "x", "y"]
         let curves: [String?] = [nil, "P-256", "P-384", "P-521", "Ed25519"]
         guard textMembers.allSatisfy({ !entry.contains($0) || entry.string($0) != nil }),
-            curves.contains(entry.text("crv"))
+            curves.contains(entry.nonEmptyString("crv"))
         else { return nil }
         if let certificate = certificate(of: entry) {
-            return SignedToken.decoded(certificate[...].utf8).flatMap {
+            return SignedToken.decodeBase64URL(certificate[...].utf8).flatMap {
                 VerifyingKey(der: $0, scheme: scheme)
             }
         }

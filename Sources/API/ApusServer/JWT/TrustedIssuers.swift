@@ -7,13 +7,13 @@ package struct TrustedIssuers: JWTVerifier {
     /// The schedule for downloading key sets.
     package struct Timing: Sendable {
         /// The interval between routine downloads, which detect revoked keys.
-        package var refresh = Duration.seconds(300)
+        package var refreshInterval = Duration.seconds(300)
         /// The interval after a failed download.
-        package var retry = Duration.seconds(10)
+        package var retryInterval = Duration.seconds(10)
         /// The shortest time between two downloads.
-        package var spacing = Duration.seconds(3)
+        package var intervalMin = Duration.seconds(3)
         /// The shortest time between two downloads that are triggered by invalid signatures.
-        package var recheck: Duration = .seconds(10)
+        package var recheckInterval: Duration = .seconds(10)
 
         package init() {}
     }
@@ -21,11 +21,11 @@ package struct TrustedIssuers: JWTVerifier {
     private struct Issuer: Sendable {
         var rules: ClaimRules
         var algorithms: [String]
-        var ownKeys: [SigningKey] = []
-        var remote: RemoteKeySet?
+        var staticKeys: [SigningKey] = []
+        var remoteKeySet: RemoteKeySet?
 
         func keys(for token: SignedToken) -> [SigningKey] {
-            (remote?.keys ?? ownKeys).filter { $0.matches(algorithm: token.algorithm, keyID: token.keyID) }
+            (remoteKeySet?.keys ?? staticKeys).filter { $0.matches(algorithm: token.algorithm, keyID: token.keyID) }
         }
     }
 
@@ -45,11 +45,11 @@ package struct TrustedIssuers: JWTVerifier {
             switch settings.keys {
             case .secret(let secret):
                 try Self.check(secret: secret, for: issuer.algorithms)
-                issuer.ownKeys = try Self.keys(.secret(secret), issuer.algorithms)
-            case .publicKey(let pem): issuer.ownKeys = try Self.keys(.pem(pem), issuer.algorithms)
+                issuer.staticKeys = try Self.keys(.secret(secret), issuer.algorithms)
+            case .publicKey(let pem): issuer.staticKeys = try Self.keys(.pem(pem), issuer.algorithms)
             case .jwks(let url):
                 try Self.check(url: url, of: settings)
-                issuer.remote = RemoteKeySet(
+                issuer.remoteKeySet = RemoteKeySet(
                     url: url, algorithms: issuer.algorithms, timing: timing, logger: logger,
                     download: download)
             }
@@ -69,7 +69,7 @@ package struct TrustedIssuers: JWTVerifier {
                     return try issuer.rules.accept(token.claims, signedBy: key.fingerprint, now: now)
                 } catch { rejection = rejection ?? error }
             }
-            guard keys.isEmpty, let remote = issuer.remote else { continue }
+            guard keys.isEmpty, let remote = issuer.remoteKeySet else { continue }
             failure =
                 remote.isReachable
                 ? .invalidJWT("is signed with a key that its issuer does not publish")
@@ -79,8 +79,8 @@ package struct TrustedIssuers: JWTVerifier {
     }
 
     package func trusts(key: UInt64) -> Bool {
-        key == SigningKey.permanent
-            || issuers.contains { $0.remote?.keys.contains { $0.fingerprint == key } ?? false }
+        key == SigningKey.permanentFingerprint
+            || issuers.contains { $0.remoteKeySet?.keys.contains { $0.fingerprint == key } ?? false }
     }
 
     package func lacksKey(for token: String) -> Bool {
@@ -98,11 +98,11 @@ package struct TrustedIssuers: JWTVerifier {
     /// The key sets whose next download could contain the token's key.
     private func keySets(lacking token: SignedToken) -> [RemoteKeySet] {
         let issuers = (try? candidates(for: token)) ?? []
-        let stale = issuers.filter { $0.remote?.mayRecheck == true || $0.keys(for: token).isEmpty }
+        let stale = issuers.filter { $0.remoteKeySet?.mayRecheck == true || $0.keys(for: token).isEmpty }
         guard !stale.isEmpty,
             !issuers.contains(where: { $0.keys(for: token).contains { $0.hasSigned(token) } })
         else { return [] }
-        return stale.compactMap(\.remote)
+        return stale.compactMap(\.remoteKeySet)
     }
 
     private func candidates(for token: SignedToken) throws(ActorError) -> [Issuer] {

@@ -12,7 +12,7 @@ struct KindSchema {
     struct Table {
         var entries: [String: String] = [:]
         /// The keys of the properties that stored values must contain.
-        var required: Set<String> = []
+        var requiredKeys: Set<String> = []
         /// The property path for each state entry, using the current property names instead of the stored
         /// ones.
         var currentPaths: [String: [String]] = [:]
@@ -42,7 +42,7 @@ struct KindSchema {
             table.add(shape(type), at: key, renames: state.map { StateCoding($0).renames } ?? [])
         }
         for (noun, members, stored) in [
-            ("action", declared.actions, kind.names.actions), ("queue", declared.queues, kind.names.queues),
+            ("action", declared.actions, kind.storedNames.actions), ("queue", declared.queues, kind.storedNames.queues),
         ] {
             for member in members {
                 let key = "\(noun) \(Table.escaped(stored[member.name] ?? member.name))"
@@ -51,7 +51,7 @@ struct KindSchema {
                 table.add(member.output, at: "\(key).output")
             }
         }
-        for name in kind.names.schedules.values {
+        for name in kind.storedNames.schedules.values {
             table.entries["schedule \(Table.escaped(name))"] = "renamed"
         }
         for event in declared.events + (declared.connections?.signals ?? []) {
@@ -91,7 +91,7 @@ extension KindSchema.Table {
                 let child = "\(key).\(Self.escaped(name))"
                 add(field.shape, at: child, path: inner, renames: renames)
                 if isEnum { entries[child] = "case" }
-                if !field.isOptional { required.insert(child) }
+                if !field.isOptional { requiredKeys.insert(child) }
             }
         default: entries[key] = "\(shape)"
         }

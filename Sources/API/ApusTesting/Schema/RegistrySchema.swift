@@ -33,7 +33,7 @@ public enum RegistrySchema {
             let schemas = Dictionary(uniqueKeysWithValues: kinds.map { ($0.name, KindSchema($0, shape)) })
             let changes: [String] = (recorded ?? [:]).sorted { $0.key < $1.key }.flatMap { name, entries in
                 let found = schemas[name].map { SchemaComparison(from: entries, to: $0).breakingChanges }
-                return (found ?? [ReplayChecker.missing(kind: name)]).map { "\(name): \($0)" }
+                return (found ?? [ReplayChecker.missingKindMessage(kind: name)]).map { "\(name): \($0)" }
             }
             return (schemas.mapValues(\.entries), changes)
         }
@@ -43,7 +43,7 @@ public enum RegistrySchema {
             try (encoder.encode(current) + Data("\n".utf8)).write(to: url, options: .atomic)
         }
         return changes.map { "\($0). To accept the change, run the test with APUS_ACCEPT_SCHEMA=1." }
-            + NearMisses.all(in: registry, kinds: kinds)
+            + NearMisses.warnings(in: registry, kinds: kinds)
     }
 
     private static func read(_ url: URL) throws -> [String: [String: String]]? {

@@ -27,7 +27,7 @@ struct SchemaComparison {
         // type.
         let (coding, state) = schema.states[version]
         new.entries.merge(state.entries) { $1 }
-        new.required.formUnion(state.required)
+        new.requiredKeys.formUnion(state.requiredKeys)
         new.currentPaths = state.currentPaths
         removals = coding.removals + (schema.states.last?.coding.removals ?? [])
         breakingChanges = Set(old.keys).union(new.entries.keys).sorted().compactMap(problem(at:))
@@ -39,7 +39,7 @@ struct SchemaComparison {
         // Report only the outermost difference.
         if path.count > 1 {
             guard let before = old[parent], let after = new.entries[parent],
-                Self.unwrapped(before) == Self.unwrapped(after)
+                Self.nonOptional(before) == Self.nonOptional(after)
             else { return nil }
         }
         let fallback = path[0] == "state" ? "add a StateMigration" : "decode both forms in `init(from:)`"
@@ -53,7 +53,7 @@ struct SchemaComparison {
             // Existing clients ignore the new properties of a response.
             let isResponse =
                 key.hasPrefix("event ") || key.hasPrefix("action ") && path.dropFirst().first == "output"
-            guard new.required.contains(key), !isResponse else { return nil }
+            guard new.requiredKeys.contains(key), !isResponse else { return nil }
             return """
                 \(key) is new and required, so existing values cannot be decoded; make it optional, or give \
                 it a default and conform its type to Defaulted
@@ -63,7 +63,7 @@ struct SchemaComparison {
                 the case \(key) was removed, so existing values cannot be decoded; keep its raw value or \
                 coding key, or \(fallback)
                 """
-        case (_?, nil): return removal(of: key, path, parent: parent)
+        case (_?, nil): return removalProblem(of: key, path, parent: parent)
         case (let before?, let after?) where !Self.canDecode(before, as: after):
             return key.hasPrefix("migration ")
                 ? "database \(key) was edited, but existing actors never repeat it; "
@@ -73,7 +73,7 @@ struct SchemaComparison {
         }
     }
 
-    private func removal(of key: String, _ path: [String], parent: String) -> String? {
+    private func removalProblem(of key: String, _ path: [String], parent: String) -> String? {
         let name = path[path.count - 1]
         if let current = new.currentPaths[parent].map({ $0 + [name] }) {
             guard !removals.contains(where: { $0.matches(current) }) else { return nil }
@@ -100,10 +100,10 @@ struct SchemaComparison {
         }
     }
 
-    private static func unwrapped(_ type: String) -> String { String(type.prefix { $0 != "?" }) }
+    private static func nonOptional(_ type: String) -> String { String(type.prefix { $0 != "?" }) }
 
     private static func canDecode(_ before: String, as after: String) -> Bool {
-        let (source, target) = (unwrapped(before), unwrapped(after))
+        let (source, target) = (nonOptional(before), nonOptional(after))
         // A custom decoder may accept several forms, so only real data can show whether it is compatible.
         if source == "unknown" || target == "unknown" { return true }
         guard source == before || target != after else { return false }

@@ -13,10 +13,10 @@ package struct ConnectionCursor: Sendable {
     }
 
     private let ordinal: UInt64
-    private var event: UInt64
+    private var lastEventNumber: UInt64
     /// The last position that the client was sent.
     private var lastSentPosition: UInt64
-    private var pending: ArraySlice<Payload>
+    private var pendingValues: ArraySlice<Payload>
     private var presence = Presence.ignored
     private var isClosed = false
     private var wantsCheckpoint = false
@@ -28,14 +28,14 @@ package struct ConnectionCursor: Sendable {
         presence: PresenceFeed?
     ) {
         ordinal = record.ordinal
-        pending = [ConnectionValue.connected(record)]
-        event = position.flatMap { UInt64($0.prefix { $0 != "." }) } ?? record.start
-        if let position, event < record.start || !table.has(position, after: event, of: ordinal) {
+        pendingValues = [ConnectionValue.connected(record)]
+        lastEventNumber = position.flatMap { UInt64($0.prefix { $0 != "." }) } ?? record.startEventNumber
+        if let position, lastEventNumber < record.startEventNumber || !table.containsPosition(position, after: lastEventNumber, of: ordinal) {
             // The position is not in this log, for example because a backup was restored.
-            event = table.lastEvent
-            pending.append(ConnectionValue.gap)
+            lastEventNumber = table.lastEvent
+            pendingValues.append(ConnectionValue.gap)
         }
-        lastSentPosition = event
+        lastSentPosition = lastEventNumber
         if let presence {
             self.presence = .snapshot(afterFlush: presence.flushCount + (presence.hasChanges ? 1 : 0))
         }
@@ -43,14 +43,14 @@ package struct ConnectionCursor: Sendable {
 
     /// The position to send with the next value.
     package mutating func takePosition(in table: ConnectionTable) -> String {
-        lastSentPosition = event
-        return table.position(after: event, of: ordinal)
+        lastSentPosition = lastEventNumber
+        return table.position(after: lastEventNumber, of: ordinal)
     }
 
-    package func hasPassed(_ number: UInt64) -> Bool { event >= number }
+    package func hasPassed(_ number: UInt64) -> Bool { lastEventNumber >= number }
 
     /// Skips events that are known to be addressed to other connections.
-    package mutating func skip(through number: UInt64) { event = max(event, number) }
+    package mutating func skip(through number: UInt64) { lastEventNumber = max(lastEventNumber, number) }
 
     /// Requests that the cursor's position be sent to the client, before the skipped events are deleted.
     package mutating func requestCheckpoint() { wantsCheckpoint = true }
@@ -58,17 +58,17 @@ package struct ConnectionCursor: Sendable {
     /// Returns the next event for this client. Pending values, such as `connected` or `gap`, are returned
     /// first.
     package mutating func nextEvent(in table: ConnectionTable) -> Payload? {
-        if let value = pending.popFirst() {
+        if let value = pendingValues.popFirst() {
             // Release the slice's storage, which may still hold a presence snapshot.
-            if pending.isEmpty { pending = [] }
+            if pendingValues.isEmpty { pendingValues = [] }
             return value
         }
-        while !isClosed, let next = table.event(after: event) {
-            guard next.number == event + 1 else {
-                event = next.number - 1
+        while !isClosed, let next = table.event(after: lastEventNumber) {
+            guard next.number == lastEventNumber + 1 else {
+                lastEventNumber = next.number - 1
                 return ConnectionValue.gap
             }
-            event = next.number
+            lastEventNumber = next.number
             switch next.content {
             case .value(let value, let recipients): if recipients.contains(ordinal) { return value }
             case .closed(_, _, let closed, _): isClosed = closed == ordinal
@@ -80,20 +80,20 @@ package struct ConnectionCursor: Sendable {
     package mutating func next(in table: ConnectionTable, _ feed: inout PresenceFeed) -> Payload? {
         if let value = nextEvent(in: table) { return value }
         switch presence {
-        case .batch(let index) where index < feed.end:
+        case .batch(let index) where index < feed.nextBatchIndex:
             guard let batch = feed.batch(at: index) else { return snapshot(of: &feed) }
             presence = .batch(index + 1)
             return batch
         case .snapshot(let flush) where flush <= feed.flushCount: return snapshot(of: &feed)
         default:
-            return exchange(&wantsCheckpoint, with: false) && lastSentPosition < event
+            return exchange(&wantsCheckpoint, with: false) && lastSentPosition < lastEventNumber
                 ? ConnectionValue.checkpoint : nil
         }
     }
 
     private mutating func snapshot(of feed: inout PresenceFeed) -> Payload? {
         let values = feed.snapshot()
-        (pending, presence) = (values.count > 1 ? values.dropFirst() : [], .batch(feed.end))
+        (pendingValues, presence) = (values.count > 1 ? values.dropFirst() : [], .batch(feed.nextBatchIndex))
         return values.first
     }
 }

@@ -24,15 +24,15 @@ public enum ConnectionAudience: Hashable, Sendable {
 /// A turn's view of the connections: the `ConnectionTable` with the turn's own changes on top.
 package struct ConnectionDraft: Sendable {
     private let table: ConnectionTable
-    private var edited: [ConnectionID: ConnectionRecord] = [:]
+    private var editedRecords: [ConnectionID: ConnectionRecord] = [:]
     /// The connections to which this turn has assigned a user or tag. It supplements the stored indexes.
     private var addedToAudience: [ConnectionAudience: Set<ConnectionID>] = [:]
     /// The connection that `onConnect` is deciding about. It receives events, but is not listed yet.
-    private var joining: ConnectionRecord?
+    private var joiningRecord: ConnectionRecord?
     private var output: [ConnectionChange] = []
     private var lastEvent: UInt64
     private var lastPresenceRevision: UInt64
-    private var removed: Set<UInt64> = []
+    private var removedOrdinals: Set<UInt64> = []
     private let senderID: ConnectionID?
     package private(set) var count: Int
 
@@ -42,14 +42,14 @@ package struct ConnectionDraft: Sendable {
     package init(_ table: ConnectionTable, session: ConnectionID? = nil, subject: String? = nil) {
         self.table = table
         (lastEvent, lastPresenceRevision) = (table.lastEvent, table.lastPresenceRevision)
-        count = table.open.count
-        senderID = session.flatMap { table.open[$0]?.key.subject?.exact == subject?.exact ? $0 : nil }
+        count = table.openRecords.count
+        senderID = session.flatMap { table.openRecords[$0]?.key.subject?.exact == subject?.exact ? $0 : nil }
     }
 
     // MARK: Reading
 
     package subscript(id: ConnectionID) -> ConnectionRecord? {
-        (edited[id] ?? table.open[id]).flatMap { $0.ending == nil ? $0 : nil }
+        (editedRecords[id] ?? table.openRecords[id]).flatMap { $0.disconnectReason == nil ? $0 : nil }
     }
 
     package var sender: ConnectionRecord? { senderID.flatMap { self[$0] } }
@@ -61,24 +61,24 @@ package struct ConnectionDraft: Sendable {
                 .sorted { $0.ordinal < $1.ordinal }
         }
         switch audience {
-        case .all: return records(Set(table.open.keys).union(edited.keys)) { _ in true }
-        case .others: return records(Set(table.open.keys).union(edited.keys)) { $0.id != senderID }
+        case .all: return records(Set(table.openRecords.keys).union(editedRecords.keys)) { _ in true }
+        case .others: return records(Set(table.openRecords.keys).union(editedRecords.keys)) { $0.id != senderID }
         case .sender: return sender.map { [$0] } ?? []
         case .connection(let id): return self[id].map { [$0] } ?? []
-        case .user(let user): return records(table.byUser[user.exact]) { $0.user.exact == user.exact }
+        case .user(let user): return records(table.idsByUser[user.exact]) { $0.user.exact == user.exact }
         case .tag(let tag):
-            return records(table.byTag[tag.exact]) { $0.tags.contains { $0.exact == tag.exact } }
+            return records(table.idsByTag[tag.exact]) { $0.tags.contains { $0.exact == tag.exact } }
         }
     }
 
     /// Resolves an audience to its recipients, or returns nil if the audience is empty.
     private func recipients(_ audience: ConnectionAudience) -> Recipients? {
-        let (own, total) = ((joining ?? sender)?.ordinal, count + (joining == nil ? 0 : 1))
+        let (own, total) = ((joiningRecord ?? sender)?.ordinal, count + (joiningRecord == nil ? 0 : 1))
         switch audience {
         case .all: return total > 0 ? .all(except: nil) : nil
         case .others: return total > (own == nil ? 0 : 1) ? .all(except: own) : nil
         case .sender: return own.map { .only([$0]) }
-        case .connection(let id) where id == joining?.id: return own.map { .only([$0]) }
+        case .connection(let id) where id == joiningRecord?.id: return own.map { .only([$0]) }
         default:
             let ordinals = records(in: audience).map(\.ordinal)
             return ordinals.isEmpty ? nil : .only(ordinals)
@@ -88,16 +88,16 @@ package struct ConnectionDraft: Sendable {
     // MARK: Changing
 
     /// Starts accepting a connection. Its session must have no open connection. Call `accept` to finish.
-    package mutating func begin(_ record: ConnectionRecord) -> ConnectionRecord {
+    package mutating func beginAccepting(_ record: ConnectionRecord) -> ConnectionRecord {
         var record = record
-        (record.ordinal, record.start) = (table.lastOrdinal + 1, lastEvent)
-        joining = record
+        (record.ordinal, record.startEventNumber) = (table.lastOrdinal + 1, lastEvent)
+        joiningRecord = record
         return record
     }
 
     package mutating func accept(_ record: ConnectionRecord) throws(ActorError) {
         try store(record, replacing: nil)
-        (joining, count) = (nil, count + 1)
+        (joiningRecord, count) = (nil, count + 1)
     }
 
     /// Stores the user, tags, state and presence of a connection. Does nothing if it has ended.
@@ -121,7 +121,7 @@ package struct ConnectionDraft: Sendable {
         let hasNewUser = record.user.exact != old?.user.exact
         let newTags = Set(record.tags.map(\.exact)).subtracting(old?.tags.map(\.exact) ?? [])
         guard record != old || hasNewUser || !newTags.isEmpty else { return }
-        edited[record.id] = record
+        editedRecords[record.id] = record
         if hasNewUser { addedToAudience[.user(record.user), default: []].insert(record.id) }
         for tag in newTags { addedToAudience[.tag(tag.text), default: []].insert(record.id) }
     }
@@ -162,20 +162,20 @@ package struct ConnectionDraft: Sendable {
 
     package mutating func end(_ id: ConnectionID, _ reason: DisconnectReason) {
         guard var record = self[id] else { return }
-        record.ending = reason
-        edited[id] = record
+        record.disconnectReason = reason
+        editedRecords[id] = record
         count -= 1
     }
 
     /// Deletes an ended connection together with the effects of its `onDisconnect`.
-    package mutating func remove(_ record: ConnectionRecord) { removed.insert(record.ordinal) }
+    package mutating func remove(_ record: ConnectionRecord) { removedOrdinals.insert(record.ordinal) }
 
     /// Ends all connections of an actor that is being destroyed.
     /// - Returns: The connections whose `onDisconnect` has not run.
     package mutating func endAll() -> [ConnectionRecord] {
         for record in records(in: .all) { end(record.id, .actorDestroyed) }
-        return table.ended.filter { !removed.contains($0.ordinal) }
-            + edited.values.sorted { $0.ordinal < $1.ordinal }
+        return table.endedRecords.filter { !removedOrdinals.contains($0.ordinal) }
+            + editedRecords.values.sorted { $0.ordinal < $1.ordinal }
     }
 
     private mutating func append(_ content: ConnectionEvent.Content) {
@@ -184,7 +184,7 @@ package struct ConnectionDraft: Sendable {
     }
 
     package var changes: [ConnectionChange] {
-        edited.values.sorted { $0.ordinal < $1.ordinal }.map { .put($0) } + output
-            + removed.sorted().map { .remove(ordinal: $0) }
+        editedRecords.values.sorted { $0.ordinal < $1.ordinal }.map { .put($0) } + output
+            + removedOrdinals.sorted().map { .remove(ordinal: $0) }
     }
 }

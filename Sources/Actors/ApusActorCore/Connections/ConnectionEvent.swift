@@ -89,7 +89,7 @@ package struct ConnectionEvent: Hashable, Sendable {
         var reader = ByteReader(bytes)
         let version = try reader.byte()
         guard version == 1 else { throw .unknown(what: "connection event version", value: UInt64(version)) }
-        let number = try reader.varint().countable("an event's number")
+        let number = try reader.varint().validatedCounter("an event's number")
         let content: Content
         switch try reader.byte() {
         case 1:

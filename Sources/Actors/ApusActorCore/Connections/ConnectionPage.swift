@@ -5,21 +5,21 @@ import ApusProtocol
 package struct ConnectionPage: Sendable {
     private static let bytesMax = 1 << 20
 
-    private var after: UInt64 = 0
+    private var afterOrdinal: UInt64 = 0
     private var limit: UInt64 = 100
 
-    /// Parses `{"after": …, "limit": …}`, whose members are numbers or, from a query string, text.
+    /// Parses `{"afterOrdinal": …, "limit": …}`, whose members are numbers or, from a query string, text.
     package init(_ document: Payload) throws(ActorError) {
         let arguments = OperationArguments(document, acceptsQuotedValues: true)
-        after = try arguments.integer("after") ?? after
+        afterOrdinal = try arguments.integer("after") ?? afterOrdinal
         limit = try arguments.integer("limit", in: 1...1_000) ?? limit
     }
 
     package func document(of table: ConnectionTable, isOnline: (ConnectionRecord) -> Bool) -> Payload {
-        let records = table.open.values.filter { $0.ordinal > after }.sorted { $0.ordinal < $1.ordinal }
+        let records = table.openRecords.values.filter { $0.ordinal > afterOrdinal }.sorted { $0.ordinal < $1.ordinal }
         let page = records.prefix(Int(limit)).map { record -> JSONMembers in
             [
-                "id": record.id.description, "user": record.user, "since": record.since.rawValue.instant,
+                "id": record.id.description, "user": record.user, "since": record.connectedAt.rawValue.instant,
                 "online": isOnline(record), "tags": record.tags.sorted(),
                 "state": JSONValue.encoded(record.state.nonEmpty ?? Payload.null.bytes),
                 "presence": JSONValue.encoded(record.presence ?? Payload.null.bytes),
@@ -27,7 +27,7 @@ package struct ConnectionPage: Sendable {
         }.prefix(encodedWithin: Self.bytesMax)
         let next = page.count < records.count ? String(records[page.count - 1].ordinal) : nil
         return .object([
-            "count": table.open.count, "users": table.byUser.count, "connections": page, "next": next,
+            "count": table.openRecords.count, "users": table.idsByUser.count, "connections": page, "next": next,
         ])
     }
 }

@@ -26,8 +26,8 @@ package struct ConnectionRecord: Hashable, Sendable {
     /// The connection's position in arrival order. `Recipients` uses it to identify the connection.
     package var ordinal: UInt64 = 0
     /// The number of the last event before the connection was accepted.
-    package var start: UInt64 = 0
-    package var since: Timestamp
+    package var startEventNumber: UInt64 = 0
+    package var connectedAt: Timestamp
     package var user: String
     package var tags: Set<String> = []
     /// The connection's state as JSON, or empty if it has the default value.
@@ -39,10 +39,10 @@ package struct ConnectionRecord: Hashable, Sendable {
     package var presenceRevision: UInt64 = 0
     /// The reason that the connection ended, or nil while it is open. The record is kept until `onDisconnect`
     /// has run.
-    package var ending: DisconnectReason?
+    package var disconnectReason: DisconnectReason?
 
     package init(_ key: ConnectionKey, user: String, since: Timestamp) {
-        (self.key, self.user, self.since) = (key, user, since)
+        (self.key, self.user, self.connectedAt) = (key, user, since)
     }
 
     package var id: ConnectionID { key.id }
@@ -73,15 +73,15 @@ package struct ConnectionRecord: Hashable, Sendable {
         writer.varint(key.number)
         writer.optional(key.subject) { $0.string($1) }
         writer.varint(ordinal)
-        writer.varint(start)
-        writer.varint(since.rawValue)
+        writer.varint(startEventNumber)
+        writer.varint(connectedAt.rawValue)
         writer.string(user)
         writer.varint(tags.count)
         for tag in tags.sorted() { writer.string(tag) }
         writer.blob(state)
         writer.optional(presence) { $0.blob($1) }
         writer.varint(presenceRevision)
-        writer.optional(ending) { $1.encode(into: &$0) }
+        writer.optional(disconnectReason) { $1.encode(into: &$0) }
         return writer.bytes
     }
 
@@ -92,18 +92,18 @@ package struct ConnectionRecord: Hashable, Sendable {
         let key = ConnectionKey(
             id: ConnectionID(rawValue: try reader.fixed()), number: try reader.varint(),
             subject: try reader.optional { reader throws(WireError) in try reader.string() })
-        let ordinal = try reader.varint().countable("a connection's ordinal")
-        let start = try reader.varint().countable("an event's number")
+        let ordinal = try reader.varint().validatedCounter("a connection's ordinal")
+        let start = try reader.varint().validatedCounter("an event's number")
         let since = Timestamp(rawValue: try reader.varint())
         var record = ConnectionRecord(key, user: try reader.string(), since: since)
-        (record.ordinal, record.start) = (ordinal, start)
+        (record.ordinal, record.startEventNumber) = (ordinal, start)
         for _ in 0..<(try reader.count("tags", limit: ConnectionLimits.tagsMax)) {
             record.tags.insert(try reader.string())
         }
         record.state = try reader.blob()
         record.presence = try reader.optional { reader throws(WireError) in try reader.blob() }
-        record.presenceRevision = try reader.varint().countable("a presence revision")
-        record.ending = try reader.optional { reader throws(WireError) in try DisconnectReason(from: &reader)
+        record.presenceRevision = try reader.varint().validatedCounter("a presence revision")
+        record.disconnectReason = try reader.optional { reader throws(WireError) in try DisconnectReason(from: &reader)
         }
         try reader.finish()
         return record

@@ -41,15 +41,15 @@ package enum ConnectionChange: Hashable, Sendable {
 
 /// The connections of one actor, and the replay log of the events that were sent to them.
 package struct ConnectionTable: Sendable {
-    package private(set) var open: [ConnectionID: ConnectionRecord] = [:]
+    package private(set) var openRecords: [ConnectionID: ConnectionRecord] = [:]
     /// Connections that wait for `onDisconnect`.
-    package private(set) var ended: Deque<ConnectionRecord> = []
+    package private(set) var endedRecords: Deque<ConnectionRecord> = []
     package private(set) var events: Deque<ConnectionEvent> = []
     package private(set) var lastEvent: UInt64 = 0
     private(set) var lastOrdinal: UInt64 = 0
     private(set) var lastPresenceRevision: UInt64 = 0
-    private(set) var byUser: [ExactString: Set<ConnectionID>] = [:]
-    private(set) var byTag: [ExactString: Set<ConnectionID>] = [:]
+    private(set) var idsByUser: [ExactString: Set<ConnectionID>] = [:]
+    private(set) var idsByTag: [ExactString: Set<ConnectionID>] = [:]
     private var eventBytes = 0
 
     package init() {}
@@ -70,24 +70,24 @@ package struct ConnectionTable: Sendable {
     }
 
     /// Whether any connection is open or waits for `onDisconnect`.
-    package var hasRecords: Bool { !open.isEmpty || !ended.isEmpty }
+    package var hasRecords: Bool { !openRecords.isEmpty || !endedRecords.isEmpty }
 
     package subscript(key: ConnectionKey) -> ConnectionRecord? {
-        open[key.id].flatMap { $0.key == key ? $0 : nil }
+        openRecords[key.id].flatMap { $0.key == key ? $0 : nil }
     }
 
     /// Returns why a connection is not open. Only a closure by the actor is recorded; other reasons are
     /// inferred.
-    package func reason(forAbsenceOf key: ConnectionKey) -> DisconnectReason {
+    package func closureReason(for key: ConnectionKey) -> DisconnectReason {
         for event in events.reversed() {
             if case .closed(key.id, key.number, _, let reason) = event.content { return reason }
         }
-        return open[key.id] == nil ? .timedOut : .replaced
+        return openRecords[key.id] == nil ? .timedOut : .replaced
     }
 
     /// The user's presence: the value that one of the user's connections has set most recently.
     package func presence(of user: String) -> [UInt8]? {
-        byUser[user]?.lazy.compactMap { open[$0] }.filter { $0.presence != nil }
+        idsByUser[user]?.lazy.compactMap { openRecords[$0] }.filter { $0.presence != nil }
             .max { $0.presenceRevision < $1.presenceRevision }?.presence
     }
 
@@ -101,7 +101,7 @@ package struct ConnectionTable: Sendable {
     }
 
     /// Whether a client's position belongs to this log. The checksum of a deleted event cannot be verified.
-    func has(_ position: String, after number: UInt64, of ordinal: UInt64) -> Bool {
+    func containsPosition(_ position: String, after number: UInt64, of ordinal: UInt64) -> Bool {
         guard number <= lastEvent else { return false }
         if position == String(number) || position == self.position(after: number, of: ordinal) { return true }
         return storedEvent(number) == nil && position.hasPrefix("\(number).")
@@ -128,7 +128,7 @@ package struct ConnectionTable: Sendable {
         switch change {
         case .put(let record): put(record)
         case .remove(let ordinal):
-            if let index = ended.firstIndex(where: { $0.ordinal == ordinal }) { ended.remove(at: index) }
+            if let index = endedRecords.firstIndex(where: { $0.ordinal == ordinal }) { endedRecords.remove(at: index) }
         case .append(let event):
             events.append(event)
             eventBytes += event.byteCount
@@ -143,17 +143,17 @@ package struct ConnectionTable: Sendable {
 
     private mutating func put(_ record: ConnectionRecord) {
         lastOrdinal = max(lastOrdinal, record.ordinal)
-        lastEvent = max(lastEvent, record.start)
+        lastEvent = max(lastEvent, record.startEventNumber)
         lastPresenceRevision = max(lastPresenceRevision, record.presenceRevision)
-        if let old = open[record.id], old.ordinal == record.ordinal {
-            open[record.id] = nil
-            Self.remove(old.id, from: old.user, in: &byUser)
-            for tag in old.tags { Self.remove(old.id, from: tag, in: &byTag) }
+        if let old = openRecords[record.id], old.ordinal == record.ordinal {
+            openRecords[record.id] = nil
+            Self.remove(old.id, from: old.user, in: &idsByUser)
+            for tag in old.tags { Self.remove(old.id, from: tag, in: &idsByTag) }
         }
-        guard record.ending == nil else { return ended.append(record) }
-        open[record.id] = record
-        byUser[record.user.exact, default: []].insert(record.id)
-        for tag in record.tags { byTag[tag.exact, default: []].insert(record.id) }
+        guard record.disconnectReason == nil else { return endedRecords.append(record) }
+        openRecords[record.id] = record
+        idsByUser[record.user.exact, default: []].insert(record.id)
+        for tag in record.tags { idsByTag[tag.exact, default: []].insert(record.id) }
     }
 
     private static func remove(
@@ -164,9 +164,9 @@ package struct ConnectionTable: Sendable {
     }
 
     /// Returns a change that deletes the events that exceed the limits or have no readers, if there are any.
-    package func trimming(to eventsMax: Int) -> ConnectionChange? {
+    package func trimChange(keeping eventsMax: Int) -> ConnectionChange? {
         guard let last = events.last else { return nil }
-        if open.isEmpty {
+        if openRecords.isEmpty {
             // A client that the actor has just closed may still ask for the reason.
             guard case .closed = last.content else { return .trim(through: last.number) }
         }

@@ -38,8 +38,8 @@ package enum ConnectionValue {
         let present = JSONMembers(pairs: users.map { ($0.user, $0.value.map(JSONValue.encoded)) })
         let left = users.filter { $0.value == nil }.map(\.user)
         return .object([
-            "type": "presence", "reset": isReset.ifTrue, "users": present, "left": left,
-            "more": hasMore.ifTrue,
+            "type": "presence", "reset": isReset.nilIfFalse, "users": present, "left": left,
+            "more": hasMore.nilIfFalse,
         ])
     }
 }

@@ -10,7 +10,7 @@ package struct GracePeriods: Sendable {
 
     package init() {}
 
-    package var next: Timestamp? { queue.first?.deadline }
+    package var nextDeadline: Timestamp? { queue.first?.deadline }
 
     package mutating func start(_ id: ConnectionID, until deadline: Timestamp) {
         deadlines[id] = deadline
@@ -23,7 +23,7 @@ package struct GracePeriods: Sendable {
     }
 
     /// Returns the connections whose grace period has expired. Call `cancel` to remove them.
-    package func expired(at time: Timestamp, limit: Int) -> [ConnectionID] {
+    package func expiredIDs(at time: Timestamp, limit: Int) -> [ConnectionID] {
         Array(
             queue.lazy.prefix { $0.deadline <= time }.filter { deadlines[$0.id] == $0.deadline }.map(\.id)
                 .prefix(limit))

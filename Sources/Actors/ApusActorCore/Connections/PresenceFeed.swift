@@ -11,24 +11,24 @@ package struct PresenceFeed: Sendable {
     static let valueBytesMax = 128 << 10
     static let retainedBytesMax = 1 << 20
 
-    private var published: [ExactString: [UInt8]] = [:]
+    private var publishedPresence: [ExactString: [UInt8]] = [:]
     private var changedUsers: Set<ExactString> = []
     private var batches: Deque<Payload> = []
     private var retainedBytes = 0
     private var cachedSnapshot: [Payload]?
     /// The index of the next batch, which equals the number of batches published so far.
-    private(set) var end: UInt64 = 0
+    private(set) var nextBatchIndex: UInt64 = 0
     private(set) var flushCount: UInt64 = 0
 
     package init(_ table: ConnectionTable) {
-        for user in table.byUser.keys { published[user] = table.presence(of: user.text) }
+        for user in table.idsByUser.keys { publishedPresence[user] = table.presence(of: user.text) }
     }
 
     package var hasChanges: Bool { !changedUsers.isEmpty }
 
     /// Marks the users whose presence may change when `record` is applied.
-    package mutating func note(_ record: ConnectionRecord, replacing old: ConnectionRecord?) {
-        if record.ending == nil, record.user.exact == old?.user.exact, record.presence == old?.presence {
+    package mutating func markChanged(_ record: ConnectionRecord, replacing old: ConnectionRecord?) {
+        if record.disconnectReason == nil, record.user.exact == old?.user.exact, record.presence == old?.presence {
             return
         }
         if record.presence != nil { changedUsers.insert(record.user.exact) }
@@ -41,8 +41,8 @@ package struct PresenceFeed: Sendable {
         var changes: [(user: String, value: [UInt8]?)] = []
         for user in exchange(&changedUsers, with: []).sorted() {
             let value = table.presence(of: user.text)
-            guard value != published[user] else { continue }
-            published[user] = value
+            guard value != publishedPresence[user] else { continue }
+            publishedPresence[user] = value
             changes.append((user.text, value))
         }
         flushCount += 1
@@ -59,20 +59,20 @@ package struct PresenceFeed: Sendable {
         for value in Self.encode(changes, isSnapshot: false) {
             batches.append(value)
             retainedBytes += 64 + value.bytes.count
-            end += 1
+            nextBatchIndex += 1
         }
     }
 
     /// Returns the encoded presence of all users as of the last flush.
     mutating func snapshot() -> [Payload] {
-        let values = cachedSnapshot ?? Self.encode(published.map { ($0.text, $1) }, isSnapshot: true)
+        let values = cachedSnapshot ?? Self.encode(publishedPresence.map { ($0.text, $1) }, isSnapshot: true)
         cachedSnapshot = values
         return values
     }
 
     /// Returns the batch at `index`, or nil if it has been evicted.
     func batch(at index: UInt64) -> Payload? {
-        end - index <= batches.count ? batches[batches.count - Int(end - index)] : nil
+        nextBatchIndex - index <= batches.count ? batches[batches.count - Int(nextBatchIndex - index)] : nil
     }
 
     private static func encode(_ users: [(user: String, value: [UInt8]?)], isSnapshot: Bool) -> [Payload] {

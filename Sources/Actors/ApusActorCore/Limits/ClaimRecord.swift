@@ -23,51 +23,51 @@ package struct ClaimRecord: Hashable, Sendable {
     /// The step's path, by which a replay finds the claim.
     package var step: String
     /// The limit's key, or nil if the step waits only for node capacity.
-    package var limit: String?
+    package var limitKey: String?
     /// The number of the `acquire` message in the stream to the limit's partition.
     package var number: UInt64
     /// The slots that a step with several limits has acquired so far. Requires format version 4.
-    package private(set) var held: [Slot] = []
+    package private(set) var heldSlots: [Slot] = []
     /// The limits that the step requests after `limit`. Requires format version 4.
-    package var remaining: [LimitRequest] = []
+    package var remainingLimits: [LimitRequest] = []
 
     /// The keys of all limits in the order of acquisition; empty if the step waits only for node capacity.
-    package var keys: [String] { limit.map { held.map(\.key) + [$0] + remaining.map(\.key) } ?? [] }
+    package var keys: [String] { limitKey.map { heldSlots.map(\.key) + [$0] + remainingLimits.map(\.key) } ?? [] }
 
     package init(
         _ stage: Stage, actor: ActorID, address: ActorAddress, step: String, limit: String?,
         number: UInt64 = 0
     ) {
         (self.stage, self.actor, self.address) = (stage, actor, address)
-        (self.step, self.limit, self.number) = (step, limit, number)
+        (self.step, self.limitKey, self.number) = (step, limit, number)
     }
 
     /// Keeps the granted slot, and returns the demand to send to the next limit.
     package mutating func advanceToNextLimit() -> LimitDemand? {
-        guard let granted = limit, !remaining.isEmpty else { return nil }
-        held.append(Slot(key: granted, number: number))
-        limit = remaining[0].key
-        return remaining.removeFirst().demand
+        guard let granted = limitKey, !remainingLimits.isEmpty else { return nil }
+        heldSlots.append(Slot(key: granted, number: number))
+        limitKey = remainingLimits[0].key
+        return remainingLimits.removeFirst().demand
     }
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 64)
-        let hasSeveralLimits = !held.isEmpty || !remaining.isEmpty
+        let hasSeveralLimits = !heldSlots.isEmpty || !remainingLimits.isEmpty
         writer.byte(hasSeveralLimits ? 2 : 1)
         writer.byte(stage.rawValue)
         writer.varint(actor.rawValue)
         writer.address(address)
         writer.string(step)
-        writer.optional(limit) { $0.string($1) }
+        writer.optional(limitKey) { $0.string($1) }
         writer.varint(number)
         guard hasSeveralLimits else { return writer.bytes }
-        writer.varint(held.count)
-        for slot in held {
+        writer.varint(heldSlots.count)
+        for slot in heldSlots {
             writer.string(slot.key)
             writer.varint(slot.number)
         }
-        writer.varint(remaining.count)
-        for request in remaining {
+        writer.varint(remainingLimits.count)
+        for request in remainingLimits {
             writer.string(request.key)
             request.demand.write(to: &writer)
         }
@@ -88,10 +88,10 @@ package struct ClaimRecord: Hashable, Sendable {
             number: try reader.varint())
         if version > 1 {
             for _ in 0..<(try reader.count("held limits", limit: LimitRequest.countMax)) {
-                record.held.append(Slot(key: try reader.string(), number: try reader.varint()))
+                record.heldSlots.append(Slot(key: try reader.string(), number: try reader.varint()))
             }
             for _ in 0..<(try reader.count("remaining limits", limit: LimitRequest.countMax)) {
-                record.remaining.append(
+                record.remainingLimits.append(
                     LimitRequest(key: try reader.string(), demand: try LimitDemand(from: &reader)))
             }
         }

@@ -38,7 +38,7 @@ package struct LimitDemand: Hashable, Sendable {
 
     init(from reader: inout ByteReader) throws(WireError) {
         rule = try LimitRule(from: &reader)
-        for _ in rule.rates { costs.append(try LimitRule.count(&reader)) }
+        for _ in rule.rates { costs.append(try LimitRule.readCount(&reader)) }
         group.isCompensation = try reader.bool()
         group.priority = try reader.signed()
         group.fairnessKey = try reader.string().exact

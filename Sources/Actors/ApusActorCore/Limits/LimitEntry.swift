@@ -17,7 +17,7 @@ package struct LimitEntry: Hashable, Sendable {
     package var step: String
     package var cost: UInt64
     /// When the step arrived or got its slot, in microseconds since 1970.
-    package var since: UInt64
+    package var enteredAt: UInt64
     /// The order of arrival.
     package internal(set) var sequence: UInt64 = 0
     package internal(set) var isHolder = false
@@ -33,7 +33,7 @@ package struct LimitEntry: Hashable, Sendable {
 
     package init(_ id: ID, actor: ActorID, address: ActorAddress, step: String, cost: UInt64, since: UInt64) {
         (self.id, self.actor, self.address) = (id, actor, address)
-        (self.step, self.cost, self.since) = (step, cost, since)
+        (self.step, self.cost, self.enteredAt) = (step, cost, since)
     }
 
     /// Returns the step's cost for each of `rates`. The cost is 1 for a rate that this step did not declare.
@@ -53,7 +53,7 @@ package struct LimitEntry: Hashable, Sendable {
         writer.address(address)
         writer.string(step)
         writer.varint(cost)
-        writer.varint(since)
+        writer.varint(enteredAt)
         if let demand {
             demand.write(to: &writer)
             writer.optional(groupPosition) { $0.varint($1) }
@@ -64,17 +64,17 @@ package struct LimitEntry: Hashable, Sendable {
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> LimitEntry {
         var reader = ByteReader(bytes)
         let version = try reader.expect(version: 2, of: "limit entry")
-        let (isHolder, sequence) = (try reader.bool(), try reader.varint().countable("a limit's sequence"))
+        let (isHolder, sequence) = (try reader.bool(), try reader.varint().validatedCounter("a limit's sequence"))
         let source = PartitionID(try reader.count("a partition", limit: Int(UInt32.max)))
         var entry = LimitEntry(
             ID(source: source, number: try reader.varint()), actor: ActorID(rawValue: try reader.varint()),
-            address: try reader.address(), step: try reader.string(), cost: try LimitRule.count(&reader),
-            since: try reader.varint().countable("a time"))
+            address: try reader.address(), step: try reader.string(), cost: try LimitRule.readCount(&reader),
+            since: try reader.varint().validatedCounter("a time"))
         (entry.isHolder, entry.sequence) = (isHolder, sequence)
         if version > 1 {
             entry.demand = try LimitDemand(from: &reader)
             entry.groupPosition = try reader.optional { reader throws(WireError) in
-                try reader.varint().countable("a limit's sequence")
+                try reader.varint().validatedCounter("a limit's sequence")
             }
         }
         try reader.finish()

@@ -5,15 +5,15 @@ import ApusProtocol
 package struct LimitHeader: Hashable, Sendable {
     /// An operator's command that had an idempotency key. The key and the body are stored as hashes.
     struct Receipt: Hashable {
-        var key: UInt64
-        var body: UInt64
+        var keyHash: UInt64
+        var bodyHash: UInt64
         var expiresAt: UInt64
     }
 
     static let receiptsMax: Int = 32
 
     /// The bounds that steps have declared most recently.
-    private(set) var declared = LimitRule()
+    private(set) var declaredRule = LimitRule()
     /// The bounds that an operator has set.
     private(set) var override = LimitRule()
     /// No step starts before this time, in microseconds since 1970.
@@ -24,9 +24,9 @@ package struct LimitHeader: Hashable, Sendable {
 
     /// The bounds in effect. An override replaces the declared rate with the same period, or else the first.
     var rule: LimitRule {
-        var rule = override.falling(backTo: declared)
-        if let rate = override.rate, let index = declared.indices(matching: [rate])[0] {
-            rule.rates = declared.rates
+        var rule = override.fallingBack(to: declaredRule)
+        if let rate = override.rate, let index = declaredRule.indices(matching: [rate])[0] {
+            rule.rates = declaredRule.rates
             rule.rates[index] = rate
         }
         return rule
@@ -34,7 +34,7 @@ package struct LimitHeader: Hashable, Sendable {
 
     /// The rates used to match windows and step costs: the declared rates, or the override if none are
     /// declared.
-    var countedRates: [LimitRule.Rate] { declared.falling(backTo: override).rates }
+    var countedRates: [LimitRule.Rate] { declaredRule.fallingBack(to: override).rates }
 
     /// How long each window retains a grant. This is the longer of the effective and declared periods,
     /// because the override can be removed at any time.
@@ -44,19 +44,19 @@ package struct LimitHeader: Hashable, Sendable {
 
     /// The time at which all rate usage and any pause have expired. If there is neither, this is the expiry
     /// of the last receipt, or 0.
-    var end: UInt64 {
-        let end = zip(windows, retentionMicros).map { $0.end(after: $1) }.reduce(pausedUntil, max)
+    var expiryTime: UInt64 {
+        let end = zip(windows, retentionMicros).map { $0.expiryTime(after: $1) }.reduce(pausedUntil, max)
         return end > 0 ? end : receipts.last?.expiresAt ?? 0
     }
 
     /// Replaces the declared and overridden bounds, preserving the usage of each rate. If a rate changes, any
     /// extra delay from a cost that exceeded the old rate is cancelled.
     mutating func set(declared: LimitRule, override: LimitRule, at now: UInt64) {
-        guard declared != self.declared || override != self.override else { return }
+        guard declared != self.declaredRule || override != self.override else { return }
         expire(at: now)
         let old = self
-        (self.declared, self.override) = (declared, override)
-        let sources = old.declared.falling(backTo: old.override).indices(matching: countedRates)
+        (self.declaredRule, self.override) = (declared, override)
+        let sources = old.declaredRule.fallingBack(to: old.override).indices(matching: countedRates)
         windows = zip(sources, rule.rates).map { source, rate in
             guard let source else { return RateWindow() }
             var window = old.windows[source]
@@ -76,14 +76,14 @@ package struct LimitHeader: Hashable, Sendable {
         var writer = ByteWriter(capacity: 32)
         let version: UInt8 = windows.count > 1 || !receipts.isEmpty ? 2 : 1
         writer.byte(version)
-        declared.write(to: &writer)
+        declaredRule.write(to: &writer)
         override.write(to: &writer)
         writer.varint(pausedUntil)
         for window in windows.isEmpty ? [RateWindow()] : windows { window.write(to: &writer) }
         if version > 1 { writer.varint(receipts.count) }
         for receipt in receipts {
-            writer.fixed(receipt.key)
-            writer.fixed(receipt.body)
+            writer.fixed(receipt.keyHash)
+            writer.fixed(receipt.bodyHash)
             writer.varint(receipt.expiresAt)
         }
         return writer.bytes
@@ -93,13 +93,13 @@ package struct LimitHeader: Hashable, Sendable {
         var reader = ByteReader(bytes)
         let version = try reader.expect(version: 2, of: "limit header")
         var header = LimitHeader()
-        (header.declared, header.override) = (try LimitRule(from: &reader), try LimitRule(from: &reader))
+        (header.declaredRule, header.override) = (try LimitRule(from: &reader), try LimitRule(from: &reader))
         header.pausedUntil = try reader.varint()
         if header.rule.rates.isEmpty { _ = try RateWindow(from: &reader) }
         for _ in header.rule.rates { header.windows.append(try RateWindow(from: &reader)) }
         for _ in 0..<(version > 1 ? try reader.count("limit commands", limit: receiptsMax) : 0) {
             header.receipts.append(
-                Receipt(key: try reader.fixed(), body: try reader.fixed(), expiresAt: try reader.varint()))
+                Receipt(keyHash: try reader.fixed(), bodyHash: try reader.fixed(), expiresAt: try reader.varint()))
         }
         try reader.finish()
         return header

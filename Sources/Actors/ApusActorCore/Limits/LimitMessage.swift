@@ -9,7 +9,7 @@ package enum LimitMessage: Hashable, Sendable {
     /// Releases the slot or queue position that the `acquire` with this message number requested.
     case release(number: UInt64, pauseMicros: UInt64)
     /// Queries the status of the `acquire` with this message number. The response is a repeated grant, or
-    /// `lostReply` if the step is unknown. There is no response while the step is queued.
+    /// `unknownStepReply` if the step is unknown. There is no response while the step is queued.
     case check(number: UInt64)
     /// Replaces `acquire` in format version 4 and later.
     case demand(step: String, LimitDemand)
@@ -19,7 +19,7 @@ package enum LimitMessage: Hashable, Sendable {
     case start(number: UInt64)
 
     /// The reply for a step that the limit does not know. A grant's reply is empty.
-    package static let lostReply: [UInt8] = [1]
+    package static let unknownStepReply: [UInt8] = [1]
     package static let action = "apus:limit"
     /// The action of the messages that travel in `MessageFlow.limit`.
     package static let flowAction: String = "apus:limit-flow"
@@ -67,7 +67,7 @@ package enum LimitMessage: Hashable, Sendable {
         case 1:
             message = .acquire(
                 step: try reader.string(), rule: try LimitRule(from: &reader),
-                cost: try LimitRule.count(&reader))
+                cost: try LimitRule.readCount(&reader))
         case 2: message = .release(number: try reader.varint(), pauseMicros: try reader.varint())
         case 3: message = .check(number: try reader.varint())
         case 4: message = .demand(step: try reader.string(), try LimitDemand(from: &reader))

@@ -3,23 +3,23 @@ import ApusProtocol
 
 extension LimitQueue {
     /// Returns the JSON for `GET /limits/{key}`, listing at most `count` holders and `count` waiting steps.
-    package func document(at now: UInt64, naming count: Int) -> Payload {
+    package func document(at now: UInt64, stepsMax count: Int) -> Payload {
         let rates = bounds.rates.map { index, rate in
             var document = LimitRule(rate: rate).document
             document.rateUsed =
-                header.windows[index].used(at: now, under: rate)
-                &+ (reserved.totals.dropFirst(index).first ?? 0)
+                header.windows[index].usage(at: now, under: rate)
+                &+ (reservedCosts.totals.dropFirst(index).first ?? 0)
             return document
         }
         let document = LimitDocument {
             ($0.key, $0.concurrency, $0.rate) = (key, bounds.concurrency, rates.first?.rate)
             ($0.periodSeconds, $0.rateUsed) = (rates.first?.periodSeconds, rates.first?.rateUsed)
             $0.otherRates = rates.count > 1 ? Array(rates.dropFirst()) : nil
-            ($0.declared, $0.used, $0.waiting) = (header.declared.document, usedCount, waitingCount)
+            ($0.declared, $0.used, $0.waiting) = (header.declaredRule.document, holderCount, waitingCount)
             $0.override = header.override.isEmpty ? nil : header.override.document
             $0.pausedUntil = header.pausedUntil > now ? header.pausedUntil.instant : nil
             $0.holders = holders.values.sorted { $0.sequence < $1.sequence }.prefix(count).map(Self.step)
-            $0.next = next(count).map(Self.step)
+            $0.next = nextWaiters(count).map(Self.step)
         }
         return Payload(encoding: document)
     }
@@ -27,7 +27,7 @@ extension LimitQueue {
     private static func step(_ entry: LimitEntry) -> LimitDocument.Step {
         LimitDocument.Step {
             ($0.actor, $0.step) = (entry.address.description, entry.step)
-            ($0.since, $0.cost) = (entry.since.instant, entry.cost)
+            ($0.since, $0.cost) = (entry.enteredAt.instant, entry.cost)
             $0.priority = entry.group.priority == 0 ? nil : Int(entry.group.priority)
             $0.fairnessKey = entry.group.fairnessKey.text.isEmpty ? nil : entry.group.fairnessKey.text
             $0.awaitsOtherLimit = entry.isHolder && entry.isReserving ? true : nil

@@ -31,17 +31,17 @@ package struct LimitQueue: Sendable {
     /// The waiting steps. They are kept encoded, which halves their memory use.
     private var waiters: [LimitEntry.ID: [UInt8]] = [:]
     private var order: WaitingOrder = WaitingOrder()
-    private(set) var reserved: ReservedCosts = ReservedCosts()
+    private(set) var reservedCosts: ReservedCosts = ReservedCosts()
     /// The number of entries that declare each type of bound. A bound that none declares delays no step.
     private var declarationCounts: (concurrency: Int, rate: Int) = (0, 0)
     private var nextSequence: UInt64 = 0
-    private var auditAt: UInt64?
+    private var nextAuditTime: UInt64?
     /// Entries whose stored form is out of date.
-    private var changed: [LimitEntry.ID] = []
+    private var dirtyIDs: [LimitEntry.ID] = []
 
     package init(key: String) { self.key = key }
 
-    package var usedCount: Int { holders.count }
+    package var holderCount: Int { holders.count }
     package var waitingCount: Int { waiters.count }
     /// Whether the key has no state, in memory or in storage.
     package var isIdle: Bool { storedHeader == nil && !needsStorage }
@@ -64,7 +64,7 @@ package struct LimitQueue: Sendable {
         )
     }
 
-    private mutating func count(_ entry: LimitEntry, _ change: Int) {
+    private mutating func adjustDeclarationCounts(_ entry: LimitEntry, _ change: Int) {
         if entry.demand == nil || entry.demand?.rule.concurrency != nil {
             declarationCounts.concurrency += change
         }
@@ -72,7 +72,7 @@ package struct LimitQueue: Sendable {
     }
 
     /// Returns up to `count` waiting steps, in the order in which they will be granted.
-    func next(_ count: Int) -> [LimitEntry] {
+    func nextWaiters(_ count: Int) -> [LimitEntry] {
         var (order, entries) = (order, [LimitEntry]())
         while entries.count < count, let entry = order.first.flatMap(waiter) {
             order.remove(entry, movingGroupTo: nextSequence + UInt64(entries.count))
@@ -89,7 +89,7 @@ package struct LimitQueue: Sendable {
     package func reply(toCheckOf id: LimitEntry.ID, by actor: ActorID) -> [UInt8]? {
         // Compare the actor too, because a partition that has lost records reuses message numbers.
         guard let entry = holders[id] ?? waiter(id), entry.actor == actor else {
-            return LimitMessage.lostReply
+            return LimitMessage.unknownStepReply
         }
         return entry.isHolder ? [] : nil
     }
@@ -99,15 +99,15 @@ package struct LimitQueue: Sendable {
     package mutating func acquire(_ entry: LimitEntry, declaring rule: LimitRule) {
         // While the key is in use, keep the bounds that other steps declared and this step omits.
         header.set(
-            declared: isInUse ? rule.falling(backTo: header.declared) : rule, override: header.override,
-            at: entry.since)
-        count(entry, 1)
+            declared: isInUse ? rule.fallingBack(to: header.declaredRule) : rule, override: header.override,
+            at: entry.enteredAt)
+        adjustDeclarationCounts(entry, 1)
         enqueue(entry)
     }
 
     private mutating func enqueue(_ entry: LimitEntry) {
         // A partition that has lost records reuses message numbers. The earlier step no longer exists.
-        release(entry.id, pauseMicros: 0, at: entry.since)
+        release(entry.id, pauseMicros: 0, at: entry.enteredAt)
         var entry = entry
         (entry.sequence, entry.groupPosition) = (nextSequence, nil)
         nextSequence += 1
@@ -127,7 +127,7 @@ package struct LimitQueue: Sendable {
 
     private mutating func store(waiter entry: LimitEntry) {
         waiters[entry.id] = entry.encoded()
-        changed.append(entry.id)
+        dirtyIDs.append(entry.id)
     }
 
     /// Applies a waiting step's changed declaration. The step keeps its place unless its group has changed.
@@ -135,19 +135,19 @@ package struct LimitQueue: Sendable {
         guard var entry = waiter(id), entry.demand != demand else { return }
         let changesGroup = entry.group != demand.group
         if changesGroup { dequeue(entry) }
-        count(entry, -1)
+        adjustDeclarationCounts(entry, -1)
         (entry.demand, entry.cost) = (demand, demand.costs.first ?? 1)
-        count(entry, 1)
+        adjustDeclarationCounts(entry, 1)
         if changesGroup { enqueue(entry) } else { store(waiter: entry) }
-        header.set(declared: demand.rule.falling(backTo: header.declared), override: header.override, at: now)
+        header.set(declared: demand.rule.fallingBack(to: header.declaredRule), override: header.override, at: now)
     }
 
     /// Counts the reserved costs of a holder toward the rates, because its attempt has started.
     package mutating func start(_ id: LimitEntry.ID, at now: UInt64) {
         guard let entry = holders[id], entry.isReserving else { return }
-        reserved.remove(entry)
+        reservedCosts.remove(entry)
         holders[id]?.demand?.isReserving = false
-        changed.append(id)
+        dirtyIDs.append(id)
         let costs = entry.costs(for: header.countedRates)
         for (index, rate) in bounds.rates { header.windows[index].add(costs[index], at: now, under: rate) }
     }
@@ -155,35 +155,35 @@ package struct LimitQueue: Sendable {
     /// Frees a slot or a place in the queue. Repeating a release has no effect.
     package mutating func release(_ id: LimitEntry.ID, pauseMicros: UInt64, at now: UInt64) {
         guard let entry = holders.removeValue(forKey: id) ?? waiter(id) else { return }
-        if entry.isHolder { reserved.remove(entry) } else { dequeue(entry) }
-        count(entry, -1)
-        changed.append(id)
+        if entry.isHolder { reservedCosts.remove(entry) } else { dequeue(entry) }
+        adjustDeclarationCounts(entry, -1)
+        dirtyIDs.append(id)
         header.pausedUntil = max(
             header.pausedUntil, pauseMicros == 0 ? 0 : now + min(pauseMicros, Self.pauseMicrosMax))
     }
 
     /// Overrides the bounds that `rule` specifies, and leaves the other overrides unchanged.
     package mutating func override(with rule: LimitRule, at now: UInt64) {
-        header.set(declared: header.declared, override: rule.falling(backTo: header.override), at: now)
+        header.set(declared: header.declaredRule, override: rule.fallingBack(to: header.override), at: now)
     }
 
     /// Removes the overrides, ends any pause, and cancels the extra delay from costs that exceeded a rate.
     package mutating func reset(at now: UInt64) {
-        header.set(declared: header.declared, override: LimitRule(), at: now)
+        header.set(declared: header.declaredRule, override: LimitRule(), at: now)
         header.pausedUntil = 0
         for index in header.windows.indices { header.windows[index].cancelDebt(at: now) }
     }
 
     /// Whether a command with this idempotency key was already applied. Both arguments are hashes.
     package func hasApplied(key: UInt64, body: UInt64) throws(ActorError) -> Bool {
-        guard let receipt = header.receipts.first(where: { $0.key == key }) else { return false }
-        guard receipt.body == body else { throw .idempotencyKeyReused }
+        guard let receipt = header.receipts.first(where: { $0.keyHash == key }) else { return false }
+        guard receipt.bodyHash == body else { throw .idempotencyKeyReused }
         return true
     }
 
-    package mutating func remember(key: UInt64, body: UInt64, at now: UInt64) {
+    package mutating func addReceipt(key: UInt64, body: UInt64, at now: UInt64) {
         if header.receipts.count == LimitHeader.receiptsMax { header.receipts.removeFirst() }
-        header.receipts.append(.init(key: key, body: body, expiresAt: now + Self.receiptMicros))
+        header.receipts.append(.init(keyHash: key, bodyHash: body, expiresAt: now + Self.receiptMicros))
     }
 
     // MARK: Granting
@@ -194,11 +194,11 @@ package struct LimitQueue: Sendable {
         var progress = Progress()
         let (concurrency, rates) = bounds
         header.expire(at: now)
-        reserved.update(for: header.countedRates, holders: holders.values)
+        reservedCosts.update(for: header.countedRates, holders: holders.values)
         while UInt64(holders.count) < concurrency ?? .max, let id = order.first, var entry = waiter(id) {
             let costs = entry.costs(for: header.countedRates)
             let times = rates.compactMap {
-                header.windows[$0].time(for: costs[$0], reserved: reserved.totals[$0], under: $1)
+                header.windows[$0].earliestGrantTime(for: costs[$0], reserved: reservedCosts.totals[$0], under: $1)
             }
             let start: UInt64? = times.count == rates.count ? times.max() ?? 0 : nil
             progress.deadline = start.map { max($0, header.pausedUntil, now) }
@@ -207,11 +207,11 @@ package struct LimitQueue: Sendable {
                 progress.deadline = now + Self.congestionMicros
                 break
             }
-            (entry.isHolder, entry.since, progress.deadline) = (true, now, nil)
+            (entry.isHolder, entry.enteredAt, progress.deadline) = (true, now, nil)
             holders[id] = entry
-            if changed.last != id { changed.append(id) }
+            if dirtyIDs.last != id { dirtyIDs.append(id) }
             dequeue(entry, isGranted: true)
-            reserved.add(entry)
+            reservedCosts.add(entry)
             for (index, rate) in rates where !entry.isReserving {
                 header.windows[index].add(costs[index], at: now, under: rate)
             }
@@ -220,10 +220,10 @@ package struct LimitQueue: Sendable {
         progress.grants += audit(at: now).filter { canNotify($0.id.source) }
         if waiters.isEmpty, holders.isEmpty {
             // The key is deleted when its state can no longer delay a step.
-            let end = header.end
+            let end = header.expiryTime
             progress.deadline = end > 0 ? end : nil
         }
-        if let auditAt { progress.deadline = min(progress.deadline ?? auditAt, auditAt) }
+        if let nextAuditTime { progress.deadline = min(progress.deadline ?? nextAuditTime, nextAuditTime) }
         progress.operations = takeOperations()
         return progress
     }
@@ -231,12 +231,12 @@ package struct LimitQueue: Sendable {
     /// Returns long-standing holders whose grants should be resent. A partition that receives an unknown
     /// grant releases it, which recovers slots whose claim or release was lost in a forced promotion.
     private mutating func audit(at now: UInt64) -> [LimitEntry] {
-        auditAt = holders.isEmpty ? nil : auditAt ?? now + Self.auditMicros
-        guard let due = auditAt, due <= now else { return [] }
-        let old = holders.values.filter { $0.since + Self.auditMicros <= now }.sorted {
+        nextAuditTime = holders.isEmpty ? nil : nextAuditTime ?? now + Self.auditMicros
+        guard let due = nextAuditTime, due <= now else { return [] }
+        let old = holders.values.filter { $0.enteredAt + Self.auditMicros <= now }.sorted {
             $0.sequence < $1.sequence
         }
-        auditAt = now + min(old.first.map { now - $0.since } ?? Self.auditMicros, Self.auditMicrosMax)
+        nextAuditTime = now + min(old.first.map { now - $0.enteredAt } ?? Self.auditMicros, Self.auditMicrosMax)
         return Array(old.prefix(Self.grantsMax))
     }
 
@@ -256,8 +256,8 @@ package struct LimitQueue: Sendable {
         func operation(_ id: [UInt8], _ value: [UInt8]?) -> TurnOperation {
             .ofPartition(value.map { .put(.limit, id: id, $0) } ?? .delete(.limit, id: id))
         }
-        var operations = changed.map { operation(itemID($0), holders[$0]?.encoded() ?? waiters[$0]) }
-        changed.removeAll(keepingCapacity: true)
+        var operations = dirtyIDs.map { operation(itemID($0), holders[$0]?.encoded() ?? waiters[$0]) }
+        dirtyIDs.removeAll(keepingCapacity: true)
         let wanted = needsStorage ? header : nil
         if wanted != storedHeader { operations.append(operation(itemID(nil), wanted?.encoded())) }
         storedHeader = wanted
@@ -282,7 +282,7 @@ package struct LimitQueue: Sendable {
                 let entry = try LimitEntry.decode(value)
                 queue.nextSequence = max(
                     queue.nextSequence, entry.sequence + 1, (entry.groupPosition ?? 0) + 1)
-                queue.count(entry, 1)
+                queue.adjustDeclarationCounts(entry, 1)
                 if entry.isHolder {
                     queue.holders[entry.id] = entry
                 } else {

@@ -7,8 +7,8 @@ import ApusProtocol
 /// and errs only toward granting later.
 struct RateWindow: Hashable, Sendable {
     private struct Bucket: Hashable {
-        var first: UInt64
-        var last: UInt64
+        var firstGrantTime: UInt64
+        var lastGrantTime: UInt64
         var cost: UInt64
     }
 
@@ -24,36 +24,36 @@ struct RateWindow: Hashable, Sendable {
 
     var isEmpty: Bool { buckets.isEmpty }
 
-    func used(at now: UInt64, under rate: LimitRule.Rate) -> UInt64 {
-        buckets.reduce(0) { $1.last + rate.periodMicros > now ? $0 + $1.cost : $0 }
+    func usage(at now: UInt64, under rate: LimitRule.Rate) -> UInt64 {
+        buckets.reduce(0) { $1.lastGrantTime + rate.periodMicros > now ? $0 + $1.cost : $0 }
     }
 
     /// When the last bucket expires; 0 if there is none.
-    func end(after micros: UInt64) -> UInt64 { buckets.map { $0.last + micros }.max() ?? 0 }
+    func expiryTime(after micros: UInt64) -> UInt64 { buckets.map { $0.lastGrantTime + micros }.max() ?? 0 }
 
     mutating func expire(at now: UInt64, after micros: UInt64) {
-        buckets.removeAll { $0.last + micros <= now }
+        buckets.removeAll { $0.lastGrantTime + micros <= now }
     }
 
     /// Cancels the extra delay from costs that exceeded the rate, so that they expire one period after their
     /// grant.
     mutating func cancelDebt(at now: UInt64) {
-        for index in buckets.indices where buckets[index].last > now {
+        for index in buckets.indices where buckets[index].lastGrantTime > now {
             // In data written by earlier releases, `first` can also be in the future.
-            buckets[index].first = min(buckets[index].first, now)
-            buckets[index].last = buckets[index].first
+            buckets[index].firstGrantTime = min(buckets[index].firstGrantTime, now)
+            buckets[index].lastGrantTime = buckets[index].firstGrantTime
         }
     }
 
     /// Returns the earliest time at which `cost` can be granted, or nil for never. A cost that
     /// exceeds the rate is granted once the window is empty, so that it cannot block the queue permanently.
     /// - Parameter reserved: further cost that counts toward the rate and does not expire.
-    func time(for cost: UInt64, reserved: UInt64, under rate: LimitRule.Rate) -> UInt64? {
+    func earliestGrantTime(for cost: UInt64, reserved: UInt64, under rate: LimitRule.Rate) -> UInt64? {
         guard rate.count > 0, reserved <= rate.count - min(cost, rate.count) else { return nil }
         var (left, time) = (buckets.reduce(reserved) { $0 + $1.cost }, 0 as UInt64)
         for bucket in buckets where left + cost > rate.count {
             left -= bucket.cost
-            time = max(time, bucket.last + rate.periodMicros)
+            time = max(time, bucket.lastGrantTime + rate.periodMicros)
         }
         return time
     }
@@ -63,14 +63,14 @@ struct RateWindow: Hashable, Sendable {
         // An excessive cost stays in the window proportionally longer, which preserves the average rate.
         let owed = min(max(0, Double(cost) / Double(max(1, rate.count)) - 1), Self.extraPeriodsMax)
         let time = now + UInt64(owed * Double(rate.periodMicros))
-        let isClose = buckets.last.map { time <= $0.first + rate.periodMicros / Self.resolution } == true
-        buckets.append(Bucket(first: now, last: time, cost: cost))
+        let isClose = buckets.last.map { time <= $0.firstGrantTime + rate.periodMicros / Self.resolution } == true
+        buckets.append(Bucket(firstGrantTime: now, lastGrantTime: time, cost: cost))
         if isClose { return merge(buckets.count - 1) }
         guard buckets.count > Self.bucketsMax else { return }
         // Merge the neighbors that are closest relative to their age, which delays later grants the least.
         func loss(_ index: Int) -> Double {
-            let last = buckets[index].last
-            return (Double(last) - Double(buckets[index - 1].first))
+            let last = buckets[index].lastGrantTime
+            return (Double(last) - Double(buckets[index - 1].firstGrantTime))
                 / Double(max(now - min(now, last), rate.periodMicros))
         }
         merge((1..<Self.bucketsMax).min { loss($0) < loss($1) } ?? 1)
@@ -79,24 +79,24 @@ struct RateWindow: Hashable, Sendable {
     /// Merges a bucket into its predecessor.
     private mutating func merge(_ index: Int) {
         let bucket = buckets.remove(at: index)
-        buckets[index - 1].last = max(buckets[index - 1].last, bucket.last)
+        buckets[index - 1].lastGrantTime = max(buckets[index - 1].lastGrantTime, bucket.lastGrantTime)
         buckets[index - 1].cost = min(buckets[index - 1].cost + bucket.cost, LimitRule.countMax)
     }
 
     func write(to writer: inout ByteWriter) {
         writer.varint(buckets.count)
         for bucket in buckets {
-            writer.varint(bucket.first)
-            writer.varint(bucket.last - bucket.first)
+            writer.varint(bucket.firstGrantTime)
+            writer.varint(bucket.lastGrantTime - bucket.firstGrantTime)
             writer.varint(bucket.cost)
         }
     }
 
     init(from reader: inout ByteReader) throws(WireError) {
         for _ in 0..<(try reader.count("rate buckets", limit: Self.bucketsMax)) {
-            let first = try reader.varint().countable("a time")
-            let last = first + (try reader.varint().countable("a time"))
-            buckets.append(Bucket(first: first, last: last, cost: try LimitRule.count(&reader)))
+            let first = try reader.varint().validatedCounter("a time")
+            let last = first + (try reader.varint().validatedCounter("a time"))
+            buckets.append(Bucket(firstGrantTime: first, lastGrantTime: last, cost: try LimitRule.readCount(&reader)))
         }
     }
 }

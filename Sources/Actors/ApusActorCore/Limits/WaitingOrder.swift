@@ -6,33 +6,33 @@ import HeapModule
 /// Each group is a queue in order of arrival. Groups of equal priority are served round-robin: the group with
 /// the lowest position is next, and moves to the end after each grant.
 struct WaitingOrder: Sendable {
-    private struct Members {
+    private struct GroupQueue {
         var position: UInt64
         /// The first step is always waiting. Later steps may be in `removed`.
         var steps: Deque<(sequence: UInt64, id: LimitEntry.ID)> = []
-        var removed: Set<UInt64> = []
+        var removedSequences: Set<UInt64> = []
     }
 
-    private struct Place: Comparable {
+    private struct GroupRank: Comparable {
         let group: LimitDemand.Group
         let position: UInt64
 
-        static func < (left: Place, right: Place) -> Bool {
+        static func < (left: GroupRank, right: GroupRank) -> Bool {
             if left.group.isCompensation != right.group.isCompensation { return left.group.isCompensation }
             return (right.group.priority, left.position) < (left.group.priority, right.position)
         }
     }
 
-    private var groups: [LimitDemand.Group: Members] = [:]
+    private var groups: [LimitDemand.Group: GroupQueue] = [:]
     /// The minimum is always current. Other places may belong to groups that have become empty.
-    private var places: Heap<Place> = []
+    private var ranks: Heap<GroupRank> = []
 
-    var first: LimitEntry.ID? { places.min.flatMap { groups[$0.group]?.steps.first?.id } }
+    var first: LimitEntry.ID? { ranks.min.flatMap { groups[$0.group]?.steps.first?.id } }
 
     mutating func append(_ entry: LimitEntry) {
         let position = entry.groupPosition ?? entry.sequence
-        if groups[entry.group] == nil { places.insert(Place(group: entry.group, position: position)) }
-        groups[entry.group, default: Members(position: position)].steps.append((entry.sequence, entry.id))
+        if groups[entry.group] == nil { ranks.insert(GroupRank(group: entry.group, position: position)) }
+        groups[entry.group, default: GroupQueue(position: position)].steps.append((entry.sequence, entry.id))
     }
 
     /// Removes a waiting step.
@@ -43,14 +43,14 @@ struct WaitingOrder: Sendable {
         _ entry: LimitEntry, movingGroupTo end: UInt64? = nil
     ) -> (id: LimitEntry.ID, position: UInt64)? {
         guard var members = groups.removeValue(forKey: entry.group) else { return nil }
-        defer { dropStalePlaces() }
+        defer { dropStaleRanks() }
         let wasFirst = members.steps.first?.sequence == entry.sequence
-        members.removed.insert(entry.sequence)
-        while let step = members.steps.first, members.removed.remove(step.sequence) != nil {
+        members.removedSequences.insert(entry.sequence)
+        while let step = members.steps.first, members.removedSequences.remove(step.sequence) != nil {
             members.steps.removeFirst()
         }
-        if 2 * members.removed.count > members.steps.count {
-            let removed = exchange(&members.removed, with: [])
+        if 2 * members.removedSequences.count > members.steps.count {
+            let removed = exchange(&members.removedSequences, with: [])
             members.steps.removeAll { removed.contains($0.sequence) }
         }
         guard let next = members.steps.first else { return nil }
@@ -58,16 +58,16 @@ struct WaitingOrder: Sendable {
         let hasRivals = !groups.isEmpty
         if let end, hasRivals {
             members.position = end
-            places.insert(Place(group: entry.group, position: end))
+            ranks.insert(GroupRank(group: entry.group, position: end))
         }
         groups[entry.group] = members
         return wasFirst && hasRivals ? (next.id, members.position) : nil
     }
 
-    private mutating func dropStalePlaces() {
-        if places.count > 2 * groups.count + 64 {
-            places = Heap(groups.map { Place(group: $0.key, position: $0.value.position) })
+    private mutating func dropStaleRanks() {
+        if ranks.count > 2 * groups.count + 64 {
+            ranks = Heap(groups.map { GroupRank(group: $0.key, position: $0.value.position) })
         }
-        while let place = places.min, groups[place.group]?.position != place.position { _ = places.popMin() }
+        while let place = ranks.min, groups[place.group]?.position != place.position { _ = ranks.popMin() }
     }
 }

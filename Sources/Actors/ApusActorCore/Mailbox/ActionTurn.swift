@@ -13,12 +13,12 @@ package struct ActionTurn: Hashable, Sendable {
     }
 
     /// The commit time, in microseconds since 1970.
-    package var time: UInt64
+    package var committedAt: UInt64
     /// The turn's encoded result.
     package var value: [UInt8]
 
     package init(time: UInt64, value: [UInt8]) {
-        self.time = time
+        self.committedAt = time
         self.value = value
     }
 
@@ -53,7 +53,7 @@ package struct ActionTurn: Hashable, Sendable {
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: value.count + 16)
         writer.byte(Self.version)
-        writer.varint(time)
+        writer.varint(committedAt)
         writer.blob(value)
         return writer.bytes
     }

@@ -17,7 +17,7 @@ package struct DeduplicationCore: Sendable {
         case destroyed
     }
 
-    package enum Verdict: Hashable, Sendable {
+    package enum CheckResult: Hashable, Sendable {
         case new
         case known(Outcome)
         case expired
@@ -35,13 +35,13 @@ package struct DeduplicationCore: Sendable {
         /// The request's outcome, or nil if the key is bound to a request whose outcome is not stored.
         package var outcome: Outcome?
         /// When the entry was recorded, in microseconds since 1970.
-        package var time: UInt64
+        package var recordedAt: UInt64
         /// The fingerprint of the original request. Nil for deduplication keys and for keys stored before
         /// format version 3.
         package var fingerprint: RequestFingerprint?
 
         /// Returns whether the entry is older than the retention period.
-        package func isExpired(at now: UInt64) -> Bool { now > time && now - time > retentionMicros }
+        package func isExpired(at now: UInt64) -> Bool { now > recordedAt && now - recordedAt > retentionMicros }
     }
 
     /// Version 2 adds the fingerprint. An entry without one is still written as version 1.
@@ -67,24 +67,24 @@ package struct DeduplicationCore: Sendable {
     /// A stack of the keys and sessions that the current sweep has yet to delete.
     private var pendingSweep: [RequestIdentityID] = []
     /// The first storage identifier that has not been loaded yet, or nil if all are loaded.
-    package var unreadFrom: [UInt8]?
+    package var firstUnloadedID: [UInt8]?
 
     package init() {}
 
-    package var isEmpty: Bool { sessions.isEmpty && keys.isEmpty && unreadFrom == nil }
+    package var isEmpty: Bool { sessions.isEmpty && keys.isEmpty && firstUnloadedID == nil }
 
     /// The first identifier of the message keys, which sort after the idempotency keys.
     package static let firstMessageID: [UInt8] = [3]
 
     /// Whether all sessions are loaded. They sort before the keys.
-    package var hasSessions: Bool { unreadFrom.map { $0.first ?? 0 > 1 } ?? true }
+    package var areSessionsLoaded: Bool { firstUnloadedID.map { $0.first ?? 0 > 1 } ?? true }
 
     /// Returns whether the request's stored item must be loaded before calling `check`.
     package func mayBeUnloaded(_ identity: RequestIdentityID) -> Bool {
-        if case .key = identity { unreadFrom != nil && keys[identity] == nil } else { false }
+        if case .key = identity { firstUnloadedID != nil && keys[identity] == nil } else { false }
     }
 
-    package func check(_ identity: RequestIdentityID) -> Verdict {
+    package func check(_ identity: RequestIdentityID) -> CheckResult {
         switch identity {
         case .session(let id, let sequence):
             guard let session = sessions[id] else { return .new }
@@ -103,7 +103,7 @@ package struct DeduplicationCore: Sendable {
     package mutating func bind(
         _ key: RequestIdentityID, to fingerprint: RequestFingerprint, at time: UInt64
     ) -> [Change] {
-        let entry = Entry(outcome: nil, time: time, fingerprint: fingerprint)
+        let entry = Entry(outcome: nil, recordedAt: time, fingerprint: fingerprint)
         keys[key] = entry
         return [.put(id: key.encoded, Self.encode(entry))]
     }
@@ -117,7 +117,7 @@ package struct DeduplicationCore: Sendable {
         _ identity: RequestIdentityID, _ outcome: Outcome, acknowledged: UInt64 = 0,
         fingerprint: RequestFingerprint? = nil, at time: UInt64
     ) -> [Change] {
-        var entry = Entry(outcome: outcome, time: time)
+        var entry = Entry(outcome: outcome, recordedAt: time)
         if case .key = identity { entry.fingerprint = fingerprint ?? keys[identity]?.fingerprint }
         var changes: [Change] = [.put(id: identity.encoded, Self.encode(entry))]
         switch identity {
@@ -152,9 +152,9 @@ package struct DeduplicationCore: Sendable {
     }
 
     /// Whether a key that is older than the usual retention is still needed.
-    private static func isKeptLonger(_ identity: RequestIdentityID, _ entry: Entry, at time: UInt64) -> Bool {
+    private static func outlivesRetention(_ identity: RequestIdentityID, _ entry: Entry, at time: UInt64) -> Bool {
         guard case .message(_, let key, _) = identity else { return isAwaitedByRun(identity, entry.outcome) }
-        return key.hasPrefix(WebhookEventKey.prefix) && time - entry.time <= WebhookEventKey.retentionMicros
+        return key.hasPrefix(WebhookEventKey.prefix) && time - entry.recordedAt <= WebhookEventKey.retentionMicros
     }
 
     /// Deletes keys and sessions that have been unused for the retention period. It scans at most once an
@@ -163,11 +163,11 @@ package struct DeduplicationCore: Sendable {
     /// One call deletes at most `sweepBytesMax` of identifiers, and later calls continue.
     package mutating func sweep(_ time: UInt64) -> [Change] {
         // Wait until all keys are loaded, because a later load could resurrect a deleted key.
-        guard time >= nextSweep || !pendingSweep.isEmpty, unreadFrom == nil else { return [] }
+        guard time >= nextSweep || !pendingSweep.isEmpty, firstUnloadedID == nil else { return [] }
         let cutoff = time > Self.retentionMicros ? time - Self.retentionMicros : 0
         if pendingSweep.isEmpty {
             nextSweep = time + Self.retentionMicros / 24
-            let old = keys.filter { $0.value.time < cutoff && !Self.isKeptLonger($0.key, $0.value, at: time) }
+            let old = keys.filter { $0.value.recordedAt < cutoff && !Self.outlivesRetention($0.key, $0.value, at: time) }
                 .keys.map { (key: $0, id: $0.encoded) }
             let idleSessions = sessions.filter { $0.value.lastUsed < cutoff }.keys.sorted(by: >)
             pendingSweep = idleSessions.map { .session($0, sequence: 0) }
@@ -186,7 +186,7 @@ package struct DeduplicationCore: Sendable {
                     .deleteRange(
                         from: id, through: RequestIdentityID.session(session, sequence: .max).encoded))
                 bytes += 96
-            } else if keys[identity]?.time ?? cutoff < cutoff {
+            } else if keys[identity]?.recordedAt ?? cutoff < cutoff {
                 keys[identity] = nil
                 changes.append(.delete(id: id))
                 bytes += 8 + id.count
@@ -200,7 +200,7 @@ package struct DeduplicationCore: Sendable {
     package func hasWebhookEvents(at time: UInt64) -> Bool {
         keys.contains { identity, entry in
             guard case .message = identity else { return false }
-            return Self.isKeptLonger(identity, entry, at: max(time, entry.time))
+            return Self.outlivesRetention(identity, entry, at: max(time, entry.recordedAt))
         }
     }
 
@@ -208,7 +208,7 @@ package struct DeduplicationCore: Sendable {
     package var isSweeping: Bool { !pendingSweep.isEmpty }
 
     /// Deletes the keys that `isVoid` selects.
-    package mutating func forget(where isVoid: (RequestIdentityID, Entry) -> Bool) -> [Change] {
+    package mutating func removeKeys(where isVoid: (RequestIdentityID, Entry) -> Bool) -> [Change] {
         let void = keys.filter { isVoid($0.key, $0.value) }.keys
         for key in void { keys[key] = nil }
         return void.map(\.encoded).sorted { $0.lexicographicallyPrecedes($1) }.map { .delete(id: $0) }
@@ -235,12 +235,12 @@ package struct DeduplicationCore: Sendable {
         for (key, entry) in keys { add(key, entry) }
         for (id, session) in sessions {
             for (sequence, outcome) in session.outcomes {
-                add(.session(id, sequence: sequence), Entry(outcome: outcome, time: session.lastUsed))
+                add(.session(id, sequence: sequence), Entry(outcome: outcome, recordedAt: session.lastUsed))
             }
         }
         candidates.sort { one, other in
-            one.entry.time == other.entry.time
-                ? other.id.lexicographicallyPrecedes(one.id) : one.entry.time > other.entry.time
+            one.entry.recordedAt == other.entry.recordedAt
+                ? other.id.lexicographicallyPrecedes(one.id) : one.entry.recordedAt > other.entry.recordedAt
         }
         var watermarks = sessions.mapValues(\.watermark)
         var successor = DeduplicationCore()
@@ -273,7 +273,7 @@ package struct DeduplicationCore: Sendable {
         switch identity {
         // An entry in memory is newer than the stored one.
         case .key, .message: if keys[identity] == nil { keys[identity] = entry }
-        case .session(let id, let sequence): restore(id, entry.time) { $0.outcomes[sequence] = entry.outcome }
+        case .session(let id, let sequence): restore(id, entry.recordedAt) { $0.outcomes[sequence] = entry.outcome }
         }
     }
 
@@ -292,7 +292,7 @@ package struct DeduplicationCore: Sendable {
             var idReader = ByteReader(id[1...])
             let session = SessionID(
                 high: try idReader.fixed(UInt64.self), low: try idReader.fixed(UInt64.self))
-            let watermark = try reader.varint().countable("a session watermark")
+            let watermark = try reader.varint().validatedCounter("a session watermark")
             try reader.finish()
             restore(session, time) { $0.watermark = watermark }
             return
@@ -311,7 +311,7 @@ package struct DeduplicationCore: Sendable {
             throw .invalid("only an idempotency key has a fingerprint")
         }
         insertEntry(
-            try RequestIdentityID.decode(id), Entry(outcome: outcome, time: time, fingerprint: fingerprint))
+            try RequestIdentityID.decode(id), Entry(outcome: outcome, recordedAt: time, fingerprint: fingerprint))
     }
 
     private mutating func restore(_ id: SessionID, _ time: UInt64, _ change: (inout Session) -> Void) {
@@ -324,7 +324,7 @@ package struct DeduplicationCore: Sendable {
     private static func encode(_ entry: Entry) -> [UInt8] {
         var writer = ByteWriter(capacity: 48)
         writer.byte(entry.fingerprint == nil ? 1 : version)
-        writer.varint(entry.time)
+        writer.varint(entry.recordedAt)
         switch entry.outcome {
         case .reply(let bytes):
             writer.byte(0)

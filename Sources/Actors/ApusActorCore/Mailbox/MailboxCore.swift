@@ -52,32 +52,32 @@ package struct MailboxCore: Sendable {
     }
 
     /// Returns a queue's available messages in delivery order.
-    package func ready(in name: String) -> some Collection<QueuedMessage> { queues[name]?.ready ?? [] }
+    package func readyMessages(in name: String) -> some Collection<QueuedMessage> { queues[name]?.ready ?? [] }
 
     /// The ready and the delayed messages of a queue, in the order of their numbers.
     package func messages(in name: String) -> [QueuedMessage] {
-        queues[name].map { (Array($0.hidden) + $0.ready).sorted { $0.number < $1.number } } ?? []
+        queues[name].map { (Array($0.delayed) + $0.ready).sorted { $0.number < $1.number } } ?? []
     }
 
     /// The current and original numbers of the messages that were moved to or from a dead-letter queue.
     package var movedMessages: [(number: UInt64, origin: UInt64)] {
-        queues.values.flatMap { Array($0.hidden) + $0.ready }.compactMap { message in
-            message.origin.map { (message.number, $0) }
+        queues.values.flatMap { Array($0.delayed) + $0.ready }.compactMap { message in
+            message.originalNumber.map { (message.number, $0) }
         }
     }
 
     /// Makes a queue's delayed messages available if they are due.
-    package mutating func reveal(in name: String, at time: UInt64) { queues[name]?.show(at: time) }
+    package mutating func promoteDue(in name: String, at time: UInt64) { queues[name]?.promoteDueMessages(at: time) }
 
     /// Returns when the next delayed message in these queues becomes available.
-    package func nextVisible(in names: [String]) -> UInt64? {
-        names.compactMap { queues[$0]?.hidden.first?.visibleAt }.min()
+    package func nextVisibleTime(in names: [String]) -> UInt64? {
+        names.compactMap { queues[$0]?.delayed.first?.visibleAt }.min()
     }
 
     /// Returns the earliest time, past or future, at which the next message of these queues is available.
     package func firstAvailability(in names: [String]) -> UInt64? {
         let ready = names.compactMap { queues[$0]?.ready.first?.enqueuedAt }.min()
-        return [ready, nextVisible(in: names)].compactMap { $0 }.min()
+        return [ready, nextVisibleTime(in: names)].compactMap { $0 }.min()
     }
 
     /// Removes and returns the messages that became available before `time`.
@@ -95,15 +95,15 @@ package struct MailboxCore: Sendable {
     }
 
     /// Returns whether the message with this number is queued.
-    package func holds(_ number: UInt64) -> Bool {
+    package func containsMessage(_ number: UInt64) -> Bool {
         queues.values.contains { queue in
-            queue.ready.contains { $0.number == number } || queue.hidden.contains { $0.number == number }
+            queue.ready.contains { $0.number == number } || queue.delayed.contains { $0.number == number }
         }
     }
 
     /// The numbers of the messages in all queues.
     package var numbers: Set<UInt64> {
-        Set(queues.values.flatMap { $0.ready.map(\.number) + $0.hidden.map(\.number) })
+        Set(queues.values.flatMap { $0.ready.map(\.number) + $0.delayed.map(\.number) })
     }
 
     package mutating func remove(_ message: QueuedMessage) { queues[message.queue]?.remove(message) }
@@ -115,7 +115,7 @@ package struct MailboxCore: Sendable {
 
     /// Removes and returns the messages that were requeued after an earlier delivery.
     package mutating func removeRedelivered() -> [QueuedMessage] {
-        removeAll { $0.delivery > 1 }.sorted { $0.number < $1.number }
+        removeAll { $0.deliveryCount > 1 }.sorted { $0.number < $1.number }
     }
 
     private mutating func removeAll(where matches: (QueuedMessage) -> Bool) -> [QueuedMessage] {
@@ -128,7 +128,7 @@ package struct MailboxCore: Sendable {
     /// Dequeues messages across the given queues, by descending priority and then in arrival order (W31,
     /// W32).
     package mutating func take(from names: [String], upTo limit: Int, at time: UInt64) -> [QueuedMessage] {
-        for name in names where !(queues[name]?.hidden.isEmpty ?? true) { queues[name]?.show(at: time) }
+        for name in names where !(queues[name]?.delayed.isEmpty ?? true) { queues[name]?.promoteDueMessages(at: time) }
         var taken: [QueuedMessage] = []
         var bytes = 0
         while taken.count < limit, bytes < Self.takenBytesMax {

@@ -6,9 +6,9 @@ struct MessageQueue: Sendable {
     /// keep the order of their due times.
     private(set) var ready: Deque<QueuedMessage> = []
     /// Delayed messages, in the order in which they become ready.
-    private(set) var hidden: Deque<QueuedMessage> = []
+    private(set) var delayed: Deque<QueuedMessage> = []
     /// For each priority, the delivery position of the delayed message that most recently became available.
-    private var lastPlaces: [UInt8: UInt64] = [:]
+    private var lastDeliveryPositions: [UInt8: UInt64] = [:]
     /// A lower bound on the `availableAt` of all messages.
     private var earliestArrival = UInt64.max
     /// Whether `ready` is also in the order of arrival, so that its expired messages are a prefix.
@@ -16,13 +16,13 @@ struct MessageQueue: Sendable {
     /// The number of messages that searches have examined. Tests use it to detect full scans.
     private(set) var examinedCount = 0
 
-    var count: Int { ready.count + hidden.count }
+    var count: Int { ready.count + delayed.count }
 
     mutating func insert(_ message: QueuedMessage) {
         earliestArrival = min(earliestArrival, message.availableAt)
         guard message.visibleAt == 0 else {
-            let index = Self.firstIndex(in: hidden, &examinedCount) { message.visibleAt < $0.visibleAt }
-            return hidden.insert(message, at: index)
+            let index = Self.firstIndex(in: delayed, &examinedCount) { message.visibleAt < $0.visibleAt }
+            return delayed.insert(message, at: index)
         }
         let index = Self.firstIndex(in: ready, &examinedCount, where: message.isBefore)
         isChronological =
@@ -33,11 +33,11 @@ struct MessageQueue: Sendable {
     }
 
     /// Moves the delayed messages that are due to `ready`.
-    mutating func show(at time: UInt64) {
-        while let first = hidden.first, first.visibleAt <= time {
-            var message = hidden.removeFirst()
+    mutating func promoteDueMessages(at time: UInt64) {
+        while let first = delayed.first, first.visibleAt <= time {
+            var message = delayed.removeFirst()
             let priority = message.priority
-            message.reveal(after: &lastPlaces[priority, default: 0])
+            message.makeAvailable(after: &lastDeliveryPositions[priority, default: 0])
             insert(message)
         }
     }
@@ -63,7 +63,7 @@ struct MessageQueue: Sendable {
             return true
         }
         ready.removeAll(where: remove)
-        hidden.removeAll(where: remove)
+        delayed.removeAll(where: remove)
         return removed
     }
 
@@ -71,13 +71,13 @@ struct MessageQueue: Sendable {
     mutating func expire(before time: UInt64) -> [QueuedMessage] {
         guard earliestArrival < time else { return [] }
         var expired: [QueuedMessage] = []
-        if isChronological, hidden.isEmpty {
+        if isChronological, delayed.isEmpty {
             while let first = ready.first, first.availableAt < time { expired.append(ready.removeFirst()) }
             examinedCount += expired.count + 1
             earliestArrival = ready.first?.availableAt ?? .max
         } else {
             expired = removeAll { $0.availableAt < time }
-            earliestArrival = [ready, hidden].joined().lazy.map(\.availableAt).min() ?? .max
+            earliestArrival = [ready, delayed].joined().lazy.map(\.availableAt).min() ?? .max
             isChronological = zip(ready, ready.dropFirst()).allSatisfy { $0.availableAt <= $1.availableAt }
         }
         return expired
@@ -90,9 +90,9 @@ struct MessageQueue: Sendable {
             ready[index].requester = requester
             return ready[index]
         }
-        guard let index = hidden.firstIndex(where: { $0.number == number }) else { return nil }
-        hidden[index].requester = requester
-        return hidden[index]
+        guard let index = delayed.firstIndex(where: { $0.number == number }) else { return nil }
+        delayed[index].requester = requester
+        return delayed[index]
     }
 
     /// Finds the first match by binary search, assuming that all later messages match too. It probes the last

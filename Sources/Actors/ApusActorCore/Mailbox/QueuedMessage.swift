@@ -23,21 +23,21 @@ package struct QueuedMessage: Hashable, Sendable {
     /// From 0 to 9. Higher priorities are delivered first.
     package var priority: UInt8
     /// The delivery count, starting at 1.
-    package var delivery: UInt64
+    package var deliveryCount: UInt64
     /// A hash of the message's deduplication or idempotency key, or 0 if it has none.
     package var keyHash: UInt64
     /// The encoded `RequestContext` of the client that sent the message, if any.
     package var sender: [UInt8]?
     /// The message's number before its first move to or from a dead-letter queue, or nil if it never moved.
-    package var origin: UInt64?
+    package var originalNumber: UInt64?
 
     /// The original value of `visibleAt`, kept after the delay ends so that `encoded()` can still write it.
-    private var revealedAt: UInt64 = 0
+    private var originalVisibleAt: UInt64 = 0
     /// For a message whose initial delay has ended, the message number after which it is delivered.
-    private var place: UInt64?
+    private var deliveryPosition: UInt64?
 
     /// Identifies the message across moves to and from a dead-letter queue.
-    package var firstNumber: UInt64 { origin ?? number }
+    package var firstNumber: UInt64 { originalNumber ?? number }
 
     /// The highest message number in the records up to a position.
     package static func lastNumber(at position: LogPosition) -> UInt64 {
@@ -49,7 +49,7 @@ package struct QueuedMessage: Hashable, Sendable {
         visibleAt: UInt64 = 0, priority: UInt8 = 0, delivery: UInt64 = 1, keyHash: UInt64 = 0,
         sender: [UInt8]? = nil, origin: UInt64? = nil
     ) {
-        self.origin = origin
+        self.originalNumber = origin
         self.sender = sender
         self.keyHash = keyHash
         self.number = number
@@ -59,36 +59,36 @@ package struct QueuedMessage: Hashable, Sendable {
         self.requester = requester
         self.visibleAt = visibleAt
         self.priority = priority
-        self.delivery = delivery
+        self.deliveryCount = delivery
     }
 
     /// The time from which the message is available. The queue's retention period starts then.
-    package var availableAt: UInt64 { max(enqueuedAt, visibleAt, revealedAt) }
+    package var availableAt: UInt64 { max(enqueuedAt, visibleAt, originalVisibleAt) }
 
     /// Makes a delayed message available.
     /// - Parameter last: The delivery position of the previous delayed message, which this message must not
     ///   overtake. It is updated to this message's position.
-    mutating func reveal(after last: inout UInt64) {
-        (revealedAt, visibleAt) = (visibleAt, 0)
+    mutating func makeAvailable(after last: inout UInt64) {
+        (originalVisibleAt, visibleAt) = (visibleAt, 0)
         // A redelivered message returns to its original place.
-        guard delivery == 1 else { return }
+        guard deliveryCount == 1 else { return }
         last = max(last, number)
-        place = last
+        deliveryPosition = last
     }
 
     /// Returns whether this message is delivered before `other`, if both are available.
     func isBefore(_ other: QueuedMessage) -> Bool {
         guard priority == other.priority else { return priority > other.priority }
-        guard place != nil else { return other.place.map { number <= $0 } ?? (number < other.number) }
-        guard other.place != nil else { return !other.isBefore(self) }
-        return (revealedAt, number) < (other.revealedAt, other.number)
+        guard deliveryPosition != nil else { return other.deliveryPosition.map { number <= $0 } ?? (number < other.number) }
+        guard other.deliveryPosition != nil else { return !other.isBefore(self) }
+        return (originalVisibleAt, number) < (other.originalVisibleAt, other.number)
     }
 
-    private var isPlain: Bool { visibleAt == 0 && revealedAt == 0 && priority == 0 && delivery == 1 }
+    private var hasDefaultDelivery: Bool { visibleAt == 0 && originalVisibleAt == 0 && priority == 0 && deliveryCount == 1 }
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: body.count + 48)
-        let version: UInt8 = origin != nil ? 5 : sender != nil ? 4 : keyHash != 0 ? 3 : isPlain ? 1 : 2
+        let version: UInt8 = originalNumber != nil ? 5 : sender != nil ? 4 : keyHash != 0 ? 3 : hasDefaultDelivery ? 1 : 2
         writer.byte(version)
         writer.varint(number)
         writer.string(queue)
@@ -96,14 +96,14 @@ package struct QueuedMessage: Hashable, Sendable {
         writer.varint(enqueuedAt)
         writer.optional(requester) { $0.blob($1) }
         if version > 1 {
-            writer.varint(max(visibleAt, revealedAt))
+            writer.varint(max(visibleAt, originalVisibleAt))
             writer.byte(priority)
-            writer.varint(delivery)
+            writer.varint(deliveryCount)
         }
         if version > 2 { writer.fixed(keyHash) }
-        if let origin {
+        if let originalNumber {
             writer.optional(sender) { $0.blob($1) }
-            writer.varint(origin)
+            writer.varint(originalNumber)
         } else if let sender {
             writer.blob(sender)
         }
@@ -116,7 +116,7 @@ package struct QueuedMessage: Hashable, Sendable {
         guard 1...Self.version ~= version else {
             throw .version(what: "queued message", found: UInt64(version), newest: UInt64(Self.version))
         }
-        let number = try reader.varint().countable("a message's number")
+        let number = try reader.varint().validatedCounter("a message's number")
         let queue = try reader.string()
         let body = try reader.blob()
         let enqueuedAt = try reader.varint()
@@ -126,13 +126,13 @@ package struct QueuedMessage: Hashable, Sendable {
         if version > 1 {
             message.visibleAt = try reader.varint()
             message.priority = try reader.byte()
-            message.delivery = try reader.varint()
+            message.deliveryCount = try reader.varint()
         }
         if version > 2 { message.keyHash = try reader.fixed() }
         if version == 4 { message.sender = try reader.blob() }
         if version > 4 {
             message.sender = try reader.optional { reader throws(WireError) in try reader.blob() }
-            message.origin = try reader.varint()
+            message.originalNumber = try reader.varint()
         }
         try reader.finish()
         return message

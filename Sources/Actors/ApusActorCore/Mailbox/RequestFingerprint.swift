@@ -6,32 +6,32 @@ import ApusBase
 /// cryptographic: a collision makes a different request look like a retry.
 package struct RequestFingerprint: Hashable, Sendable {
     /// The hash of the operation, its name and its body.
-    package var request: UInt64
+    package var requestHash: UInt64
     /// The hash of the caller's identity; nil if the request did not carry one.
-    package var caller: UInt64?
+    package var callerHash: UInt64?
 
     /// - Parameters:
     ///   - names: the operation and its parameters, compared as bytes.
     ///   - json: the body. Whitespace and the order of object members are ignored, because many encoders do
     ///     not reproduce them when a client retries.
     package init(names: [String], json: [UInt8], caller: String?) {
-        request = names.reduce(Self.hash(json: json)) { Self.combine($0, XXH64.hash(Array($1.utf8))) }
-        self.caller = caller.map { XXH64.hash(Array($0.utf8)) }
+        requestHash = names.reduce(Self.hash(json: json)) { Self.combine($0, XXH64.hash(Array($1.utf8))) }
+        self.callerHash = caller.map { XXH64.hash(Array($0.utf8)) }
     }
 
     /// Whether the other request is a retry of this one. An unknown caller matches every caller.
     package func matches(_ other: RequestFingerprint) -> Bool {
-        request == other.request && (caller == nil || other.caller == nil || caller == other.caller)
+        requestHash == other.requestHash && (callerHash == nil || other.callerHash == nil || callerHash == other.callerHash)
     }
 
     init(from reader: inout ByteReader) throws(WireError) {
-        request = try reader.fixed(UInt64.self)
-        caller = try reader.optional { reader throws(WireError) in try reader.fixed(UInt64.self) }
+        requestHash = try reader.fixed(UInt64.self)
+        callerHash = try reader.optional { reader throws(WireError) in try reader.fixed(UInt64.self) }
     }
 
     func write(to writer: inout ByteWriter) {
-        writer.fixed(request)
-        writer.optional(caller) { $0.fixed($1) }
+        writer.fixed(requestHash)
+        writer.optional(callerHash) { $0.fixed($1) }
     }
 }
 
@@ -41,9 +41,9 @@ extension RequestFingerprint {
         var isObject = false
         /// The sum of the hashes of an object's finished members. Addition makes it independent of their
         /// order.
-        var members: UInt64 = 0
+        var memberHashSum: UInt64 = 0
         /// The running hash of an array's elements, or of the name and value of an object's current member.
-        var sequence: UInt64 = 0
+        var runningHash: UInt64 = 0
     }
 
     /// Hashes JSON in one pass. Malformed input produces an arbitrary hash instead of trapping.
@@ -58,19 +58,19 @@ extension RequestFingerprint {
                 parents.append(open)
                 open = Container(isObject: json[index] == UInt8(ascii: "{"))
             case ",":
-                if open.isObject { (open.members, open.sequence) = (open.members &+ open.sequence, 0) }
+                if open.isObject { (open.memberHashSum, open.runningHash) = (open.memberHashSum &+ open.runningHash, 0) }
             case "}", "]":
-                let value = combine(open.isObject ? 1 : 2, open.members &+ open.sequence)
+                let value = combine(open.isObject ? 1 : 2, open.memberHashSum &+ open.runningHash)
                 open = parents.popLast() ?? Container()
-                open.sequence = combine(open.sequence, value)
+                open.runningHash = combine(open.runningHash, value)
             default:
                 end = endOfScalar(at: index, in: json)
                 let value = json[index..<end].withUnsafeBytes { XXH64.hash($0) }
-                open.sequence = combine(open.sequence, value)
+                open.runningHash = combine(open.runningHash, value)
             }
             index = end
         }
-        return open.sequence
+        return open.runningHash
     }
 
     private static func endOfScalar(at start: Int, in json: [UInt8]) -> Int {

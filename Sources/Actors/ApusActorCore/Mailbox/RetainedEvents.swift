@@ -39,7 +39,7 @@ package struct RetainedEvents: Sendable {
         var idReader = ByteReader(id)
         let name = try idReader.string()
         let rest = Array(id[idReader.offset...])
-        let number = try TurnOperation.itemNumber(rest).countable("an event's number")
+        let number = try TurnOperation.itemNumber(rest).validatedCounter("an event's number")
         var reader = ByteReader(value)
         let version = try reader.byte()
         guard version == Self.version else {

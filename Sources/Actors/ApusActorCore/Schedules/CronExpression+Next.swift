@@ -22,12 +22,12 @@ extension CronExpression {
             let offset = zone.offset(at: start)
             let end = zone.transition(after: start) ?? earliest + 2 * Self.gapMax
             if !isHourly, start >= earliest, latestLocalTime < start + offset,
-                match(from: latestLocalTime, before: start + offset) != nil
+                firstMatch(from: latestLocalTime, before: start + offset) != nil
             {
                 return start
             }
             let from = max(start, earliest) + offset
-            if let found = match(from: isHourly ? from : max(from, latestLocalTime), before: end + offset) {
+            if let found = firstMatch(from: isHourly ? from : max(from, latestLocalTime), before: end + offset) {
                 return found - offset
             }
             latestLocalTime = max(latestLocalTime, end + offset)
@@ -51,16 +51,16 @@ extension CronExpression {
     }
 
     /// Returns the first matching minute in a range of local times.
-    private func match(from: Int, before end: Int) -> Int? {
+    private func firstMatch(from: Int, before end: Int) -> Int? {
         var time = (from + 59) / 60 * 60
         while time < end {
             let day = time / 86_400
             let date = GregorianDay(days: day)
-            guard hasMonth(date.month) else {
-                time = GregorianDay(year: date.year, month: date.month + 1, day: 1).days * 86_400
+            guard matchesMonth(date.month) else {
+                time = GregorianDay(year: date.year, month: date.month + 1, day: 1).daysSince1970 * 86_400
                 continue
             }
-            if hasDay(date), let minute = minute(from: time % 86_400 / 60) {
+            if matchesDay(date), let minute = minute(from: time % 86_400 / 60) {
                 let found = day * 86_400 + minute * 60
                 return found < end ? found : nil
             }

@@ -16,7 +16,7 @@ package struct CronExpression: Hashable, Sendable {
     private let monthDays: CronField.Values
     private let months: CronField.Values
     private let weekdays: CronField.Values
-    private let needsBothDays: Bool
+    private let requiresBothDayFields: Bool
 
     /// The reason why a text is not a valid cron expression.
     package struct Fault: Error, Hashable, CustomStringConvertible {
@@ -35,7 +35,7 @@ package struct CronExpression: Hashable, Sendable {
         (minutes, hours) = (fields[0].bits, fields[1].bits)
         (monthDays, months, weekdays) = (fields[2], fields[3], fields[4])
         isExtended = fields.contains(where: \.isExtended) || plain.contains(", ")
-        needsBothDays = Self.isAny(words[2]) || Self.isAny(words[4])
+        requiresBothDayFields = Self.isWildcard(words[2]) || Self.isWildcard(words[4])
         guard matchesSomeDate else { throw Fault("none of its months has that day", in: text) }
     }
 
@@ -64,16 +64,16 @@ package struct CronExpression: Hashable, Sendable {
         "@MONTHLY": "0 0 1 * *", "@YEARLY": "0 0 1 1 *", "@ANNUALLY": "0 0 1 1 *",
     ]
 
-    private static func isAny(_ word: String) -> Bool { word.hasPrefix("*") || word == "?" }
+    private static func isWildcard(_ word: String) -> Bool { word.hasPrefix("*") || word == "?" }
 
     /// Whether the expression matches any real date. For example, 30 February never matches.
     private var matchesSomeDate: Bool {
         // In 28 years, every month starts on every day of the week, in both leap years and other years.
         (2000..<2028).contains { year in
             (1...12).contains { month in
-                hasMonth(month)
+                matchesMonth(month)
                     && (1...GregorianDay(year: year, month: month, day: 1).daysInMonth).contains {
-                        hasDay(GregorianDay(year: year, month: month, day: $0))
+                        matchesDay(GregorianDay(year: year, month: month, day: $0))
                     }
             }
         }
@@ -82,16 +82,16 @@ package struct CronExpression: Hashable, Sendable {
     /// Whether the expression follows elapsed hours instead of the local time of day.
     var isHourly: Bool { hours == (1 << 24) - 1 }
 
-    func hasMonth(_ month: Int) -> Bool { months.contains(month) }
+    func matchesMonth(_ month: Int) -> Bool { months.contains(month) }
 
-    func hasDay(_ date: GregorianDay) -> Bool {
+    func matchesDay(_ date: GregorianDay) -> Bool {
         let weekday = date.weekday
         func matches(_ day: RelativeDay) -> Bool {
             day.matches(day: date.day, weekday: weekday, length: date.daysInMonth)
         }
         let inMonth = monthDays.contains(date.day) || monthDays.relativeDays.contains(where: matches)
         let inWeek = weekdays.contains(weekday) || weekdays.relativeDays.contains(where: matches)
-        return needsBothDays ? inMonth && inWeek : inMonth || inWeek
+        return requiresBothDayFields ? inMonth && inWeek : inMonth || inWeek
     }
 }
 

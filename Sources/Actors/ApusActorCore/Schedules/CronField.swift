@@ -14,7 +14,7 @@ enum CronField {
     }
 
     /// The reason why a field is invalid.
-    struct Problem: Error { var reason: String }
+    struct FieldError: Error { var reason: String }
 
     private var name: String {
         switch self {
@@ -37,7 +37,7 @@ enum CronField {
     }
 
     /// The number of distinct values. Sunday is both 0 and 7.
-    private var cycle: Int { self == .weekday ? 7 : range.count }
+    private var distinctValueCount: Int { self == .weekday ? 7 : range.count }
 
     /// The names of the values, starting at the lowest.
     private var names: [String] {
@@ -53,7 +53,7 @@ enum CronField {
     }
 
     /// Parses the text of this field, which must already be in upper case.
-    func parse(_ word: String) throws(Problem) -> Values {
+    func parse(_ word: String) throws(FieldError) -> Values {
         var values = Values()
         for part in word.split(separator: ",", omittingEmptySubsequences: false) {
             if self == .monthDay, let day = try relativeMonthDay(part) {
@@ -69,15 +69,15 @@ enum CronField {
         return values
     }
 
-    private func relativeMonthDay(_ part: Substring) throws(Problem) -> RelativeDay? {
+    private func relativeMonthDay(_ part: Substring) throws(FieldError) -> RelativeDay? {
         if part == "L" { return .beforeEnd(0) }
         if part == "LW" { return .lastWorkday }
         if part.hasPrefix("L-") { return .beforeEnd(try number(part.dropFirst(2), in: 0...30)) }
         return part.hasSuffix("W") ? .workday(near: try number(part.dropLast(), in: range)) : nil
     }
 
-    private func relativeWeekdays(_ part: Substring) throws(Problem) -> [RelativeDay]? {
-        if part == "L" { throw problem("\"L\" needs a day, such as FRIL for the last Friday of the month") }
+    private func relativeWeekdays(_ part: Substring) throws(FieldError) -> [RelativeDay]? {
+        if part == "L" { throw fieldError("\"L\" needs a day, such as FRIL for the last Friday of the month") }
         let days: Substring
         var ordinal: Int?
         if let mark = part.firstIndex(of: "#") {
@@ -98,19 +98,19 @@ enum CronField {
         }
     }
 
-    private func addRange(_ part: Substring, to values: inout Values) throws(Problem) {
+    private func addRange(_ part: Substring, to values: inout Values) throws(FieldError) {
         let sides = part.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
         var step = 1
         if sides.count == 2 {
-            guard let number = Int(sides[1]), 1...cycle ~= number else {
+            guard let number = Int(sides[1]), 1...distinctValueCount ~= number else {
                 // Reject oversized steps. Other implementations silently run `*/90` every 60 minutes.
-                let advice = Int(sides[1]) ?? 0 > cycle ? "; use schedule(every:) for a longer interval" : ""
-                throw problem("step \"\(sides[1].prefix(20))\" must be from 1 to \(cycle)\(advice)")
+                let advice = Int(sides[1]) ?? 0 > distinctValueCount ? "; use schedule(every:) for a longer interval" : ""
+                throw fieldError("step \"\(sides[1].prefix(20))\" must be from 1 to \(distinctValueCount)\(advice)")
             }
             step = number
             if step > range.upperBound { values.isExtended = true }
         }
-        var (first, last) = (range.lowerBound, range.lowerBound + cycle - 1)
+        var (first, last) = (range.lowerBound, range.lowerBound + distinctValueCount - 1)
         if sides[0] != "*", sides[0] != "?" || (self != .monthDay && self != .weekday) {
             let ends = sides[0].split(separator: "-", maxSplits: 1, omittingEmptySubsequences: false)
             first = try value(ends[0], &values)
@@ -118,14 +118,14 @@ enum CronField {
         }
         // A range can wrap around: FRI-MON, 22-2.
         for distance in stride(
-            from: 0, through: last >= first ? last - first : last - first + cycle, by: step)
+            from: 0, through: last >= first ? last - first : last - first + distinctValueCount, by: step)
         {
             let value = first + distance
-            values.bits |= 1 << (value <= range.upperBound ? value : value - cycle)
+            values.bits |= 1 << (value <= range.upperBound ? value : value - distinctValueCount)
         }
     }
 
-    private func value(_ text: Substring, _ values: inout Values) throws(Problem) -> Int {
+    private func value(_ text: Substring, _ values: inout Values) throws(FieldError) -> Int {
         guard text.count >= 3, let index = names.firstIndex(where: { $0.hasPrefix(text) }) else {
             let named =
                 names.isEmpty ? "" : " or \(names[0].prefix(3)) to \(names[names.count - 1].prefix(3))"
@@ -137,14 +137,14 @@ enum CronField {
 
     private func number(
         _ text: Substring, in range: ClosedRange<Int>, alternative: String = ""
-    ) throws(Problem) -> Int {
+    ) throws(FieldError) -> Int {
         guard text.utf8.allSatisfy({ 0x30...0x39 ~= $0 }), let number = Int(text), range ~= number else {
-            throw problem(
+            throw fieldError(
                 "\"\(text.prefix(20))\" must be from \(range.lowerBound) to \(range.upperBound)\(alternative)"
             )
         }
         return number
     }
 
-    private func problem(_ reason: String) -> Problem { Problem(reason: "in the \(name) field, \(reason)") }
+    private func fieldError(_ reason: String) -> FieldError { FieldError(reason: "in the \(name) field, \(reason)") }
 }

@@ -34,7 +34,7 @@ enum RelativeDay: Hashable, Sendable {
 
 extension GregorianDay {
     var daysInMonth: Int {
-        GregorianDay(year: year, month: month + 1, day: 1).days
-            - GregorianDay(year: year, month: month, day: 1).days
+        GregorianDay(year: year, month: month + 1, day: 1).daysSince1970
+            - GregorianDay(year: year, month: month, day: 1).daysSince1970
     }
 }

@@ -36,22 +36,22 @@ package struct Schedule: Hashable, Sendable {
     /// The action's input as JSON.
     package var input: [UInt8]
     package var rule: ScheduleRule
-    package var missed: MissedTimes
+    package var missedPolicy: MissedTimes
     package var overlap: OverlappingTimes
     /// The next due time.
-    package var next: Timestamp
+    package var nextDueTime: Timestamp
 
     package init(
         name: String, action: String, input: [UInt8], rule: ScheduleRule, missed: MissedTimes = .once,
         overlap: OverlappingTimes = .skip, next: Timestamp
     ) {
         (self.name, self.action, self.input, self.rule) = (name, action, input, rule)
-        (self.missed, self.overlap, self.next) = (missed, overlap, next)
+        (self.missedPolicy, self.overlap, self.nextDueTime) = (missed, overlap, next)
     }
 
     /// Returns whether both schedules have the same definition, ignoring their next due times.
-    func isSame(as other: Schedule) -> Bool {
-        hasSameRule(as: other) && action == other.action && input == other.input && missed == other.missed
+    func hasSameDefinition(as other: Schedule) -> Bool {
+        hasSameRule(as: other) && action == other.action && input == other.input && missedPolicy == other.missedPolicy
             && overlap == other.overlap
     }
 
@@ -69,9 +69,9 @@ package struct Schedule: Hashable, Sendable {
         writer.string(action)
         writer.blob(input)
         rule.write(to: &writer)
-        writer.byte(missed.rawValue)
+        writer.byte(missedPolicy.rawValue)
         writer.byte(overlap.rawValue)
-        writer.varint(next.rawValue)
+        writer.varint(nextDueTime.rawValue)
         return writer.bytes
     }
 
@@ -120,7 +120,7 @@ package struct Firing: Hashable, Sendable {
     /// The input as JSON. It is cleared when the firing ends.
     package var input: [UInt8]
     /// The scheduled time.
-    package var due: Timestamp
+    package var dueTime: Timestamp
     package var startedAt: Timestamp
     package var endedAt: Timestamp?
     package var outcome = Outcome.running
@@ -133,7 +133,7 @@ package struct Firing: Hashable, Sendable {
         guard keyIncludesWorkID else { return nil }
         var writer = ByteWriter(capacity: 48)
         writer.string(schedule)
-        writer.varint(due.rawValue)
+        writer.varint(dueTime.rawValue)
         writer.fixed(XXH64.hash(input))
         return writer.bytes
     }
@@ -156,7 +156,7 @@ package struct Firing: Hashable, Sendable {
         writer.string(schedule)
         writer.string(action)
         writer.blob(input)
-        writer.varint(due.rawValue)
+        writer.varint(dueTime.rawValue)
         writer.varint(startedAt.rawValue)
         writer.optional(endedAt) { $0.varint($1.rawValue) }
         switch outcome {
@@ -178,10 +178,10 @@ package struct Firing: Hashable, Sendable {
         guard 1...Self.version ~= version else {
             throw .version(what: "schedule firing", found: UInt64(version), newest: UInt64(Self.version))
         }
-        let number = try reader.varint().countable("a firing's number")
+        let number = try reader.varint().validatedCounter("a firing's number")
         var firing = Firing(
             number: number, schedule: try reader.string(), action: try reader.string(),
-            input: try reader.blob(), due: Timestamp(rawValue: try reader.varint()),
+            input: try reader.blob(), dueTime: Timestamp(rawValue: try reader.varint()),
             startedAt: Timestamp(rawValue: try reader.varint()))
         firing.keyIncludesWorkID = version > 1
         firing.endedAt = try reader.optional { reader throws(WireError) in

@@ -29,7 +29,7 @@ extension ScheduleRule {
     /// Recomputes a due time that may have been computed with other rules for the time zone.
     /// - Parameter fired: the due time of the schedule's last firing, which must not be repeated.
     /// - Returns: the same local date and time under the current rules.
-    fileprivate func corrected(_ due: Timestamp, now: Timestamp, fired: Timestamp?) -> Timestamp {
+    fileprivate func correctedDueTime(_ due: Timestamp, now: Timestamp, fired: Timestamp?) -> Timestamp {
         guard let timeZone, let rules = ZoneDatabase.system.rules(for: timeZone), !(rules is FixedOffset)
         else { return due }
         let fired = fired ?? Timestamp(rawValue: 0)
@@ -51,10 +51,10 @@ extension ScheduleTable {
         var changes: [Change] = []
         let zoned = schedules.values.filter { $0.rule.timeZone != nil }
         for var schedule in zoned.sorted(by: { $0.name < $1.name }) {
-            let fired = firings.last { $0.schedule == schedule.name }?.due
-            let due = schedule.rule.corrected(schedule.next, now: now, fired: fired)
-            guard due != schedule.next else { continue }
-            schedule.next = due
+            let fired = firings.last { $0.schedule == schedule.name }?.dueTime
+            let due = schedule.rule.correctedDueTime(schedule.nextDueTime, now: now, fired: fired)
+            guard due != schedule.nextDueTime else { continue }
+            schedule.nextDueTime = due
             // Cancel first, because `set` would keep the old due time of an identical schedule.
             _ = cancel(schedule.name)
             changes += set(schedule)

@@ -2,14 +2,14 @@ import ApusBase
 
 /// An actor's schedules and recent firings. It has no I/O, and `SchedulePart` drives it on the actor's shard.
 ///
-/// A firing starts in memory. Until its outcome is recorded, `wake` reports that the actor is due, so a crash
+/// A firing starts in memory. Until its outcome is recorded, `wakeTime` reports that the actor is due, so a crash
 /// repeats exactly the unrecorded firings.
 package struct ScheduleTable: Sendable {
     package static let schedulesMax = 1_000
     /// The number of recent firings retained for inspection.
     package static let firingsMax = 100
     /// The delay after which a due time counts as missed.
-    static let lateness = Duration.seconds(60)
+    static let missedThreshold = Duration.seconds(60)
 
     /// A change to the actor's stored items.
     package enum Change: Hashable, Sendable {
@@ -22,10 +22,10 @@ package struct ScheduleTable: Sendable {
     /// The running and recent firings, ordered by number.
     package private(set) var firings: [Firing] = []
     /// The firings that this activation has started and not yet ended.
-    private var inProgress: Set<UInt64> = []
+    private var activeFirings: Set<UInt64> = []
 
     /// The invocations that the deployed code cannot run, mapped to the reason.
-    private var blocked: [Invocation: String] = [:]
+    private var blockedInvocations: [Invocation: String] = [:]
 
     /// An action and its input.
     package struct Invocation: Hashable, Sendable {
@@ -42,13 +42,13 @@ package struct ScheduleTable: Sendable {
     // MARK: Changes from turns
 
     /// The reason why a schedule is rejected.
-    package enum Refusal: Error, Hashable {
+    package enum Rejection: Error, Hashable {
         case tooMany
     }
 
     /// Checks that adding the schedule would not exceed the limit. `others` contains the UTF-8 names that the
     /// same turn adds before it.
-    package func check(_ schedule: Schedule, besides others: Set<[UInt8]>) throws(Refusal) {
+    package func checkCapacity(_ schedule: Schedule, besides others: Set<[UInt8]>) throws(Rejection) {
         let names = others.filter { schedules[[0] + $0] == nil && !$0.elementsEqual(schedule.name.utf8) }
         guard schedules[Self.id(schedule.name)] != nil || schedules.count + names.count < Self.schedulesMax
         else {
@@ -59,7 +59,7 @@ package struct ScheduleTable: Sendable {
     /// Adds or replaces a schedule. An identical schedule keeps its due time, so code can safely declare its
     /// schedules on every start.
     package mutating func set(_ schedule: Schedule) -> [Change] {
-        if let known = schedules[Self.id(schedule.name)], known.isSame(as: schedule) { return [] }
+        if let known = schedules[Self.id(schedule.name)], known.hasSameDefinition(as: schedule) { return [] }
         schedules[Self.id(schedule.name)] = schedule
         return [.put(id: Self.id(schedule.name), schedule.encoded())]
     }
@@ -81,8 +81,8 @@ package struct ScheduleTable: Sendable {
         for old in earlier.values.sorted(by: { $0.isDue(before: $1) }) {
             guard var declared = schedules[Self.id(old.name)], declared != old else { continue }
             if declared.action == old.action, declared.hasSameRule(as: old) {
-                (declared.rule, declared.next) = (old.rule, old.next)
-            } else if old.next <= now {
+                (declared.rule, declared.nextDueTime) = (old.rule, old.nextDueTime)
+            } else if old.nextDueTime <= now {
                 schedules[Self.id(old.name)] = old
                 changes += queueDueFirings(of: old.name, at: now, includingWorkID: includingWorkID)
             }
@@ -98,12 +98,12 @@ package struct ScheduleTable: Sendable {
     ) -> [Change] {
         var changes: [Change] = []
         for _ in 0..<Self.firingsMax {
-            guard let schedule = schedules[Self.id(name)], schedule.next <= now else { break }
+            guard let schedule = schedules[Self.id(name)], schedule.nextDueTime <= now else { break }
             switch begin(schedule, at: now, includingWorkID: includingWorkID) {
             case .pass(let passed): changes += passed
             case .fire(let firing, let advanced):
-                inProgress.remove(firing.number)
-                changes += advanced + started(firing)
+                activeFirings.remove(firing.number)
+                changes += advanced + markStarted(firing)
             }
         }
         return changes
@@ -112,40 +112,40 @@ package struct ScheduleTable: Sendable {
     // MARK: Firing
 
     /// The next time at which an active actor must process its schedules.
-    package var timer: Timestamp? {
-        let next = schedules.values.filter(mayFire).map(\.next).min()
-        return [interrupted?.due, next].compactMap { $0 }.min()
+    package var timerDeadline: Timestamp? {
+        let next = schedules.values.filter(mayFire).map(\.nextDueTime).min()
+        return [firstInterruptedFiring?.dueTime, next].compactMap { $0 }.min()
     }
 
     /// The wake time to store, for use after hibernation or a restart.
-    package var wake: Timestamp? {
-        let open = firings.first(where: isOpen)?.due
-        let next = schedules.values.filter { blocked[$0.invocation] == nil }.map(\.next).min()
+    package var wakeTime: Timestamp? {
+        let open = firings.first(where: isRunnable)?.dueTime
+        let next = schedules.values.filter { blockedInvocations[$0.invocation] == nil }.map(\.nextDueTime).min()
         return [open, next].compactMap { $0 }.min()
     }
 
-    private func isOpen(_ firing: Firing) -> Bool {
-        firing.outcome == .running && blocked[firing.invocation] == nil
+    private func isRunnable(_ firing: Firing) -> Bool {
+        firing.outcome == .running && blockedInvocations[firing.invocation] == nil
     }
 
     /// The first firing that must be repeated, because its outcome was not recorded.
-    private var interrupted: Firing? { firings.first { isOpen($0) && !inProgress.contains($0.number) } }
+    private var firstInterruptedFiring: Firing? { firings.first { isRunnable($0) && !activeFirings.contains($0.number) } }
 
     private func firstDue(at now: Timestamp) -> Schedule? {
-        schedules.values.filter { $0.next <= now && mayFire($0) }.min { $0.isDue(before: $1) }
+        schedules.values.filter { $0.nextDueTime <= now && mayFire($0) }.min { $0.isDue(before: $1) }
     }
 
     /// Returns false if a schedule is blocked, or if its next firing is queued behind a running one.
     private func mayFire(_ schedule: Schedule) -> Bool {
-        blocked[schedule.invocation] == nil && !(schedule.overlap == .queue && isRunning(schedule.name))
+        blockedInvocations[schedule.invocation] == nil && !(schedule.overlap == .queue && isRunning(schedule.name))
     }
 
     private func isRunning(_ schedule: String) -> Bool {
-        firings.contains { isOpen($0) && $0.schedule.utf8.elementsEqual(schedule.utf8) }
+        firings.contains { isRunnable($0) && $0.schedule.utf8.elementsEqual(schedule.utf8) }
     }
 
     /// The result of processing a due time.
-    package enum Due: Sendable {
+    package enum DueResult: Sendable {
         /// Run the action, and store the changes in its record.
         case fire(Firing, [Change])
         /// The due time was skipped. Store the changes.
@@ -154,60 +154,60 @@ package struct ScheduleTable: Sendable {
 
     /// Starts or skips the earliest due firing, or returns nil if none is due. `includingWorkID` sets a new
     /// firing's `keyIncludesWorkID`.
-    package mutating func next(at now: Timestamp, includingWorkID: Bool = false) -> Due? {
+    package mutating func processNextDue(at now: Timestamp, includingWorkID: Bool = false) -> DueResult? {
         let due = firstDue(at: now)
-        if let open = interrupted, open.due <= due?.next ?? now {
+        if let open = firstInterruptedFiring, open.dueTime <= due?.nextDueTime ?? now {
             // Repeat a firing whose outcome was not recorded.
-            inProgress.insert(open.number)
+            activeFirings.insert(open.number)
             return .fire(open, [])
         }
         guard let schedule = due else { return nil }
         return begin(schedule, at: now, includingWorkID: includingWorkID)
     }
 
-    private mutating func begin(_ schedule: Schedule, at now: Timestamp, includingWorkID: Bool) -> Due {
-        var (time, following) = (schedule.next, schedule.rule.next(after: schedule.next))
-        if schedule.missed != .all, let second = following, second <= now {
-            time = schedule.rule.last(through: now, from: schedule.next)
+    private mutating func begin(_ schedule: Schedule, at now: Timestamp, includingWorkID: Bool) -> DueResult {
+        var (time, following) = (schedule.nextDueTime, schedule.rule.next(after: schedule.nextDueTime))
+        if schedule.missedPolicy != .all, let second = following, second <= now {
+            time = schedule.rule.last(through: now, from: schedule.nextDueTime)
             following = schedule.rule.next(after: time)
         }
         var changes = advance(schedule, to: following)
-        if schedule.missed == .none, now.since(time) > Self.lateness { return .pass(changes) }
+        if schedule.missedPolicy == .none, now.since(time) > Self.missedThreshold { return .pass(changes) }
         let firing = Firing(
             number: (firings.last?.number ?? 0) + 1, schedule: schedule.name, action: schedule.action,
-            input: schedule.input, due: time, startedAt: now, keyIncludesWorkID: includingWorkID)
+            input: schedule.input, dueTime: time, startedAt: now, keyIncludesWorkID: includingWorkID)
         if schedule.overlap == .skip, isRunning(schedule.name) {
-            changes += keep(firing, as: .skipped, at: now)
+            changes += storeFiring(firing, as: .skipped, at: now)
             return .pass(changes)
         }
         firings.append(firing)
-        inProgress.insert(firing.number)
+        activeFirings.insert(firing.number)
         return .fire(firing, changes)
     }
 
     private mutating func advance(_ schedule: Schedule, to next: Timestamp?) -> [Change] {
         guard let next else { return cancel(schedule.name) }
-        schedules[Self.id(schedule.name)]?.next = next
+        schedules[Self.id(schedule.name)]?.nextDueTime = next
         return schedules[Self.id(schedule.name)].map { [.put(id: Self.id($0.name), $0.encoded())] } ?? []
     }
 
     /// Returns the change that stores a running asynchronous firing, so that a later activation can restart
     /// it.
-    package func started(_ firing: Firing) -> [Change] {
+    package func markStarted(_ firing: Firing) -> [Change] {
         [.put(id: Self.id(firing.number), firing.encoded())]
     }
 
     /// Records the outcome of a firing.
     package mutating func end(_ firing: Firing, _ outcome: Firing.Outcome, at now: Timestamp) -> [Change] {
-        inProgress.remove(firing.number)
+        activeFirings.remove(firing.number)
         firings.removeAll { $0.number == firing.number }
-        return keep(firing, as: outcome, at: now)
+        return storeFiring(firing, as: outcome, at: now)
     }
 
     /// Marks a firing as interrupted, so that this activation or a later one restarts it.
-    package mutating func interrupt(_ firing: Firing) { inProgress.remove(firing.number) }
+    package mutating func interrupt(_ firing: Firing) { activeFirings.remove(firing.number) }
 
-    private mutating func keep(
+    private mutating func storeFiring(
         _ firing: Firing, as outcome: Firing.Outcome, at now: Timestamp
     ) -> [Change] {
         var firing = firing
@@ -232,24 +232,24 @@ package struct ScheduleTable: Sendable {
 
     /// Why a schedule cannot fire; nil if none is blocked.
     package var blockedReason: String? {
-        blocked.isEmpty ? nil : pendingInvocations.compactMap { blocked[$0] }.min()
+        blockedInvocations.isEmpty ? nil : pendingInvocations.compactMap { blockedInvocations[$0] }.min()
     }
 
     /// Returns the invocations that could fire next: the first interrupted firing and the earliest due
     /// schedule.
     package func candidates(at now: Timestamp) -> [Invocation] {
-        [interrupted?.invocation, firstDue(at: now)?.invocation].compactMap { $0 }
+        [firstInterruptedFiring?.invocation, firstDue(at: now)?.invocation].compactMap { $0 }
     }
 
     /// Keeps an invocation from firing in this activation. Its schedules stay stored and due.
     package mutating func block(_ invocation: Invocation, because reason: String) {
-        blocked[invocation] = reason
+        blockedInvocations[invocation] = reason
     }
 
     /// Fails the blocked firings of a schedule that is being cancelled.
     package mutating func endBlockedFirings(of name: String) -> [Change] {
         firings.filter { $0.schedule == name && $0.outcome == .running }.flatMap { firing in
-            blocked[firing.invocation].map { end(firing, .failed($0), at: firing.startedAt) } ?? []
+            blockedInvocations[firing.invocation].map { end(firing, .failed($0), at: firing.startedAt) } ?? []
         }
     }
 
@@ -287,6 +287,6 @@ extension Schedule {
 
     /// Orders schedules by their next time, then by name.
     fileprivate func isDue(before other: Schedule) -> Bool {
-        next == other.next ? name.utf8.lexicographicallyPrecedes(other.name.utf8) : next < other.next
+        nextDueTime == other.nextDueTime ? name.utf8.lexicographicallyPrecedes(other.name.utf8) : nextDueTime < other.nextDueTime
     }
 }

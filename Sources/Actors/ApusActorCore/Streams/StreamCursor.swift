@@ -6,37 +6,37 @@ package struct StreamCursor: Sendable {
     package private(set) var offset: StreamOffset
     /// The last index that was examined.
     private var index: UInt64
-    private let stream: UInt64
+    private let streamNumber: UInt64
 
     /// The maximum number of events in one read from the state store.
-    private static let pageCount: UInt64 = 128
+    private static let pageEventsMax: UInt64 = 128
 
     /// - Returns: nil if the reader has already received the final event.
-    /// - Throws: `stream.expired` if the stream does not contain the position.
+    /// - Throws: `streamNumber.expiredError` if the stream does not contain the position.
     package init?(at position: StreamPosition, in log: StreamLog, _ fetch: StreamLog.Fetch) throws {
         guard let offset = try log.resolve(position, fetch) else { return nil }
-        (self.offset, index, stream) = (offset, offset.index, log.header.number)
+        (self.offset, index, streamNumber) = (offset, offset.index, log.header.number)
     }
 
     /// Delivers committed events while the reader has credit.
     /// - Returns: whether the final event was delivered.
-    /// - Throws: `stream.expired` if the next event was deleted.
+    /// - Throws: `streamNumber.expiredError` if the next event was deleted.
     package mutating func advance(
         in log: StreamLog, _ fetch: StreamLog.Fetch, hasCredit: () -> Bool, deliver: (StreamEntry) -> Void
     ) throws -> Bool {
-        guard log.header.number == stream else { throw log.expired }
+        guard log.header.number == streamNumber else { throw log.expiredError }
         // Pages start small and grow, because a few large values can use up all the credit.
         var count: UInt64 = 4
-        while index < log.committed.index, hasCredit() {
-            guard index >= log.oldestReadableIndex else { throw log.expired }
-            let last = min(index + count, log.committed.index)
+        while index < log.committedOffset.index, hasCredit() {
+            guard index >= log.oldestReadableIndex else { throw log.expiredError }
+            let last = min(index + count, log.committedOffset.index)
             for entry in try log.entries((index + 1)...last, fetch) where !log.isSuperseded(entry) {
                 guard hasCredit() else { return false }
                 (offset, index) = (entry.offset, entry.offset.index)
                 deliver(entry)
                 if entry.isEnd { return true }
             }
-            (index, count) = (last, min(2 * count, Self.pageCount))
+            (index, count) = (last, min(2 * count, Self.pageEventsMax))
         }
         return false
     }

@@ -51,7 +51,7 @@ package struct StreamHeader: Hashable, Sendable {
     /// The identifier of the latest attempt.
     var attemptCount = 0
     /// The attempts that have started and not ended.
-    package var running: [Int] = []
+    package var runningAttempts: [Int] = []
 
     init(_ settings: StreamSettings, number: UInt64, start: StreamOffset) {
         (self.settings, self.number) = (settings, number)
@@ -105,8 +105,8 @@ package struct StreamHeader: Hashable, Sendable {
             writer.varint(segment.byteCount)
         }
         writer.varint(attemptCount)
-        writer.varint(running.count)
-        for attempt in running { writer.varint(attempt) }
+        writer.varint(runningAttempts.count)
+        for attempt in runningAttempts { writer.varint(attempt) }
         return writer.bytes
     }
 
@@ -118,7 +118,7 @@ package struct StreamHeader: Hashable, Sendable {
         }
         let settings = StreamSettings(
             name: try reader.string(), bytesMax: try reader.int(), retentionMicros: try reader.varint())
-        let (number, code) = (try reader.varint().countable("a stream's number"), try reader.byte())
+        let (number, code) = (try reader.varint().validatedCounter("a stream's number"), try reader.byte())
         guard let state = State(rawValue: code) else {
             throw .unknown(what: "stream state", value: UInt64(code))
         }
@@ -132,7 +132,7 @@ package struct StreamHeader: Hashable, Sendable {
         }
         header.attemptCount = try reader.int()
         for _ in 0..<(try reader.count("the attempts of a stream", limit: reader.remaining)) {
-            header.running.append(try reader.int())
+            header.runningAttempts.append(try reader.int())
         }
         try reader.finish()
         guard max(header.start.index, header.oldest.index) <= header.last.index else {

@@ -11,8 +11,8 @@ package struct StreamLog: Sendable {
 
     package internal(set) var header: StreamHeader
     /// The offset of the last committed event. External readers never receive events beyond it.
-    package internal(set) var committed: StreamOffset
-    private var recent: [StreamEntry] = []
+    package internal(set) var committedOffset: StreamOffset
+    private var recentEntries: [StreamEntry] = []
     /// The index of `header.last` in the stored header.
     private var storedIndex: UInt64
 
@@ -24,7 +24,7 @@ package struct StreamLog: Sendable {
     private static let segmentCount = 8
 
     init(_ header: StreamHeader) {
-        (self.header, committed, storedIndex) = (header, header.last, header.last.index)
+        (self.header, committedOffset, storedIndex) = (header, header.last, header.last.index)
     }
 
     /// Reads a stream from the state store, including the values after the stored header.
@@ -33,9 +33,9 @@ package struct StreamLog: Sendable {
         guard header.state == .open else { return log }
         for item in try fetch(header.id(ofEvent: header.last.index + 1), header.id(ofEvent: .max)) {
             let entry = try StreamEntry.decode(item.body, index: StreamHeader.index(ofEvent: item.id))
-            log.count(entry, byteCount: item.body.count)
+            log.updateHeader(entry, byteCount: item.body.count)
         }
-        log.committed = log.header.last
+        log.committedOffset = log.header.last
         return log
     }
 
@@ -49,8 +49,8 @@ package struct StreamLog: Sendable {
 
     mutating func append(_ kind: StreamEntry.Kind, to operations: inout [TurnOperation]) {
         let (entry, bytes) = StreamEntry.encode(kind, after: header.last)
-        recent.append(entry)
-        count(entry, byteCount: bytes.count)
+        recentEntries.append(entry)
+        updateHeader(entry, byteCount: bytes.count)
         operations.append(.put(.stream, id: header.id(ofEvent: entry.offset.index), bytes))
         var total = header.segments.reduce(0) { $0 + $1.byteCount }
         var deleted = 0
@@ -65,7 +65,7 @@ package struct StreamLog: Sendable {
         }
     }
 
-    private mutating func count(_ entry: StreamEntry, byteCount: Int) {
+    private mutating func updateHeader(_ entry: StreamEntry, byteCount: Int) {
         header.last = entry.offset
         let isFull = header.segments.last.map { $0.byteCount >= header.settings.bytesMax / Self.segmentCount }
         if isFull ?? true { header.segments.append(StreamHeader.Segment(last: entry.offset, byteCount: 0)) }
@@ -77,7 +77,7 @@ package struct StreamLog: Sendable {
         let (from, through) = (header.id(ofEvent: header.oldest.index), header.id(ofEvent: offset.index))
         operations.append(.deleteRange(.stream, from: from, through: through))
         header.oldest = offset
-        forget(through: min(offset.index, committed.index))
+        evict(through: min(offset.index, committedOffset.index))
         header.segments.removeAll { $0.last.index <= offset.index }
         storeHeader(&operations)
     }
@@ -88,21 +88,21 @@ package struct StreamLog: Sendable {
     }
 
     /// Evicts events from memory once they are applied to the state store or deleted.
-    mutating func forget(through index: UInt64) {
-        recent.removeFirst(recent.firstIndex { $0.offset.index > index } ?? recent.count)
+    mutating func evict(through index: UInt64) {
+        recentEntries.removeFirst(recentEntries.firstIndex { $0.offset.index > index } ?? recentEntries.count)
     }
 
     // MARK: Reading
 
     /// The index before the oldest readable event. Deleted events remain readable while they are in memory.
     package var oldestReadableIndex: UInt64 {
-        min(header.oldest.index, recent.first.map { $0.offset.index - 1 } ?? .max)
+        min(header.oldest.index, recentEntries.first.map { $0.offset.index - 1 } ?? .max)
     }
 
     /// Returns the events with these indices. Reopening a stream skips one index, so there may be gaps.
     package func entries(_ indices: ClosedRange<UInt64>, _ fetch: Fetch) throws -> [StreamEntry] {
         var entries: [StreamEntry] = []
-        let firstRecent = recent.first?.offset.index ?? .max
+        let firstRecent = recentEntries.first?.offset.index ?? .max
         if indices.lowerBound < firstRecent {
             let through = min(indices.upperBound, firstRecent - 1)
             entries = try fetch(header.id(ofEvent: indices.lowerBound), header.id(ofEvent: through)).map {
@@ -110,8 +110,8 @@ package struct StreamLog: Sendable {
             }
         }
         // Most readers want the last few events, so this searches from the end.
-        let first = (recent.lastIndex { $0.offset.index < indices.lowerBound } ?? -1) + 1
-        entries += recent[first...].prefix { $0.offset.index <= indices.upperBound }
+        let first = (recentEntries.lastIndex { $0.offset.index < indices.lowerBound } ?? -1) + 1
+        entries += recentEntries[first...].prefix { $0.offset.index <= indices.upperBound }
         return entries
     }
 
@@ -123,23 +123,23 @@ package struct StreamLog: Sendable {
 
     /// Finds the offset after which a reader starts.
     /// - Returns: nil if the reader has already received the final event.
-    /// - Throws: `stream.expired` if the stream does not contain that position.
+    /// - Throws: `stream.expiredError` if the stream does not contain that position.
     package func resolve(_ start: StreamPosition, _ fetch: Fetch) throws -> StreamOffset? {
         let isOpen = header.state == .open
         switch start {
         case .beginning:
-            guard header.start.index >= header.oldest.index else { throw expired }
+            guard header.start.index >= header.oldest.index else { throw expiredError }
             return header.start
         case .oldest, .latest:
-            guard isOpen || header.oldest != header.last else { throw expired }
+            guard isOpen || header.oldest != header.last else { throw expiredError }
             let oldest = header.start.index > header.oldest.index ? header.start : header.oldest
-            guard start == .latest, committed.index > oldest.index else { return oldest }
-            guard !isOpen, committed == header.last else { return committed }
-            let index = committed.index - 1
+            guard start == .latest, committedOffset.index > oldest.index else { return oldest }
+            guard !isOpen, committedOffset == header.last else { return committedOffset }
+            let index = committedOffset.index - 1
             return index == oldest.index ? oldest : try entries(index...index, fetch).first?.offset ?? oldest
         case .after(let offset):
             if offset == header.last { return isOpen ? offset : nil }
-            guard offset.index >= header.oldest.index else { throw expired }
+            guard offset.index >= header.oldest.index else { throw expiredError }
             if offset == header.start || offset == header.oldest { return offset }
             guard let entry = try entries(offset.index...offset.index, fetch).first, entry.offset == offset
             else { throw ActorError.unknownOffset(in: header.settings.name) }
@@ -164,5 +164,5 @@ package struct StreamLog: Sendable {
     }
 
     /// The error for a reader whose next event was deleted.
-    package var expired: ActorError { .streamExpired(header.settings.name) }
+    package var expiredError: ActorError { .streamExpired(header.settings.name) }
 }

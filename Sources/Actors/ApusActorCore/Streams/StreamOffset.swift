@@ -17,7 +17,7 @@ public struct StreamOffset: Hashable, Sendable, LosslessStringConvertible {
     public init?(_ description: String) {
         let parts = description.split(separator: "-", omittingEmptySubsequences: false)
         guard parts.count == 2, parts[1].utf8.count == 8, let checksum = UInt32(parts[1], radix: 16),
-            let index = try? UInt64(parts[0])?.countable("an offset")
+            let index = try? UInt64(parts[0])?.validatedCounter("an offset")
         else { return nil }
         self.init(index: index, checksum: checksum)
     }
@@ -36,7 +36,7 @@ public struct StreamOffset: Hashable, Sendable, LosslessStringConvertible {
     }
 
     static func read(from reader: inout ByteReader) throws(WireError) -> StreamOffset {
-        StreamOffset(index: try reader.varint().countable("an offset"), checksum: try reader.fixed())
+        StreamOffset(index: try reader.varint().validatedCounter("an offset"), checksum: try reader.fixed())
     }
 }
 

@@ -46,7 +46,7 @@ package struct StreamRegistry: Sendable {
     /// The attempt IDs of the running attempts, by writer and stream name.
     private var writers: [Writer: [ExactString: Int]] = [:]
     private var operations: [TurnOperation] = []
-    private var changed: Set<ExactString> = []
+    private var changedStreams: Set<ExactString> = []
 
     package init() {}
 
@@ -55,7 +55,7 @@ package struct StreamRegistry: Sendable {
         for item in try fetch(StreamHeader.firstID, StreamHeader.lastID) {
             let header = try StreamHeader.decode(item.body)
             streams[header.settings.name] = try StreamLog.load(header, fetch)
-            for attempt in header.running { end(attempt, in: header.settings.name, .interrupted) }
+            for attempt in header.runningAttempts { end(attempt, in: header.settings.name, .interrupted) }
         }
     }
 
@@ -67,34 +67,34 @@ package struct StreamRegistry: Sendable {
     }
 
     /// Whether there are changes that `takeMarks` has not returned yet.
-    package var isChanged: Bool { !changed.isEmpty }
+    package var hasChanges: Bool { !changedStreams.isEmpty }
 
     package mutating func takeMarks() -> Marks {
-        defer { changed.removeAll(keepingCapacity: true) }
+        defer { changedStreams.removeAll(keepingCapacity: true) }
         var marks = Marks()
-        for name in changed { marks[name] = streams[name]?.header.last }
+        for name in changedStreams { marks[name] = streams[name]?.header.last }
         return marks
     }
 
     /// Makes the events up to the marks visible to readers.
-    package mutating func committed(_ marks: Marks) {
-        for (name, offset) in marks where isCurrent(offset, in: name.text) {
-            streams[name]?.committed = offset
+    package mutating func markCommitted(_ marks: Marks) {
+        for (name, offset) in marks where isAheadOfCommit(offset, in: name.text) {
+            streams[name]?.committedOffset = offset
         }
     }
 
     /// Makes all events visible to readers.
-    package mutating func commitAll() { committed(streams.mapValues(\.header.last)) }
+    package mutating func commitAll() { markCommitted(streams.mapValues(\.header.last)) }
 
     /// Evicts the events up to `marks` from memory. Call it once the state store has applied them.
-    package mutating func applied(_ marks: Marks) {
-        for (name, offset) in marks { streams[name]?.forget(through: offset.index) }
+    package mutating func evictApplied(_ marks: Marks) {
+        for (name, offset) in marks { streams[name]?.evict(through: offset.index) }
     }
 
     /// Returns whether `mark` is ahead of the stream's committed offset. This excludes stale marks from an
     /// evicted stream that had the same name.
-    private func isCurrent(_ mark: StreamOffset, in name: String) -> Bool {
-        streams[name].map { $0.committed.index < mark.index } ?? false
+    private func isAheadOfCommit(_ mark: StreamOffset, in name: String) -> Bool {
+        streams[name].map { $0.committedOffset.index < mark.index } ?? false
     }
 
     // MARK: Turns
@@ -160,7 +160,7 @@ package struct StreamRegistry: Sendable {
         let name = settings.name
         if let attempt = writers[writer]?[name] {
             // The stream ended while the attempt ran, and may have been opened again for another writer.
-            guard streams[name]?.header.running.contains(attempt) == true else { throw .streamEnded(name) }
+            guard streams[name]?.header.runningAttempts.contains(attempt) == true else { throw .streamEnded(name) }
             if value.count > Self.valueBytesMax { try check([.append(settings, value)]) }
             return append(.value(value, attempt: attempt), to: name)
         }
@@ -168,7 +168,7 @@ package struct StreamRegistry: Sendable {
         openForWrite(settings)
         let attempt = (streams[name]?.header.attemptCount ?? 0) + 1
         streams[name]?.header.attemptCount = attempt
-        streams[name]?.header.running.append(attempt)
+        streams[name]?.header.runningAttempts.append(attempt)
         writers[writer, default: [:]][name] = attempt
         append(.started(attempt: attempt, step: writer.step, number: writer.number), to: name)
         append(.value(value, attempt: attempt), to: name)
@@ -183,8 +183,8 @@ package struct StreamRegistry: Sendable {
     }
 
     private mutating func end(_ attempt: Int, in name: String, _ reason: StreamAbandonment?) {
-        guard let index = streams[name]?.header.running.firstIndex(of: attempt) else { return }
-        streams[name]?.header.running.remove(at: index)
+        guard let index = streams[name]?.header.runningAttempts.firstIndex(of: attempt) else { return }
+        streams[name]?.header.runningAttempts.remove(at: index)
         append(
             reason.map { .abandoned(attempt: attempt, reason: $0) } ?? .completed(attempt: attempt), to: name)
     }
@@ -245,7 +245,7 @@ package struct StreamRegistry: Sendable {
             }
             streams[name]?.header.state = .replaceable
             streams[name]?.deleteEvents(through: header.last, &operations)
-            changed.insert(name.exact)
+            changedStreams.insert(name.exact)
         }
     }
 
@@ -304,7 +304,7 @@ package struct StreamRegistry: Sendable {
         _ name: String, _ end: StreamEnd, as state: StreamHeader.State, at now: UInt64
     ) {
         guard let header = streams[name]?.header, header.state == .open else { return }
-        for attempt in header.running { self.end(attempt, in: name, .cancelled) }
+        for attempt in header.runningAttempts { self.end(attempt, in: name, .cancelled) }
         streams[name]?.header.state = state
         streams[name]?.header.endedAt = now
         guard case .failed(let message) = end else { return append(.end(end), to: name) }
@@ -315,11 +315,11 @@ package struct StreamRegistry: Sendable {
         guard evenIfEqual || streams[name]?.header.state != state else { return }
         streams[name]?.header.state = state
         streams[name]?.storeHeader(&operations)
-        changed.insert(name.exact)
+        changedStreams.insert(name.exact)
     }
 
     private mutating func append(_ kind: StreamEntry.Kind, to name: String) {
         streams[name]?.append(kind, to: &operations)
-        changed.insert(name.exact)
+        changedStreams.insert(name.exact)
     }
 }

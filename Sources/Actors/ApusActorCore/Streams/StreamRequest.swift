@@ -5,12 +5,12 @@ package struct StreamRequest: Hashable, Sendable {
     package var name: String
     package var position: StreamPosition
     /// Whether to wait for a stream that does not exist yet.
-    package var waits: Bool
+    package var waitsForCreation: Bool
 
     package init(name: String, position: StreamPosition = .beginning, waits: Bool = true) {
         self.name = name
         self.position = position
-        self.waits = waits
+        self.waitsForCreation = waits
     }
 
     /// Parses `{"name": …, "from": …, "wait": …}`.
@@ -31,5 +31,5 @@ package struct StreamRequest: Hashable, Sendable {
         self.init(name: name, position: position, waits: try arguments.flag("wait") ?? true)
     }
 
-    package var document: Payload { .object(["name": name, "from": position.description, "wait": waits]) }
+    package var document: Payload { .object(["name": name, "from": position.description, "wait": waitsForCreation]) }
 }

@@ -24,7 +24,7 @@ struct DiskAdmission {
 
     private func reject(_ request: ShardRequest) throws(ActorError) {
         guard !request.isStoredCall, request.scheduledAt == nil else { return }
-        shard.partitions.diskRejections.note(shard.reading.monotonic) { _ in
+        shard.partitions.lowDiskThrottle.logIfDue(shard.reading.monotonic) { _ in
             shard.logger.error("\(ActorError.lowOnDisk.message)")
         }
         throw .lowOnDisk

@@ -37,8 +37,8 @@ extension ActorRequest {
             case .getOrCreate: ["get-or-create"]
             case .create: ["create"]
             case .action(let name, _): ["action", name]
-            case .send(let queue, _, let options): ["send", queue] + options.names
-            case .request(let queue, _, _, let options): ["request", queue] + options.names
+            case .send(let queue, _, let options): ["send", queue] + options.fingerprintFields
+            case .request(let queue, _, _, let options): ["request", queue] + options.fingerprintFields
             // The body need not be JSON, so it is compared byte for byte.
             case .http(let request):
                 ["http", request.method, request.target, String(XXH64.hash(request.body))]
@@ -84,5 +84,5 @@ extension ActorRequest.Operation {
 }
 
 extension MessageOptions {
-    fileprivate var names: [String] { [String(delayMillis), String(priority), deduplicationKey ?? ""] }
+    fileprivate var fingerprintFields: [String] { [String(delayMillis), String(priority), deduplicationKey ?? ""] }
 }

@@ -27,10 +27,10 @@ struct RecordAdmission {
     var version: FormatVersion
     /// The version 2 formats that the actor already stores. An earlier release wrote them without checking
     /// the version, and the actor must keep working.
-    var stored: Feature?
+    var storedFeature: Feature?
 
     /// Whether the feature may be written.
-    func allows(_ feature: Feature) -> Bool { version >= .v2 || stored == .storage || stored == feature }
+    func allows(_ feature: Feature) -> Bool { version >= .v2 || storedFeature == .storage || storedFeature == feature }
 
     /// Throws `cluster.upgrade_pending` unless the feature may be written.
     func require(_ feature: Feature, for subject: String) throws(ActorError) {
@@ -77,8 +77,8 @@ struct RecordAdmission {
     /// Whether the operation deletes from an item space that the actor cannot have used.
     private func isRedundant(_ operation: TurnOperation) -> Bool {
         switch operation {
-        case .deleteRange(let space, _, _) where space.introduced >= .v3: version < space.introduced
-        case .delete(let space, _) where space.introduced >= .v4: version < space.introduced
+        case .deleteRange(let space, _, _) where space.firstFormatVersion >= .v3: version < space.firstFormatVersion
+        case .delete(let space, _) where space.firstFormatVersion >= .v4: version < space.firstFormatVersion
         case .delete(let space, _), .deleteRange(let space, _, _):
             [.page, .stateEdit, .schedule].contains(space) && !allows(.storage)
         default: false
@@ -100,12 +100,12 @@ struct RecordAdmission {
         case .put(.message, _, let value): return format(value, v1: 2, v2: 2, v3: 5)
         case .put(.schedule, _, let value):
             return (value.first == 1 ? .v2 : value.first == 2 ? .v3 : .v4, .storage)
-        case .put(let space, _, let value) where space.introduced >= .v3:
-            return (value.first ?? 1 > 1 ? .v4 : space.introduced, .storage)
+        case .put(let space, _, let value) where space.firstFormatVersion >= .v3:
+            return (value.first ?? 1 > 1 ? .v4 : space.firstFormatVersion, .storage)
         case .changeDatabase, .put(.page, _, _), .put(.stateEdit, _, _): return (.v2, .storage)
         case .put(.outbox, _, let value) where value.first == 1:
             guard case .call(let action, _)? = try? ActorMessage.decode(value).content else { return nil }
-            return ActorRequest.Operation.isForRuns(action) ? (.v2, .runs) : nil
+            return ActorRequest.Operation.isCallableByRuns(action) ? (.v2, .runs) : nil
         case .put(.outbox, _, let value), .put(.call, _, let value): return format(value, v1: 1, v2: 1, v3: 3)
         case .put(.deduplication, _, let value): return format(value, v1: 1, v2: 1, v3: 2)
         case .put(_, _, let value): return format(value, v1: 1, v2: 1, v3: 1)
@@ -117,7 +117,7 @@ struct RecordAdmission {
 
 extension ItemSpace {
     /// The format version that added the space.
-    fileprivate var introduced: FormatVersion {
+    fileprivate var firstFormatVersion: FormatVersion {
         switch rawValue {
         case ...10: .v1
         case ...13: .v2

@@ -15,7 +15,7 @@ struct UpgradeWaitlist {
         var repeatsWakeHook = false
         /// The number of times that the actor's code has crashed. It is kept here because format version 1
         /// cannot store it.
-        var strikes = 0
+        var crashCount = 0
         var quarantine: Parking?
     }
 
@@ -25,7 +25,7 @@ struct UpgradeWaitlist {
     private(set) var actors: [Shard.TimerKey: Entry] = [:]
     private var calls: [() -> Void] = []
     /// The lowest format version that any entry requires, or nil if the list is empty.
-    private(set) var awaited: FormatVersion?
+    private(set) var awaitedVersion: FormatVersion?
     /// The earliest time of the next version check, in microseconds of the monotonic clock.
     private var nextCheck: UInt64 = 0
 
@@ -34,25 +34,25 @@ struct UpgradeWaitlist {
         _ update: (inout Entry) -> Void
     ) {
         update(&actors[key, default: Entry(address: address)])
-        awaited = min(awaited ?? version, version)
+        awaitedVersion = min(awaitedVersion ?? version, version)
     }
 
     mutating func add(until version: FormatVersion, call: @escaping () -> Void) {
         calls.append(call)
-        awaited = min(awaited ?? version, version)
+        awaitedVersion = min(awaitedVersion ?? version, version)
     }
 
     /// When the shard must wake: for its next timer, or earlier to check the version.
     func wakeTime(_ timer: UInt64?, _ reading: ClockReading) -> UInt64? {
-        awaited == nil ? timer : min(timer ?? .max, reading.wall.rawValue + Self.checkInterval)
+        awaitedVersion == nil ? timer : min(timer ?? .max, reading.wall.rawValue + Self.checkInterval)
     }
 
-    /// Removes and returns all entries once `version` reaches `awaited`. An entry that needs an even newer
+    /// Removes and returns all entries once `version` reaches `awaitedVersion`. An entry that needs an even newer
     /// version is added again when it is retried.
     mutating func takeIfReached(
         _ version: FormatVersion, at now: UInt64
     ) -> (actors: [(key: Shard.TimerKey, value: Entry)], calls: [() -> Void])? {
-        guard let awaited, version >= awaited, now >= nextCheck else { return nil }
+        guard let awaitedVersion, version >= awaitedVersion, now >= nextCheck else { return nil }
         defer { self = UpgradeWaitlist(nextCheck: now + Self.checkInterval) }
         return (actors.sorted { $0.value.address < $1.value.address }, calls)
     }
@@ -74,13 +74,13 @@ extension Shard {
     private func resume(_ key: TimerKey, _ entry: UpgradeWaitlist.Entry) {
         guard let partition = partitions[key.partition], !isStopping else { return }
         let actor = partition.actors[key.actor]
-        guard partition.isServing, actor.map({ $0.lifecycle.isActive && $0.turn == nil }) ?? true else {
+        guard partition.isServing, actor.map({ $0.lifecycle.isActive && $0.turnSite == nil }) ?? true else {
             return upgradeWaitlist.add(key, entry.address, until: store.formatVersion) {
                 $0.resumesRun = $0.resumesRun || entry.resumesRun
                 $0.repeatsWakeHook = $0.repeatsWakeHook || entry.repeatsWakeHook
             }
         }
-        if entry.resumesRun { partition.actors.stalled.remove(key.actor) }
+        if entry.resumesRun { partition.actors.stalledRuns.remove(key.actor) }
         if let actor { return actor.activation.resumeAfterUpgrade(entry) }
         partition.timers.schedule(key.actor, at: reading.wall.rawValue)
         checkTimersSoon()
@@ -91,7 +91,7 @@ extension Shard {
 extension LiveActor {
     /// Defers work of this actor until the cluster reaches the format version that `error` requires. Does
     /// nothing for errors other than `cluster.upgrade_pending`.
-    func awaitUpgrade(after error: any Error, _ update: (inout UpgradeWaitlist.Entry) -> Void = { _ in }) {
+    func deferUntilUpgrade(after error: any Error, _ update: (inout UpgradeWaitlist.Entry) -> Void = { _ in }) {
         guard let version = (error as? ActorError)?.awaitedVersion else { return }
         shard.upgradeWaitlist.add(timerKey, address, until: version, update)
     }

@@ -13,41 +13,41 @@ extension LiveActor: BlobHost {}
 
 /// Writes and deletes the blobs of one actor. Only pending blobs and recent descriptions are in memory.
 ///
-/// `@unchecked Sendable`: other threads call only `record(of:)`, which reads `shared` under its lock.
+/// `@unchecked Sendable`: other threads call only `record(of:)`, which reads `sharedState` under its lock.
 final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
-    private struct Shared {
+    private struct SharedState {
         /// The items that the state store may lack. A nil record is a deletion, and the position is nil until
         /// the change is known to be in the log.
-        var recent: [[UInt8]: (record: BlobRecord?, position: LogPosition?)] = [:]
+        var unappliedItems: [[UInt8]: (record: BlobRecord?, position: LogPosition?)] = [:]
         var storage: (any ActorStorage)?
     }
 
     /// How long an upload may pause before it is deleted.
-    static let pauseMax: Duration = .hours(1)
-    static let pendingMax: Int = 10_000
+    static let uploadIdleTimeout: Duration = .hours(1)
+    static let pendingBlobsMax: Int = 10_000
     /// The limit for clients, which is lower so that they cannot block the actor's steps and webhooks.
     static let clientUploadsMax: Int = 256
 
-    private let shared: Mutex<Shared> = Mutex(Shared())
-    private var pending: [String: BlobRecord] = [:]
+    private let sharedState: Mutex<SharedState> = Mutex(SharedState())
+    private var pendingBlobs: [String: BlobRecord] = [:]
     private var isTrimScheduled: Bool = false
 
     var wakeTime: Timestamp? {
-        pending.isEmpty
-            ? nil : pending.values.lazy.compactMap(\.expiresAt).min().map(Timestamp.init(rawValue:))
+        pendingBlobs.isEmpty
+            ? nil : pendingBlobs.values.lazy.compactMap(\.expiresAt).min().map(Timestamp.init(rawValue:))
     }
     var deadline: Timestamp? { wakeTime }
 
     func restore(_ host: any PartHost) throws {
         guard host.admission.version >= .v4 else { return }
         let (storage, prefix) = (host.storage, BlobRecord.Prefix.pending)
-        shared.withLock { $0.storage = storage }
+        sharedState.withLock { $0.storage = storage }
         for item in try storage.items(from: prefix.itemID(""), through: prefix.lastID, in: .blob) {
             let record = try BlobRecord.decode(item.body)
             if record.expiresAt == nil {
                 host.addToCommit(delete(record, host))
             } else {
-                pending[record.id] = record
+                pendingBlobs[record.id] = record
             }
         }
     }
@@ -57,7 +57,7 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         host.record(pendingRecords { $0.expiresAt ?? .max <= time.rawValue }.flatMap { delete($0, host) }) {}
     }
 
-    func stop(with error: ActorError, _ host: any PartHost) { if error.is(.actorDestroyed) { pending = [:] } }
+    func stop(with error: ActorError, _ host: any PartHost) { if error.is(.actorDestroyed) { pendingBlobs = [:] } }
 
     // MARK: Lookups
 
@@ -65,7 +65,7 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
 
     private func item(_ prefix: BlobRecord.Prefix, _ suffix: String) throws -> BlobRecord? {
         let id = prefix.itemID(suffix)
-        let (change, storage) = shared.withLock { ($0.recent[id], $0.storage) }
+        let (change, storage) = sharedState.withLock { ($0.unappliedItems[id], $0.storage) }
         if let change { return change.record }
         return try storage?.item(id, in: .blob).map { try BlobRecord.decode($0) }
     }
@@ -73,14 +73,14 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     /// Whether the state store may lack a change of the blob, or of any blob if `id` is nil.
     func hasUnappliedChange(of id: String?, _ host: any BlobHost) -> Bool {
         scheduleTrim(host)
-        return shared.withLock { shared in
-            guard let id else { return !shared.recent.isEmpty }
-            return [BlobRecord.Prefix.published, .pending].contains { shared.recent[$0.itemID(id)] != nil }
+        return sharedState.withLock { shared in
+            guard let id else { return !shared.unappliedItems.isEmpty }
+            return [BlobRecord.Prefix.published, .pending].contains { shared.unappliedItems[$0.itemID(id)] != nil }
         }
     }
 
     private func pendingRecords(where isIncluded: (BlobRecord) -> Bool) -> [BlobRecord] {
-        pending.values.filter(isIncluded).sorted { $0.id < $1.id }
+        pendingBlobs.values.filter(isIncluded).sorted { $0.id < $1.id }
     }
 
     // MARK: Turns
@@ -112,7 +112,7 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
 
     /// Applies a validated part of an upload, and returns the reply and the operations to record.
     func write(_ write: BlobWrite, _ host: any PartHost) throws -> (Payload, [TurnOperation]) {
-        let known = try pending[write.id] ?? item(.published, write.id)
+        let known = try pendingBlobs[write.id] ?? item(.published, write.id)
         if let known, known.stage != .uploading { return (reply(known, host), []) }
         if write.isLast, let earlier = try write.fingerprint.flatMap({ try item(.fingerprint, "\($0)") }) {
             return (reply(earlier, host), known.map { delete($0, host) } ?? [])
@@ -122,12 +122,12 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
             throw ActorError.lostUpload
         }
         var operations = record.append(write.bytes.dropFirst(record.size - write.offset))
-        if record.expiresAt != nil { record.expiresAt = (host.now + Self.pauseMax).rawValue }
+        if record.expiresAt != nil { record.expiresAt = (host.now + Self.uploadIdleTimeout).rawValue }
         if write.isLast { (record.stage, record.fingerprint) = (.held, write.fingerprint) }
         if write.isLast, record.holder == nil {
             operations += publish(record, host)
         } else {
-            pending[record.id] = record
+            pendingBlobs[record.id] = record
             operations += set(record.itemIDs, to: record, host)
         }
         return (reply(record, host), operations)
@@ -136,9 +136,9 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     private func begin(_ write: BlobWrite, _ host: any PartHost) throws(ActorError) -> BlobRecord {
         let isClientFull =
             write.origin == .client && !write.isLast
-            && pending.values.count { $0.holder == nil } >= Self.clientUploadsMax
-        guard pending.count < Self.pendingMax, !isClientFull else {
-            let limit = isClientFull ? Self.clientUploadsMax : Self.pendingMax
+            && pendingBlobs.values.count { $0.holder == nil } >= Self.clientUploadsMax
+        guard pendingBlobs.count < Self.pendingBlobsMax, !isClientFull else {
+            let limit = isClientFull ? Self.clientUploadsMax : Self.pendingBlobsMax
             throw ActorError(.tooManyUploads, "\(host.address) already has \(limit) unfinished uploads")
         }
         let blob = BlobRecord(id: write.id, name: write.name, contentType: write.contentType ?? "")
@@ -162,7 +162,7 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
             case .session(let session, let sequence, _)? = message.identity, sequence > 1
         else { return nil }
         let holder = session.description
-        let count = pending.values.count { $0.holder == holder && $0.stage == .held }
+        let count = pendingBlobs.values.count { $0.holder == holder && $0.stage == .held }
         guard count == sequence - 1 else { throw .lostUpload }
         return holder
     }
@@ -177,20 +177,20 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     // MARK: Items
 
     private func publish(_ record: BlobRecord, _ host: any PartHost) -> [TurnOperation] {
-        let removal = set(pending.removeValue(forKey: record.id)?.itemIDs ?? [], to: nil, host)
+        let removal = set(pendingBlobs.removeValue(forKey: record.id)?.itemIDs ?? [], to: nil, host)
         var record = record
         (record.stage, record.holder, record.expiresAt) = (.published, nil, nil)
         return removal + set(record.itemIDs, to: record, host)
     }
 
     func delete(_ record: BlobRecord, _ host: any PartHost) -> [TurnOperation] {
-        pending[record.id] = nil
+        pendingBlobs[record.id] = nil
         return set(record.itemIDs, to: nil, host)
             + [.deleteRange(.blobChunk, from: record.chunkID(at: 0), through: record.chunkID(at: .max))]
     }
 
     private func set(_ ids: [[UInt8]], to record: BlobRecord?, _ host: any PartHost) -> [TurnOperation] {
-        shared.withLock { for id in ids { $0.recent[id] = (record, nil) } }
+        sharedState.withLock { for id in ids { $0.unappliedItems[id] = (record, nil) } }
         if let host = host as? any BlobHost { scheduleTrim(host) }
         return ids.map { id in record.map { .put(.blob, id: id, $0.encoded()) } ?? .delete(.blob, id: id) }
     }
@@ -205,9 +205,9 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
             guard host.id != .partition, host.pendingByteCount == 0 else { return }
             let (storage, end) = (host.storage, host.partition.position)
             let applied = host.partition.shard.store.appliedPosition(of: host.partition.id)
-            shared.withLock { shared in
+            sharedState.withLock { shared in
                 shared.storage = storage
-                shared.recent = shared.recent.compactMapValues { record, position in
+                shared.unappliedItems = shared.unappliedItems.compactMapValues { record, position in
                     (position ?? end) > applied ? (record, position ?? end) : nil
                 }
             }

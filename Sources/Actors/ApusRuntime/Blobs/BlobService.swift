@@ -31,7 +31,7 @@ struct BlobService {
             try write.validate(uploadBytesMax: options.uploadBytesMax)
             if write.offset > 0, try existingID() == nil { throw ActorError.lostUpload }
         }
-        guard use.definition.repetition == .readOnly else { return false }
+        guard use.definition.idempotency == .readOnly else { return false }
         guard let id = try existingID() else { throw use.readID.map(ActorError.noBlob) ?? .notFound(address) }
         read(use, of: id, at: address) {
             shard.replyToRead(request, with: $0.map(ActorReply.output), at: .zero)
@@ -46,7 +46,7 @@ struct BlobService {
         {
             return request.reply(.success(.accepted(0)))
         }
-        Self(partition: actor.partition).change(use, actor) { request.reply($0.map(ActorReply.output)) }
+        Self(partition: actor.partition).applyChange(use, actor) { request.reply($0.map(ActorReply.output)) }
     }
 
     /// Performs a request of a step or an action. Requests to its own actor bypass the routing, so that they
@@ -54,9 +54,9 @@ struct BlobService {
     static func perform(
         _ use: BlobRequest, at address: ActorAddress?, for actor: LiveActor, _ call: OpenOperation<Payload>
     ) {
-        guard actor.lifecycle.isActive else { return call.lose() }
+        guard actor.lifecycle.isActive else { return call.failAtEpochEnd() }
         if let address, address != actor.address {
-            return actor.shard.ask(ActorRequest(target: address, operation: .blob(use))) { result in
+            return actor.shard.sendRequest(ActorRequest(target: address, operation: .blob(use))) { result in
                 actor.executor.perform { call.resume(Result { try result.get().blobOutput }) }
             }
         }
@@ -70,16 +70,16 @@ struct BlobService {
         } catch { return call.resume(.failure(error)) }
         let service = Self(partition: actor.partition)
         let done: Completion = { call.resume($0.mapError { $0 }) }
-        guard use.definition.repetition == .readOnly else { return service.change(use, actor, done) }
+        guard use.definition.idempotency == .readOnly else { return service.applyChange(use, actor, done) }
         service.read(use, of: actor.id, at: actor.address, done)
     }
 
     // MARK: Changes
 
-    private func change(_ use: BlobRequest, _ actor: LiveActor, _ done: @escaping Completion) {
+    private func applyChange(_ use: BlobRequest, _ actor: LiveActor, _ done: @escaping Completion) {
         let part = actor.parts.blobs
         var operations: [TurnOperation] = []
-        let result = attempt(at: actor.address) {
+        let result = catchingErrors(at: actor.address) {
             var reply = Payload("{}")
             switch use {
             case .write(let write): (reply, operations) = try part.write(write, actor)
@@ -96,9 +96,9 @@ struct BlobService {
             guard shard.store.backlogBytes > Self.backlogBytesMax else { return done(result) }
             let applied = shard.store.appliedPosition(of: partition.id)
             // Any progress suffices, so that the next part is committed while this one is applied.
-            let next = min(partition.committed, LogPosition(rawValue: applied.rawValue + 1))
+            let next = min(partition.committedPosition, LogPosition(rawValue: applied.rawValue + 1))
             let isFarBehind = shard.store.backlogBytes > 2 * Self.backlogBytesMax
-            partition.whenApplied(isFarBehind ? partition.committed : next) { done(result) }
+            partition.whenApplied(isFarBehind ? partition.committedPosition : next) { done(result) }
         }
         actor.deadlinesChanged()
     }
@@ -108,7 +108,7 @@ struct BlobService {
     private func read(
         _ use: BlobRequest, of id: ActorID, at address: ActorAddress, _ done: @escaping Completion
     ) {
-        let finish = { done(attempt(at: address) { try storedReply(to: use, of: id, at: address) }) }
+        let finish = { done(catchingErrors(at: address) { try storedReply(to: use, of: id, at: address) }) }
         guard let actor = partition.actors[address],
             actor.parts.blobs.hasUnappliedChange(of: use.readID, actor)
         else { return finish() }
@@ -157,7 +157,7 @@ struct BlobService {
         return .object(["blobs": page, "more": page.count < blobs.count])
     }
 
-    private func attempt(
+    private func catchingErrors(
         at address: ActorAddress, _ body: () throws -> Payload
     ) -> Result<Payload, ActorError> {
         do { return .success(try body()) } catch {

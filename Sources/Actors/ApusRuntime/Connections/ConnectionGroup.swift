@@ -34,7 +34,7 @@ final class ConnectionGroup: @unchecked Sendable {
 
     /// The pause between presence batches grows by this much for each receiving client. This bounds the time
     /// that the shard spends on presence: 10,000 clients get five batches a second.
-    private static let pausePerFollower = Duration.microseconds(20)
+    private static let flushDelayPerReader = Duration.microseconds(20)
 
     let address: ActorAddress
     let actor: ActorID
@@ -46,7 +46,7 @@ final class ConnectionGroup: @unchecked Sendable {
     /// The readers that receive presence.
     private var presenceReaders: [UInt64: Reader] = [:]
     private var feed: PresenceFeed
-    private var grace = GracePeriods()
+    private var gracePeriods = GracePeriods()
     private var signalRates = RateTable<UInt64>()
     /// The last event that was offered to all of its recipients.
     private var lastDeliveredEvent: UInt64
@@ -64,11 +64,11 @@ final class ConnectionGroup: @unchecked Sendable {
     ) {
         (self.table, self.address, self.actor, self.rules) = (table, address, actor, rules)
         (self.partition, feed, lastDeliveredEvent) = (partition, PresenceFeed(table), table.lastEvent)
-        for record in table.open.values.sorted(by: { $0.ordinal < $1.ordinal }) { startGrace(record.id) }
+        for record in table.openRecords.values.sorted(by: { $0.ordinal < $1.ordinal }) { startGrace(record.id) }
     }
 
     private var now: Timestamp { partition?.shard.reading.wall ?? Timestamp(rawValue: 0) }
-    var expired: [ConnectionID] { grace.expired(at: now, limit: ConnectionPart.batchSize) }
+    var expiredIDs: [ConnectionID] { gracePeriods.expiredIDs(at: now, limit: ConnectionPart.batchSize) }
 
     func isOnline(_ record: ConnectionRecord) -> Bool { readers[record.ordinal] != nil }
 
@@ -77,7 +77,7 @@ final class ConnectionGroup: @unchecked Sendable {
     func attach(_ call: ConnectionCall) {
         let request = call.request
         guard let record = table[call.key], let output = request.request.stream, let partition else {
-            return request.reply(.failure(table.reason(forAbsenceOf: call.key).error))
+            return request.reply(.failure(table.closureReason(for: call.key).error))
         }
         detach(record.ordinal)?.request.reply(.failure(.connectionResumedElsewhere))
         let follows = call.input.followsPresence
@@ -85,7 +85,7 @@ final class ConnectionGroup: @unchecked Sendable {
         let reader = Reader(request, output, record, cursor)
         readers[record.ordinal] = reader
         if follows { presenceReaders[record.ordinal] = reader }
-        grace.cancel(record.id)
+        gracePeriods.cancel(record.id)
         // The group itself ends this reply when the epoch ends. Remove the request from the partition's open
         // requests, which are searched linearly.
         request.leaveOpenSet()
@@ -110,7 +110,7 @@ final class ConnectionGroup: @unchecked Sendable {
         return readers.removeValue(forKey: ordinal)
     }
 
-    private func startGrace(_ id: ConnectionID) { grace.start(id, until: now + rules.options.gracePeriod) }
+    private func startGrace(_ id: ConnectionID) { gracePeriods.start(id, until: now + rules.options.gracePeriod) }
 
     /// Sends pending values to the reader until it runs out of flow-control credit.
     private func advance(_ reader: Reader) {
@@ -137,9 +137,9 @@ final class ConnectionGroup: @unchecked Sendable {
         for change in changes {
             switch change {
             case .put(let record):
-                let old = table.open[record.id]
-                feed.note(record, replacing: old)
-                if record.ending != nil { ended.append(record) } else if old == nil { startGrace(record.id) }
+                let old = table.openRecords[record.id]
+                feed.markChanged(record, replacing: old)
+                if record.disconnectReason != nil { ended.append(record) } else if old == nil { startGrace(record.id) }
                 table.apply(change)
             case .append(let event): deliver(event)
             case .signal(let value, let recipients): send(signal: value, to: recipients)
@@ -181,8 +181,8 @@ final class ConnectionGroup: @unchecked Sendable {
     /// Sends a closed connection its remaining events, regardless of credit, and ends its reply. The size of
     /// the replay log bounds the number of events.
     private func end(_ record: ConnectionRecord) {
-        grace.cancel(record.id)
-        guard let reader = detach(record.ordinal), let reason = record.ending else { return }
+        gracePeriods.cancel(record.id)
+        guard let reader = detach(record.ordinal), let reason = record.disconnectReason else { return }
         if reader.isCaughtUp { reader.cursor.skip(through: lastDeliveredEvent) }
         while let value = reader.cursor.nextEvent(in: table) { reader.send(value, table) }
         reader.request.reply(.failure(reason.error))
@@ -201,10 +201,10 @@ final class ConnectionGroup: @unchecked Sendable {
         guard rules.signals.contains(name) else {
             throw .signalUnknown(name, kind: address.kind.name, known: rules.signals)
         }
-        guard let sender = table[call.key] else { throw table.reason(forAbsenceOf: call.key).error }
+        guard let sender = table[call.key] else { throw table.closureReason(for: call.key).error }
         let value = try ConnectionValue.signal(name, call.input.payload.bytes, from: sender)
         let nanoseconds = (partition?.shard.reading.monotonic ?? 0) &* 1_000
-        guard rate > 0, signalRates.take(sender.ordinal, rate: rate, now: nanoseconds) else {
+        guard rate > 0, signalRates.tryAcquire(sender.ordinal, rate: rate, now: nanoseconds) else {
             throw .tooManySignals(limit: rate)
         }
         send(signal: value, to: .all(except: sender.ordinal))
@@ -222,7 +222,7 @@ final class ConnectionGroup: @unchecked Sendable {
 
     func scheduleTimer() {
         guard let partition else { return }
-        var next = grace.next.map { max($0, nextExpiry) }
+        var next = gracePeriods.nextDeadline.map { max($0, nextExpiry) }
         if feed.hasChanges, nextFlush > now {
             next = min(next ?? nextFlush, nextFlush)
         } else if feed.hasChanges, !isFlushPosted {
@@ -237,7 +237,7 @@ final class ConnectionGroup: @unchecked Sendable {
 
     func timerFired() {
         timerDeadline = nil
-        if nextExpiry <= now, grace.next ?? .distantFuture <= now { requestExpiry() }
+        if nextExpiry <= now, gracePeriods.nextDeadline ?? .distantFuture <= now { requestExpiry() }
         scheduleTimer()
     }
 
@@ -245,7 +245,7 @@ final class ConnectionGroup: @unchecked Sendable {
         isFlushPosted = false
         feed.flush(table, hasReaders: !presenceReaders.isEmpty)
         for reader in presenceReaders.values { advance(reader) }
-        let pause = Self.pausePerFollower * presenceReaders.count
+        let pause = Self.flushDelayPerReader * presenceReaders.count
         nextFlush = pause < .milliseconds(2) ? now : now + pause
     }
 
@@ -259,14 +259,14 @@ final class ConnectionGroup: @unchecked Sendable {
             token: RequestToken(rawValue: 0),
             request: ActorRequest(target: address, operation: .connection(expire)), partition: partition.id,
             deadline: nil
-        ) { [self] result in shard.executor.post { self.expiryEnded(result) } }
+        ) { [self] result in shard.executor.post { self.handleExpiryResult(result) } }
         shard.executor.post { shard.handle(request) }
     }
 
-    private func expiryEnded(_ result: Result<ActorReply, ActorError>) {
+    private func handleExpiryResult(_ result: Result<ActorReply, ActorError>) {
         nextExpiry = now
         if case .failure(let error) = result {
-            if error.is(.actorNotFound) { partition?.connections.destroyed(address, actor) }
+            if error.is(.actorNotFound) { partition?.connections.didDestroy(address, actor) }
             nextExpiry = now + .seconds(1)
         }
         scheduleTimer()

@@ -15,7 +15,7 @@ final class ConnectionHub {
     private unowned let partition: OwnedPartition
     private var groups: [ActorAddress: ConnectionGroup] = [:]
     /// Marked actors whose groups have not been loaded in this epoch; nil until the markers are read.
-    private var unloaded: Set<ActorID>?
+    private var unloadedActors: Set<ActorID>?
     private var timers = TimerCore<ActorAddress>()
     private var loadTime: UInt64 = 0
     private var timerDeadline: UInt64?
@@ -23,7 +23,7 @@ final class ConnectionHub {
     init(_ partition: OwnedPartition) { self.partition = partition }
 
     private var shard: Shard { partition.shard }
-    var connectionCount: Int { groups.values.reduce(0) { $0 + $1.table.open.count } }
+    var connectionCount: Int { groups.values.reduce(0) { $0 + $1.table.openRecords.count } }
 
     static func marker(of actor: ActorID, _ isSet: Bool) -> TurnOperation {
         let id = TurnOperation.itemID(actor.rawValue)
@@ -36,7 +36,7 @@ final class ConnectionHub {
     /// - Returns: false if the request must go to its actor.
     func serve(_ use: ConnectionRequest, _ request: ShardRequest) throws -> Bool {
         let address = request.request.target
-        let rules = try shard.kind(address).connections
+        let rules = try shard.kind(address).connectionRules
         if use.command == .list {
             let (page, group) = (try ConnectionPage(use.document), try group(at: address))
             let document = page.document(of: group?.table ?? ConnectionTable()) {
@@ -63,7 +63,7 @@ final class ConnectionHub {
         case .connect:
             guard let actor = partition.actors[address] else { throw try storedReason(for: call).error }
             let table = actor.run.record.status == .destroyed ? nil : actor.parts.connections?.table
-            let reason = table?.reason(forAbsenceOf: call.key) ?? .actorDestroyed
+            let reason = table?.closureReason(for: call.key) ?? .actorDestroyed
             shard.replyToRead(request, with: .failure(reason.error))
             return true
         default: if isOpen || partition.actors[address] != nil { return false }
@@ -83,7 +83,7 @@ final class ConnectionHub {
 
     /// Starts the reply to a `connect` whose connection is committed.
     func attach(_ call: ConnectionCall) {
-        guard !call.request.isAnswered else { return }
+        guard !call.request.isFinished else { return }
         guard let group = groups[call.request.request.target] else {
             return call.request.reply(.failure(DisconnectReason.timedOut.error))
         }
@@ -91,23 +91,23 @@ final class ConnectionHub {
     }
 
     /// Returns the next batch of the actor's connections whose grace periods have ended.
-    func expired(at address: ActorAddress) -> [ConnectionID] { groups[address]?.expired ?? [] }
+    func expiredIDs(at address: ActorAddress) -> [ConnectionID] { groups[address]?.expiredIDs ?? [] }
 
     // MARK: Changes
 
     /// Starts tracking an actor's stored connections, unless they are already tracked.
     func add(_ table: ConnectionTable, of address: ActorAddress, _ id: ActorID) {
-        if !table.open.isEmpty { _ = group(of: address, id, startingWith: table) }
+        if !table.openRecords.isEmpty { _ = group(of: address, id, startingWith: table) }
     }
 
-    func committed(_ changes: [ConnectionChange], of address: ActorAddress, _ id: ActorID) {
+    func didCommit(_ changes: [ConnectionChange], of address: ActorAddress, _ id: ActorID) {
         guard let group = group(of: address, id, startingWith: ConnectionTable()) else { return }
         group.apply(changes)
-        if group.table.open.isEmpty { remove(group, .moved) }
+        if group.table.openRecords.isEmpty { remove(group, .moved) }
     }
 
     /// Closes the connections of an actor whose destruction is committed.
-    func destroyed(_ address: ActorAddress, _ id: ActorID) {
+    func didDestroy(_ address: ActorAddress, _ id: ActorID) {
         if let group = groups[address], group.actor == id {
             remove(group, DisconnectReason.actorDestroyed.error)
         }
@@ -135,7 +135,7 @@ final class ConnectionHub {
             if group.actor == id { return group }
             remove(group, DisconnectReason.actorDestroyed.error)
         }
-        guard !partition.isOver, let rules = shard.kinds[address.kind.name]?.connections else { return nil }
+        guard !partition.hasEnded, let rules = shard.kinds[address.kind.name]?.connectionRules else { return nil }
         let group = ConnectionGroup(table, of: address, id, rules, in: partition)
         groups[address] = group
         group.scheduleTimer()
@@ -160,11 +160,11 @@ final class ConnectionHub {
 
     private func storedReason(for call: ConnectionCall) throws -> DisconnectReason {
         let address = call.request.request.target
-        if let group = groups[address] { return group.table.reason(forAbsenceOf: call.key) }
+        if let group = groups[address] { return group.table.closureReason(for: call.key) }
         guard let stored = try shard.store.actor(at: address, in: partition.id), !stored.isTombstone else {
             return .actorDestroyed
         }
-        return try table(of: stored).reason(forAbsenceOf: call.key)
+        return try table(of: stored).closureReason(for: call.key)
     }
 
     /// Restarts the timer when the partition starts or resumes serving. Timers that become due while it is
@@ -176,17 +176,17 @@ final class ConnectionHub {
 
     /// Loads the connections of up to 64 marked actors. Actors in memory have already added theirs.
     private func loadMarkedActors() throws {
-        if unloaded == nil {
+        if unloadedActors == nil {
             let markers =
                 shard.store.formatVersion < .v3
                 ? [] : try shard.store.items(of: .partition, in: partition.id, space: .connectedActor)
-            unloaded = Set(try markers.map { ActorID(rawValue: try TurnOperation.itemNumber($0.id)) })
+            unloadedActors = Set(try markers.map { ActorID(rawValue: try TurnOperation.itemNumber($0.id)) })
         }
-        for id in Array((unloaded ?? []).prefix(64)) {
+        for id in Array((unloadedActors ?? []).prefix(64)) {
             do { try load(id) } catch  where (error as? StoreError)?.isTransient != true {
                 shard.logger.error("cannot read the connections of actor \(id.rawValue): \(error)")
             }
-            unloaded?.remove(id)
+            unloadedActors?.remove(id)
         }
     }
 
@@ -202,11 +202,11 @@ final class ConnectionHub {
 
     func schedule(_ address: ActorAddress, at time: Timestamp?) {
         if let time { timers.schedule(address, at: time.rawValue) } else { timers.cancel(address) }
-        arm()
+        armTimer()
     }
 
-    private func arm() {
-        let next = [timers.next(), unloaded?.isEmpty == true ? nil : loadTime].compactMap { $0 }.min()
+    private func armTimer() {
+        let next = [timers.nextDeadline(), unloadedActors?.isEmpty == true ? nil : loadTime].compactMap { $0 }.min()
         guard let next, timerDeadline.map({ next < $0 }) ?? true else { return }
         timerDeadline = next
         partition.timers.schedule(ComponentTimer.connections.id, at: next)
@@ -217,15 +217,15 @@ final class ConnectionHub {
         let now = shard.reading.wall
         timerDeadline = nil
         guard !shard.isStopping else { return }
-        if unloaded?.isEmpty != true, loadTime <= now.rawValue {
+        if unloadedActors?.isEmpty != true, loadTime <= now.rawValue {
             do { try loadMarkedActors() } catch {
                 loadTime = (now + .seconds(1)).rawValue
-                shard.partitions.failedReads.note(shard.reading.monotonic) { _ in
+                shard.partitions.readFailureThrottle.logIfDue(shard.reading.monotonic) { _ in
                     shard.logger.error("cannot read the connections of partition \(partition.id): \(error)")
                 }
             }
         }
         while let address = timers.popDue(now.rawValue) { groups[address]?.timerFired() }
-        arm()
+        armTimer()
     }
 }

@@ -7,7 +7,7 @@ import Foundation
 enum DatabaseJSON {
     static func decode<Document: Decodable>(_ payload: Payload) throws(ActorError) -> Document {
         do { return try JSONDecoder().decode(Document.self, from: Data(payload.bytes)) } catch {
-            throw .validation("invalid request body: \(SQLValue.explain(error))", field: "body")
+            throw .validation("invalid request body: \(SQLValue.errorMessage(error))", field: "body")
         }
     }
 

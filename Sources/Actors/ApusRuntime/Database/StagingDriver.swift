@@ -14,14 +14,14 @@ final class StagingDriver {
     private let database: DatabasePart
     private let host: any DatabaseHost
     private let pagesPerRecord: Int
-    private let done: (_ failure: (any Error)?) -> Void
+    private let completion: (_ failure: (any Error)?) -> Void
 
     /// - Parameter done: called when the turn has ended. After a failure the database must not be used until
     ///   another driver has recovered it.
     init(
         _ database: DatabasePart, _ host: any DatabaseHost, done: @escaping (_ failure: (any Error)?) -> Void
     ) {
-        (self.database, self.host, self.done) = (database, host, done)
+        (self.database, self.host, self.completion) = (database, host, done)
         pagesPerRecord = host.settings.stagedPagesPerRecord
         host.beginTurnWithoutThread(.hook("a large database change"))
     }
@@ -32,7 +32,7 @@ final class StagingDriver {
     func write(_ change: StagedChange, commit: @escaping (Result<[TurnOperation], any Error>) -> Void) {
         let next = { [pagesPerRecord] in try change.nextRecord(pagesMax: pagesPerRecord) }
         writeRecords(from: next) { [self] failure in
-            commit(failure.map { .failure($0) } ?? .success(change.commit()))
+            commit(failure.map { .failure($0) } ?? .success(change.commitOperations()))
             recover()
         }
     }
@@ -58,7 +58,7 @@ final class StagingDriver {
         }
         database.connection.reload()
         host.touch()
-        host.endTurnWithoutThread { done(failure) }
+        host.endTurnWithoutThread { completion(failure) }
     }
 
     private func writeRecords(

@@ -35,9 +35,9 @@ extension ActorHost {
         var (running, forNode, forLimit, isShort) = (0, 0, 0, false)
         for shard in shards {
             let own = await shard.executor.run {
-                let capacity = shard.live.capacity
+                let capacity = shard.liveActors.capacity
                 return (
-                    capacity.running, capacity.waitingForNode, capacity.waitingForLimit,
+                    capacity.runningCount, capacity.nodeWaiterCount, capacity.limitWaiterCount,
                     capacity.isShortOfMemory
                 )
             }

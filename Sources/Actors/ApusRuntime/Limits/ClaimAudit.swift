@@ -16,14 +16,14 @@ struct ClaimAudit {
 
     private var intervalMicros = Self.intervalMicros.lowerBound
     private var pending = Deque<StepClaim>()
-    private var keysWithLosses: Set<ExactString> = []
+    private var keysWithLostClaims: Set<ExactString> = []
 
     /// The time until the next call of `nextBatch`.
     var delayMicros: UInt64 {
-        pending.isEmpty && keysWithLosses.isEmpty ? intervalMicros : Self.batchIntervalMicros
+        pending.isEmpty && keysWithLostClaims.isEmpty ? intervalMicros : Self.batchIntervalMicros
     }
 
-    mutating func noteLoss(at key: String) { keysWithLosses.insert(key.exact) }
+    mutating func recordLostClaim(at key: String) { keysWithLostClaims.insert(key.exact) }
 
     mutating func nextBatch(of claims: some Sequence<StepClaim>) -> [StepClaim] {
         if pending.isEmpty { select(from: claims) }
@@ -36,8 +36,8 @@ struct ClaimAudit {
         var oldest: [ExactString: [LimitDemand.Group: StepClaim]] = [:]
         var selected: [StepClaim] = []
         for claim in claims where claim.phase == .waitingForLimit {
-            guard let key = claim.record.limit else { continue }
-            if keysWithLosses.contains(key.exact) {
+            guard let key = claim.record.limitKey else { continue }
+            if keysWithLostClaims.contains(key.exact) {
                 selected.append(claim)
             } else if claim.sequence < oldest[key.exact]?[claim.group]?.sequence ?? .max {
                 oldest[key.exact, default: [:]][claim.group] = claim
@@ -45,8 +45,8 @@ struct ClaimAudit {
         }
         pending = Deque((selected + oldest.values.flatMap(\.values)).sorted { $0.sequence < $1.sequence })
         intervalMicros =
-            keysWithLosses.isEmpty
+            keysWithLostClaims.isEmpty
             ? min(2 * intervalMicros, Self.intervalMicros.upperBound) : Self.intervalMicros.lowerBound
-        keysWithLosses = []
+        keysWithLostClaims = []
     }
 }

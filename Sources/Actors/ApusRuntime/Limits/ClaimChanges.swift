@@ -30,7 +30,7 @@ struct ClaimChanges {
     private(set) var count: Int = 0
 
     mutating func add(_ change: Change, of claim: StepClaim) {
-        let weight = 1 + claim.record.held.count + claim.record.remaining.count
+        let weight = 1 + claim.record.heldSlots.count + claim.record.remainingLimits.count
         changes.append((claim, change, weight))
         count += weight
     }
@@ -49,16 +49,16 @@ struct ClaimChanges {
         @discardableResult func send(_ message: LimitMessage, to key: String?) -> UInt64 {
             Self.send(message, to: key, for: claim, in: &body, outbox)
         }
-        let (key, number, held) = (claim.record.limit, claim.record.number, claim.record.held)
+        let (key, number, held) = (claim.record.limitKey, claim.record.number, claim.record.heldSlots)
         switch change {
         case .acquire(let message): claim.record.number = send(message, to: key)
         case .acquireNext(let heldCount):
             guard held.count == heldCount, let demand = claim.record.advanceToNextLimit() else { return }
-            claim.record.number = send(.demand(step: claim.record.step, demand), to: claim.record.limit)
+            claim.record.number = send(.demand(step: claim.record.step, demand), to: claim.record.limitKey)
         case .redeclare(let requests):
             send(.redeclare(number: number, requests[held.count].demand), to: key)
-            guard !claim.record.remaining.isEmpty else { return }
-            claim.record.remaining = Array(requests.dropFirst(held.count + 1))
+            guard !claim.record.remainingLimits.isEmpty else { return }
+            claim.record.remainingLimits = Array(requests.dropFirst(held.count + 1))
         case .store: break
         case .start: for slot in held { send(.start(number: slot.number), to: slot.key) }
         case .check:
@@ -73,10 +73,10 @@ struct ClaimChanges {
             for slot in held { release(slot.key, slot.number) }
             return body.append(.ofPartition(.delete(.claim, id: TurnOperation.itemID(claim.sequence))))
         }
-        body.append(store(claim))
+        body.append(putOperation(claim))
     }
 
-    static func store(_ claim: StepClaim) -> TurnOperation {
+    static func putOperation(_ claim: StepClaim) -> TurnOperation {
         .ofPartition(.put(.claim, id: TurnOperation.itemID(claim.sequence), claim.record.encoded()))
     }
 

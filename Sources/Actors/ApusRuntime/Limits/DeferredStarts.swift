@@ -14,7 +14,7 @@ final class DeferredStarts {
     /// The children in order of arrival. May contain children that have already been released.
     private var order = Deque<ActorAddress>()
     /// The number of children that are being created and whose first steps are not yet in the backlog.
-    private(set) var starting = 0
+    private(set) var startingCount = 0
 
     var count: Int { calls.count }
 
@@ -28,10 +28,10 @@ final class DeferredStarts {
         if isKnown != true { calls[message.target, default: []].append((message, place)) }
     }
 
-    /// Counts a child in `starting` until its first record is committed.
-    func noteCreation(in partition: OwnedPartition) {
-        starting += 1
-        partition.shard.whenCommitted(partition, .callback { _ in self.starting -= 1 })
+    /// Counts a child in `startingCount` until its first record is committed.
+    func trackCreation(in partition: OwnedPartition) {
+        startingCount += 1
+        partition.shard.whenCommitted(partition, .callback { _ in self.startingCount -= 1 })
     }
 
     /// Starts up to `room` deferred children, oldest first.
@@ -46,9 +46,9 @@ final class DeferredStarts {
 
     /// Performs a child's calls in order. Each is a separate job, because the called code may trap.
     func release(_ child: ActorAddress, on shard: Shard) {
-        starting += 1
+        startingCount += 1
         shard.post { [self] in
-            starting -= 1
+            startingCount -= 1
             guard let (message, place) = calls[child]?.removeFirst() else { return }
             if calls[child]?.isEmpty == true { calls[child] = nil } else { release(child, on: shard) }
             // A call that is skipped here is repeated when the partition is served again.

@@ -25,12 +25,12 @@ final class Limiter {
     /// Re-arms the timer when the partition resumes serving. Timers do not fire while it is not serving.
     func resume() {
         timerDeadline = nil
-        arm()
+        armTimer()
     }
 
     /// Processes a `LimitMessage`, and records the stream position with its effect.
     func receive(_ message: ActorMessage, at place: InboxPosition) {
-        let position = partition.inbox.note(place)
+        let position = partition.inbox.markApplied(place)
         guard case .call(_, let input) = message.content, let content = try? LimitMessage.decode(input) else {
             shard.logger.error("cannot decode a message from \(message.sender) to \(message.target)")
             return partition.record([position])
@@ -95,14 +95,14 @@ final class Limiter {
             update(address) { queue, now in
                 guard !isRepeated else { return }
                 if let rule { queue.override(with: rule, at: now) } else { queue.reset(at: now) }
-                if let key { queue.remember(key: key, body: body, at: now) }
+                if let key { queue.addReceipt(key: key, body: body, at: now) }
             }
         }
         let queue = queues[address] ?? LimitQueue(key: address.limitKey)
-        shard.replyToRead(request, with: .success(.document(queue.document(at: now, naming: 100))))
+        shard.replyToRead(request, with: .success(.document(queue.document(at: now, stepsMax: 100))))
     }
 
-    func document(of address: ActorAddress) -> Payload? { queues[address]?.document(at: now, naming: 3) }
+    func document(of address: ActorAddress) -> Payload? { queues[address]?.document(at: now, stepsMax: 3) }
 
     func timerFired() {
         timerDeadline = nil
@@ -110,7 +110,7 @@ final class Limiter {
             guard let address = timers.popDue(now) else { break }
             update(address) { _, _ in }
         }
-        arm()
+        armTimer()
     }
 
     private func update(
@@ -136,11 +136,11 @@ final class Limiter {
         } else {
             timers.cancel(address)
         }
-        arm()
+        armTimer()
     }
 
-    private func arm() {
-        guard let next = timers.next(), next < timerDeadline ?? .max else { return }
+    private func armTimer() {
+        guard let next = timers.nextDeadline(), next < timerDeadline ?? .max else { return }
         timerDeadline = next
         // Partition time can be ahead of this node's clock after a failover.
         let (now, wall) = (now, shard.reading.wall.rawValue)

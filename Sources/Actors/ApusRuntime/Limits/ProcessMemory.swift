@@ -3,7 +3,7 @@ import Foundation
 /// Reads the memory that this process uses and may use.
 package struct ProcessMemory: Sendable {
     /// Returns the text of a file; nil if it is absent.
-    package var read: @Sendable (_ path: String) -> String? = { path in
+    package var readFile: @Sendable (_ path: String) -> String? = { path in
         // Read through a handle, because files in /proc and /sys do not report their true size.
         guard let file = FileHandle(forReadingAtPath: path) else { return nil }
         defer { try? file.close() }
@@ -13,9 +13,9 @@ package struct ProcessMemory: Sendable {
     package init() {}
 
     /// The lowest limit of the machine, the process's cgroup and that cgroup's ancestors, in bytes.
-    package var limit: Int {
+    package var limitBytes: Int {
         var paths = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
-        for line in read("/proc/self/cgroup")?.split(separator: "\n") ?? [] {
+        for line in readFile("/proc/self/cgroup")?.split(separator: "\n") ?? [] {
             let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
             guard fields.count == 3, fields[1].isEmpty || fields[1].split(separator: ",").contains("memory")
             else { continue }
@@ -27,13 +27,13 @@ package struct ProcessMemory: Sendable {
         }
         // Above `memory.high`, which systemd's `MemoryHigh` sets, the kernel throttles the process.
         paths += paths.filter { $0.hasSuffix(".max") }.map { String($0.dropLast(3)) + "high" }
-        let limits = paths.compactMap { read($0).flatMap { Int($0.filter { !$0.isWhitespace }) } }
+        let limits = paths.compactMap { readFile($0).flatMap { Int($0.filter { !$0.isWhitespace }) } }
         return limits.reduce(Int(clamping: ProcessInfo.processInfo.physicalMemory), min)
     }
 
     /// The resident bytes, without file pages, which the kernel can reclaim; nil on systems other than Linux.
-    package var resident: Int? {
-        let pages = read("/proc/self/statm")?.split(separator: " ").prefix(3).compactMap { Int($0) } ?? []
+    package var residentBytes: Int? {
+        let pages = readFile("/proc/self/statm")?.split(separator: " ").prefix(3).compactMap { Int($0) } ?? []
         return pages.count == 3 ? (pages[1] - pages[2]) * Int(getpagesize()) : nil
     }
 }

@@ -19,18 +19,18 @@ final class StepCapacity {
     private(set) var isShortOfMemory = false
 
     /// The number of attempts that are running or about to start.
-    private(set) var running = 0
-    private(set) var waitingForLimit = 0
-    private(set) var waitingForNode = 0
-    private var offered = 0
+    private(set) var runningCount = 0
+    private(set) var limitWaiterCount = 0
+    private(set) var nodeWaiterCount = 0
+    private var offeredCount = 0
 
     /// The waiting claims, by actor kind. A queue may still contain claims that were removed.
     private var queues: [String: Deque<StepClaim>] = [:]
     private var roundRobinOrder = Deque<String>()
     private var entryCount = 0
     /// Partitions with unrecorded claim changes.
-    var unrecorded: [OwnedPartition] = []
-    let starts = DeferredStarts()
+    var dirtyPartitions: [OwnedPartition] = []
+    let deferredStarts = DeferredStarts()
 
     init(_ settings: HostSettings) {
         runningMax = max(1, settings.runningStepsMax / settings.shards)
@@ -39,55 +39,55 @@ final class StepCapacity {
     }
 
     /// Whether a step can start without overtaking another step.
-    var hasRoom: Bool { waitingForNode == 0 && running + offered < runningLimit }
+    var hasRoom: Bool { nodeWaiterCount == 0 && runningCount + offeredCount < runningLimit }
     /// Whether there is free capacity and no outstanding offer, so that a step can start without a claim
     /// lookup.
-    var isUncontended: Bool { offered == 0 && hasRoom }
+    var isUncontended: Bool { offeredCount == 0 && hasRoom }
 
     /// Whether so many steps wait that a new one will not start soon.
-    var hasLongQueue: Bool { waitingForLimit + waitingForNode > 2_000 }
+    var hasLongQueue: Bool { limitWaiterCount + nodeWaiterCount > 2_000 }
 
-    var isBacklogFull: Bool { waitingForLimit + waitingForNode >= waitingMax }
+    var isBacklogFull: Bool { limitWaiterCount + nodeWaiterCount >= waitingMax }
 
     /// How many more child runs the backlog accepts.
     var roomForChildren: Int {
-        isShortOfMemory ? 0 : waitingMax - waitingForLimit - waitingForNode - starts.starting
+        isShortOfMemory ? 0 : waitingMax - limitWaiterCount - nodeWaiterCount - deferredStarts.startingCount
     }
 
-    func attemptStarted() { running += 1 }
-    func attemptEnded() { running -= 1 }
+    func attemptStarted() { runningCount += 1 }
+    func attemptEnded() { runningCount -= 1 }
 
     /// Throws if the shard accepts no more actors from clients.
     func admitActor(for request: ShardRequest) throws(ActorError) {
-        // Never reject a stored call, because that would fail the calling run. `starts` defers it instead.
+        // Never reject a stored call, because that would fail the calling run. `deferredStarts` defers it instead.
         guard !request.isStoredCall else { return }
         if isShortOfMemory {
             throw ActorError(.nodeOverloaded, "the node is close to its memory limit; try again later")
         }
-        guard waitingForLimit + waitingForNode + starts.count < waitingMax else {
+        guard limitWaiterCount + nodeWaiterCount + deferredStarts.count < waitingMax else {
             throw ActorError(.nodeOverloaded, "too many steps are waiting to start; try again later")
         }
     }
 
     /// Updates the memory pressure flag. While memory is short, the number of running steps cannot grow.
-    func noteMemory(isShort: Bool) {
+    func setMemoryPressure(isShort: Bool) {
         isShortOfMemory = isShort
-        runningLimit = isShort ? min(runningLimit, max(1, running + offered)) : runningMax
+        runningLimit = isShort ? min(runningLimit, max(1, runningCount + offeredCount)) : runningMax
     }
 
     // MARK: Claims
 
     func move(_ claim: StepClaim, to phase: StepClaim.Phase) {
-        count(claim.phase, -1)
-        count(phase, 1)
+        adjustCount(claim.phase, -1)
+        adjustCount(phase, 1)
         claim.phase = phase
     }
 
-    private func count(_ phase: StepClaim.Phase, _ change: Int) {
+    private func adjustCount(_ phase: StepClaim.Phase, _ change: Int) {
         switch phase {
-        case .waitingForLimit: waitingForLimit += change
-        case .waitingForNode: waitingForNode += change
-        case .offered: offered += change
+        case .waitingForLimit: limitWaiterCount += change
+        case .waitingForNode: nodeWaiterCount += change
+        case .offered: offeredCount += change
         case .running, .removed: break
         }
     }
@@ -96,25 +96,25 @@ final class StepCapacity {
     func enqueue(_ claim: StepClaim) {
         guard !hasRoom else { return claim.partition.claims.offer(claim) }
         move(claim, to: .waitingForNode)
-        let name = claim.record.limit == nil ? claim.record.address.kind.name : ""
+        let name = claim.record.limitKey == nil ? claim.record.address.kind.name : ""
         if queues[name] == nil { roundRobinOrder.append(name) }
         queues[name, default: []].append(claim)
         entryCount += 1
-        guard entryCount > 2 * waitingForNode + 1_024 else { return }
+        guard entryCount > 2 * nodeWaiterCount + 1_024 else { return }
         queues = queues.mapValues { $0.filter { $0.phase == .waitingForNode } }
-        entryCount = waitingForNode
+        entryCount = nodeWaiterCount
     }
 
     /// Called at the end of each round, before the shard sends its records to the journal.
     func endRound(of shard: Shard) {
-        if entryCount > 0, !shard.stop.holdsSteps { offerFreeCapacity() }
-        if starts.count > 0 { starts.release(upTo: min(roomForChildren, Self.offersPerRoundMax), on: shard) }
-        while let partition = unrecorded.popLast() { partition.claims.recordChanges() }
+        if entryCount > 0, !shard.gracefulStop.defersSteps { offerFreeCapacity() }
+        if deferredStarts.count > 0 { deferredStarts.release(upTo: min(roomForChildren, Self.offersPerRoundMax), on: shard) }
+        while let partition = dirtyPartitions.popLast() { partition.claims.recordChanges() }
     }
 
     private func offerFreeCapacity() {
         var offers = 0
-        while offers < Self.offersPerRoundMax, running + offered < runningLimit,
+        while offers < Self.offersPerRoundMax, runningCount + offeredCount < runningLimit,
             let name = roundRobinOrder.popFirst()
         {
             guard let claim = queues[name]?.popFirst() else {

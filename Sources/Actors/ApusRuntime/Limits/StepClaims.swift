@@ -12,36 +12,36 @@ import ApusWorkflowCore
 /// runs in this epoch.
 final class StepClaims {
     /// How long an offer remains valid while the run replays up to the claimed step.
-    private static let offerMicros: UInt64 = 10_000_000
-    private static let reviewMicros: UInt64 = 1_000_000
+    private static let offerTimeoutMicros: UInt64 = 10_000_000
+    private static let redeliveryMicros: UInt64 = 1_000_000
 
     private unowned let partition: OwnedPartition
     private let shard: Shard
     let capacity: StepCapacity
-    let inherited: InheritedClaims = InheritedClaims()
-    private var byActor: [ActorID: [StepClaim]] = [:]
+    let inheritedClaims: InheritedClaims = InheritedClaims()
+    private var claimsByActor: [ActorID: [StepClaim]] = [:]
     /// The offered claims. May contain stale entries whose phase has changed.
-    private var offered: [StepClaim] = []
+    private var offeredClaims: [StepClaim] = []
     private var changes = ClaimChanges()
     private var audit = ClaimAudit()
     private var isAuditScheduled = false
     private var nextSequence: UInt64 = 0
 
     init(_ partition: OwnedPartition) {
-        (self.partition, shard, capacity) = (partition, partition.shard, partition.shard.live.capacity)
+        (self.partition, shard, capacity) = (partition, partition.shard, partition.shard.liveActors.capacity)
     }
 
-    subscript(actor: ActorID) -> [StepClaim] { byActor.isEmpty ? [] : byActor[actor] ?? [] }
+    subscript(actor: ActorID) -> [StepClaim] { claimsByActor.isEmpty ? [] : claimsByActor[actor] ?? [] }
 
     // MARK: The epoch
 
     /// Releases the slots of the attempts that the previous epoch interrupted, and queues the other claims.
     func load() throws {
         for item in try shard.store.items(of: .partition, in: partition.id, space: .claim) {
-            nextSequence = try TurnOperation.itemNumber(item.id).countable("a claim's number")
+            nextSequence = try TurnOperation.itemNumber(item.id).validatedCounter("a claim's number")
             let claim = insert(try ClaimRecord.decode(item.body))
             switch claim.record.stage {
-            case .waiting: inherited.add(claim)
+            case .waiting: inheritedClaims.add(claim)
             case .ready: capacity.enqueue(claim)
             case .running: remove(claim)
             }
@@ -50,16 +50,16 @@ final class StepClaims {
 
     /// Continues the work that waited while the partition was not served.
     func resume() {
-        inherited.schedule(in: partition)
-        if changes.count > 0 { capacity.unrecorded.append(partition) }
-        if !offered.isEmpty { scheduleReview() }
-        if !byActor.isEmpty { scheduleAudit() }
+        inheritedClaims.schedule(in: partition)
+        if changes.count > 0 { capacity.dirtyPartitions.append(partition) }
+        if !offeredClaims.isEmpty { scheduleRedelivery() }
+        if !claimsByActor.isEmpty { scheduleAudit() }
     }
 
     func end() {
-        inherited.removeAll()
-        for claim in byActor.values.joined() { capacity.move(claim, to: .removed) }
-        (byActor, offered, changes, audit) = ([:], [], ClaimChanges(), ClaimAudit())
+        inheritedClaims.removeAll()
+        for claim in claimsByActor.values.joined() { capacity.move(claim, to: .removed) }
+        (claimsByActor, offeredClaims, changes, audit) = ([:], [], ClaimChanges(), ClaimAudit())
     }
 
     // MARK: Changes
@@ -78,14 +78,14 @@ final class StepClaims {
             ClaimRecord(
                 limit == nil ? .ready : .waiting, actor: actor, address: address, step: step,
                 limit: requests.first?.key))
-        claim.record.remaining = Array(requests.dropFirst())
+        claim.record.remainingLimits = Array(requests.dropFirst())
         if let limit { claim.group = limit.group }
         let message: LimitMessage? = requests.first.map {
             shard.store.formatVersion >= .v4
                 ? .demand(step: step, $0.demand)
                 : .acquire(step: step, rule: $0.demand.rule, cost: $0.demand.costs.first ?? 1)
         }
-        note(message.map { .acquire($0) } ?? .store, of: claim)
+        addChange(message.map { .acquire($0) } ?? .store, of: claim)
         if limit == nil { capacity.enqueue(claim) } else if !isAuditScheduled { scheduleAudit() }
         return claim
     }
@@ -94,18 +94,18 @@ final class StepClaims {
         let claim = StepClaim(record, sequence: nextSequence, in: partition)
         nextSequence += 1
         capacity.move(claim, to: .waitingForLimit)
-        byActor[record.actor, default: []].append(claim)
+        claimsByActor[record.actor, default: []].append(claim)
         return claim
     }
 
     /// Resends an inherited claim's limit declaration, which the deployed code may have changed.
-    func confirm(_ claim: StepClaim, _ limit: StepLimit) {
+    func redeclare(_ claim: StepClaim, _ limit: StepLimit) {
         guard exchange(&claim.isInherited, with: false), claim.phase == .waitingForLimit else { return }
         claim.group = limit.group
-        guard shard.store.formatVersion < .v4 else { return note(.redeclare(limit.requests), of: claim) }
+        guard shard.store.formatVersion < .v4 else { return addChange(.redeclare(limit.requests), of: claim) }
         shard.upgradeWaitlist.add(until: .v4) {
             if claim.phase == .waitingForLimit {
-                claim.partition.claims.note(.redeclare(limit.requests), of: claim)
+                claim.partition.claims.addChange(.redeclare(limit.requests), of: claim)
             }
         }
     }
@@ -120,11 +120,11 @@ final class StepClaims {
 
     /// Marks an offered claim as running. A claim without a limit is no longer needed, and is removed.
     func start(_ claim: StepClaim) {
-        guard claim.record.limit != nil else { return remove(claim) }
+        guard claim.record.limitKey != nil else { return remove(claim) }
         capacity.move(claim, to: .running)
         resumeFollowers(of: claim)
         claim.record.stage = .running
-        note(.start, of: claim)
+        addChange(.start, of: claim)
     }
 
     /// Releases the claim's slots and its place in a queue.
@@ -132,9 +132,9 @@ final class StepClaims {
         guard claim.phase != .removed else { return }
         capacity.move(claim, to: .removed)
         resumeFollowers(of: claim)
-        byActor[claim.record.actor]?.removeAll { $0 === claim }
-        if byActor[claim.record.actor]?.isEmpty == true { byActor[claim.record.actor] = nil }
-        note(.remove(pause: pause), of: claim)
+        claimsByActor[claim.record.actor]?.removeAll { $0 === claim }
+        if claimsByActor[claim.record.actor]?.isEmpty == true { claimsByActor[claim.record.actor] = nil }
+        addChange(.remove(pause: pause), of: claim)
     }
 
     /// Removes the claims of a run that has ended, or that continues only after a command or a deployment.
@@ -143,8 +143,8 @@ final class StepClaims {
         for claim in self[actor] { remove(claim) }
     }
 
-    private func note(_ change: ClaimChanges.Change, of claim: StepClaim) {
-        if changes.count == 0 { capacity.unrecorded.append(partition) }
+    private func addChange(_ change: ClaimChanges.Change, of claim: StepClaim) {
+        if changes.count == 0 { capacity.dirtyPartitions.append(partition) }
         changes.add(change, of: claim)
     }
 
@@ -163,19 +163,19 @@ final class StepClaims {
     func receive(_ grant: ActorMessage, at place: InboxPosition) {
         // Flush earlier changes, so that the request for a further limit is stored together with this grant.
         if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
-        var operations = [partition.inbox.note(place)]
+        var operations = [partition.inbox.markApplied(place)]
         defer { partition.record(operations) }
         guard case .answer(let number, let reply) = grant.content else { return }
-        let isLost = reply == LimitMessage.lostReply
+        let isLost = reply == LimitMessage.unknownStepReply
         let key = grant.sender.limitKey
         guard
             let claim = self[grant.actorID].first(where: {
-                $0.record.number == number && $0.record.limit?.exact == key.exact
+                $0.record.number == number && $0.record.limitKey?.exact == key.exact
             }
             )
         else {
             let isHeld = self[grant.actorID].contains {
-                $0.record.held.contains { $0.number == number && $0.key == key }
+                $0.record.heldSlots.contains { $0.number == number && $0.key == key }
             }
             if isLost || isHeld { return }
             // The claim was released while the grant was in flight, or was lost. Return the slot.
@@ -186,14 +186,14 @@ final class StepClaims {
         guard claim.phase == .waitingForLimit else { return }
         if isLost {
             // Clear the limit, so that the claim merely wakes the step and the step requests a new slot.
-            claim.record.limit = nil
-            audit.noteLoss(at: key)
+            claim.record.limitKey = nil
+            audit.recordLostClaim(at: key)
             scheduleAudit()
-        } else if !claim.record.remaining.isEmpty {
-            return note(.acquireNext(heldCount: claim.record.held.count), of: claim)
+        } else if !claim.record.remainingLimits.isEmpty {
+            return addChange(.acquireNext(heldCount: claim.record.heldSlots.count), of: claim)
         }
         claim.record.stage = .ready
-        operations.append(ClaimChanges.store(claim))
+        operations.append(ClaimChanges.putOperation(claim))
         capacity.enqueue(claim)
     }
 
@@ -201,21 +201,21 @@ final class StepClaims {
     func offer(_ claim: StepClaim) {
         capacity.move(claim, to: .offered)
         claim.offeredAt = shard.reading.wall.rawValue
-        if offered.isEmpty { scheduleReview() }
-        offered.append(claim)
+        if offeredClaims.isEmpty { scheduleRedelivery() }
+        offeredClaims.append(claim)
         deliverSoon(claim)
     }
 
-    private func scheduleReview() {
+    private func scheduleRedelivery() {
         partition.timers.schedule(
-            ComponentTimer.claimOffers.id, at: shard.reading.wall.rawValue + Self.reviewMicros)
+            ComponentTimer.claimOffers.id, at: shard.reading.wall.rawValue + Self.redeliveryMicros)
     }
 
     /// Redelivers the offers that have not been accepted yet.
     func timerFired() {
-        offered.removeAll { $0.phase != .offered }
-        offered.forEach(deliverSoon)
-        if !offered.isEmpty { scheduleReview() }
+        offeredClaims.removeAll { $0.phase != .offered }
+        offeredClaims.forEach(deliverSoon)
+        if !offeredClaims.isEmpty { scheduleRedelivery() }
     }
 
     /// Delivers an offer in a separate job, because waking an actor runs user code, which may trap.
@@ -235,8 +235,8 @@ final class StepClaims {
         guard isDeliverable(claim) else { return }
         wake(for: claim)
         guard isDeliverable(claim) else { return }
-        guard let actor = partition.actors[claim.record.actor] else { return giveUp(claim) }
-        guard actor.lifecycle.isActive, actor.turn == nil else {
+        guard let actor = partition.actors[claim.record.actor] else { return removeOrphan(claim) }
+        guard actor.lifecycle.isActive, actor.turnSite == nil else {
             return actor.afterTurnOrUnload { claim.partition.claims.deliverSoon(claim) }
         }
         // The actor was loaded without its code, and is about to be unloaded.
@@ -249,11 +249,11 @@ final class StepClaims {
     }
 
     private func isExpired(_ claim: StepClaim) -> Bool {
-        shard.reading.wall.rawValue >= claim.offeredAt + Self.offerMicros
+        shard.reading.wall.rawValue >= claim.offeredAt + Self.offerTimeoutMicros
     }
 
     /// Removes the claim of an actor that no longer exists or cannot be loaded.
-    private func giveUp(_ claim: StepClaim) {
+    private func removeOrphan(_ claim: StepClaim) {
         let stored: StoredActor?
         do { stored = try shard.store.actor(claim.record.actor, in: partition.id) } catch {
             // Keep the claim after a temporary error, because nothing else would wake the run.
@@ -264,7 +264,7 @@ final class StepClaims {
         guard let stored, !stored.isTombstone, !WakeTime(stored: stored.wakeAt).isNow else { return }
         // Store a wake time, so that the run requests its slot again once a deployment can load the actor.
         _ = shard.append(
-            ActorCommit.record(of: stored.id, nil, [.wake(at: WakeTime.atOnce.stored)]), to: partition)
+            ActorCommit.record(of: stored.id, nil, [.wake(at: WakeTime.atOnce.storedValue)]), to: partition)
     }
 
     // MARK: Lost requests
@@ -278,19 +278,19 @@ final class StepClaims {
     /// Asks the limits whether they still have the waiting steps.
     func auditTimerFired() {
         isAuditScheduled = false
-        for claim in audit.nextBatch(of: byActor.values.joined()) {
-            guard let limit = claim.record.limit.flatMap(ActorAddress.init(limit:)),
+        for claim in audit.nextBatch(of: claimsByActor.values.joined()) {
+            guard let limit = claim.record.limitKey.flatMap(ActorAddress.init(limit:)),
                 (try? partition.outbox.checkRoom(for: [(limit, 1_024)])) != nil
             else { continue }
-            note(.check, of: claim)
+            addChange(.check, of: claim)
         }
-        if byActor.isEmpty { audit = ClaimAudit() } else { scheduleAudit() }
+        if claimsByActor.isEmpty { audit = ClaimAudit() } else { scheduleAudit() }
     }
 
     // MARK: Descriptions
 
     /// The keys of the limits for which an actor's steps wait, in order.
     func awaitedLimits(of actor: ActorID) -> [String] {
-        Set(self[actor].filter { $0.phase == .waitingForLimit }.compactMap(\.record.limit)).sorted()
+        Set(self[actor].filter { $0.phase == .waitingForLimit }.compactMap(\.record.limitKey)).sorted()
     }
 }

@@ -25,9 +25,9 @@ struct ActorCommit {
     var isDiscarded = false
     /// Whether pending work is blocked until compatible code is deployed. If so, records store an immediate
     /// wake time for the next owner, and `wake` applies only to this process.
-    var awaitsCode: Bool = false
-    /// The value of `awaitsCode` in the last record.
-    private(set) var storedAwaitsCode: Bool = false
+    var awaitsDeploy: Bool = false
+    /// The value of `awaitsDeploy` in the last record.
+    private(set) var storedAwaitsDeploy: Bool = false
 
     /// The size above which pending operations are written immediately instead of with the next record.
     static let pendingBytesMax = 512 << 10
@@ -87,16 +87,16 @@ struct ActorCommit {
             if version < .v3 { run.clearOpenOperations() }
             body.append(.set(.run, run.record.encoded()))
         }
-        if let wake, wake != self.wake || awaitsCode != storedAwaitsCode {
-            let isImmediate = awaitsCode && !wake.isNow && run.record.status != .stalled
-            body.append(.wake(at: (isImmediate ? .atOnce : wake).stored))
+        if let wake, wake != self.wake || awaitsDeploy != storedAwaitsDeploy {
+            let isImmediate = awaitsDeploy && !wake.isNow && run.record.status != .stalled
+            body.append(.wake(at: (isImmediate ? .atOnce : wake).storedValue))
         }
-        try RecordAdmission(version: version, stored: storedFeature).admit(&body)
+        try RecordAdmission(version: version, storedFeature: storedFeature).admit(&body)
         operations.removeAll(keepingCapacity: true)
         byteCount = 0
         if run.isChanged { (self.run, run.isChanged) = (run.record, false) }
         self.wake = wake ?? .never
-        storedAwaitsCode = awaitsCode
+        storedAwaitsDeploy = awaitsDeploy
         return body
     }
 
@@ -112,7 +112,7 @@ struct ActorCommit {
         var body = TurnBody(actor: actor)
         if let entry {
             body.append(TurnOperation(entry))
-            body.append(.wake(at: WakeTime.atOnce.stored))
+            body.append(.wake(at: WakeTime.atOnce.storedValue))
         }
         for operation in operations { body.append(operation) }
         return body

@@ -23,16 +23,16 @@ extension LiveActor: TurnHost {
 
     func deadlinesChanged() {
         parts.refreshTimes()
-        arm()
+        armTimer()
     }
 
     func scheduleNextRound(_ body: @escaping () -> Void) {
         // `unsafe` is acceptable because the closure runs only on the shard.
         nonisolated(unsafe) let body = body
-        shard.executor.postToNextRound { self.whenFree(body) }
+        shard.executor.postToNextRound { self.whenOutsideTurn(body) }
     }
 
-    func count(_ counter: WritableKeyPath<HostCounters, UInt64>) { shard.counters[keyPath: counter] += 1 }
+    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { shard.counters[keyPath: counter] += 1 }
 
     func checkRoom(for messages: [ActorMessage]) throws(ActorError) {
         try partition.outbox.checkRoom(for: messages.map { ($0.target, $0.byteCount) })
@@ -64,7 +64,7 @@ extension LiveActor: StreamingHost {
     func onShard<Value: Sendable>(_ body: @escaping (Value) -> Void) -> @Sendable (Value) -> Void {
         // `unsafe` is acceptable because the closure runs only on the shard.
         nonisolated(unsafe) let body = body
-        return { [self] value in shard.executor.post { self.whenFree { body(value) } } }
+        return { [self] value in shard.executor.post { self.whenOutsideTurn { body(value) } } }
     }
 
     func launch(_ action: RunningAction, input: [UInt8]) -> any ActionTask {
@@ -77,7 +77,7 @@ extension LiveActor: StreamHost {
     var appliedPosition: LogPosition { shard.store.appliedPosition(of: partition.id) }
 
     func streamsAdvanced() { partition.streamReaders.advance(address) }
-    func streamsDestroyed(_ registry: StreamRegistry) { partition.streamReaders.destroyed(address, registry) }
+    func streamsDestroyed(_ registry: StreamRegistry) { partition.streamReaders.didDestroy(address, registry) }
 }
 
 extension LiveActor: QueueHost {
@@ -86,7 +86,7 @@ extension LiveActor: QueueHost {
     var waiterCount: Int { slot.queue.senderCount }
 
     func isRunWaiting(on queue: String) -> Bool { run.isWaiting(on: queue) }
-    func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) { run.handOver(message, then) }
+    func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) { run.deliverDirectly(message, then) }
 
     func offerLateEvent(_ message: QueuedMessage) {
         guard lifecycle.isActive, let turn = run.leftovers.offer([message]), !turn.isEmpty else { return }
@@ -95,22 +95,22 @@ extension LiveActor: QueueHost {
 
     func messagesArrived() {
         run.offerMessages()
-        arm()
+        armTimer()
     }
 
     func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest) {
         guard !hasRunEnded else {
-            let pending = parts.queues.mailbox.holds(message) ? message : nil
-            return whenCommitted { request.reply(.failure(.runEnded.noting(pendingMessage: pending))) }
+            let pending = parts.queues.mailbox.containsMessage(message) ? message : nil
+            return whenCommitted { request.reply(.failure(.runEnded.adding(pendingMessage: pending))) }
         }
         if let rejection = lifecycle.rejection {
-            return rejectParked(request, rejection.noting(pendingMessage: message))
+            return rejectParked(request, rejection.adding(pendingMessage: message))
         }
         let deadline = timeoutMillis.map { (now + .milliseconds(Int64(clamping: $0))).rawValue }
         slot.queue.add(WaitQueue.Sender(request: request, message: message, timeout: deadline))
         // Even with a timeout of zero, the response waits until the message is durable.
         if timeoutMillis == 0 { whenCommitted { [self] in expireWaiters(now.rawValue) } }
-        arm()
+        armTimer()
     }
 
     func notifyWaiters(of message: UInt64, _ result: Result<ActorReply, ActorError>) {
@@ -127,11 +127,11 @@ extension LiveActor: QueueHost {
 }
 
 extension LiveActor: ScheduleHost {
-    var origin: UInt64 { run.record.lineage.origin ?? id.rawValue }
+    var originalID: UInt64 { run.record.lineage.origin ?? id.rawValue }
 
     var mayFireSchedules: Bool {
         // Do not fire for a run that crashed the process (stalled, with no wake time).
-        !isParked && !shard.isStopping && !shard.stop.holdsSteps && !partition.holdsSteps
+        !isParked && !shard.isStopping && !shard.gracefulStop.defersSteps && !partition.defersSteps
             && shard.settings.replayCheck == nil
             && !(run.record.status == .stalled && run.wakeTime(after: commit.wake) == .never)
     }
@@ -145,11 +145,11 @@ extension LiveActor: ScheduleHost {
         // No client has this token, so no client can abandon the request.
         let work = ShardRequest(
             token: RequestToken(rawValue: 0), request: request, partition: partition.id, deadline: nil
-        ) { [self] result in shard.executor.perform { self.whenFree { done(result) } } }
+        ) { [self] result in shard.executor.perform { self.whenOutsideTurn { done(result) } } }
         (work.scheduledAt, work.workID) = (scheduledAt, workID)
         work.begin(in: partition)
         return { [self] in
-            whenFree { if self.lifecycle.isActive { self.perform(work) } else { work.abandon() } }
+            whenOutsideTurn { if self.lifecycle.isActive { self.perform(work) } else { work.abandon() } }
         }
     }
 }
@@ -165,7 +165,7 @@ extension LiveActor: DatabaseHost {
         shard.executor.postToNextRound { [self] in
             guard lifecycle.isInMemory, !shard.isStopping else { return }
             guard shard.store.appliedPosition(of: partition.id) < position else { return body() }
-            partition.awaitingApply.append { self.whenApplied(position, body) }
+            partition.applyCallbacks.append { self.whenApplied(position, body) }
             whenCommitted { self.partition.requestApply() }
         }
     }
@@ -191,7 +191,7 @@ private struct StoredItems: ActorStorage {
         try store.item(id, of: actor, in: partition, space: space)
     }
 
-    func requests(from id: [UInt8], limit: Int) throws -> [StoredItem] {
-        try store.requests(from: id, limit: limit, of: actor, in: partition)
+    func deduplicationItems(from id: [UInt8], limit: Int) throws -> [StoredItem] {
+        try store.deduplicationItems(from: id, limit: limit, of: actor, in: partition)
     }
 }

@@ -17,10 +17,10 @@ extension LiveActor {
         if !commit.isEmpty || !operations.isEmpty || entry != nil || run.isChanged {
             appendOrDiscard(operations, entry, wake: wakeTime())
         }
-        hold(release)
+        holdUntilCommit(release)
     }
 
-    private func hold(_ release: Release) {
+    private func holdUntilCommit(_ release: Release) {
         guard !commit.isDiscarded else { return release.drop() }
         awaitedPosition = partition.position
         shard.whenCommitted(partition, release)
@@ -38,22 +38,22 @@ extension LiveActor {
     }
 
     var admission: RecordAdmission {
-        RecordAdmission(version: shard.store.formatVersion, stored: commit.storedFeature)
+        RecordAdmission(version: shard.store.formatVersion, storedFeature: commit.storedFeature)
     }
 
     /// Appends a record even if only the wake time has changed.
     /// - Parameter isLeaving: whether the run is about to be closed gracefully.
     func recordWake(isLeaving: Bool = false, _ then: @escaping () -> Void = {}) {
         let wake = wakeTime(isLeaving: isLeaving)
-        let hasNewWake = wake != commit.wake || commit.awaitsCode != commit.storedAwaitsCode
+        let hasNewWake = wake != commit.wake || commit.awaitsDeploy != commit.storedAwaitsDeploy
         if hasNewWake || !commit.isEmpty || run.isChanged { appendOrDiscard([], nil, wake: wake) }
         whenCommitted(then)
     }
 
     private func appendOrDiscard(_ operations: [TurnOperation], _ entry: HistoryEntry?, wake: WakeTime?) {
-        guard !commit.isDiscarded else { return withdraw(operations) }
+        guard !commit.isDiscarded else { return revertMessaging(operations) }
         do { try append(operations, entry, of: id, wake: wake) } catch {
-            withdraw(operations)
+            revertMessaging(operations)
             deactivation.discard(because: error)
         }
     }
@@ -62,12 +62,12 @@ extension LiveActor {
     func append(
         _ operations: [TurnOperation], _ entry: HistoryEntry? = nil, of id: ActorID?, wake: WakeTime?
     ) throws(ActorError) {
-        if let wake, wake != commit.wake, !wake.isNow, !run.isClosed, !isParked { describeRun() }
-        if commit.awaitsCode { compatibility.refreshStatus() }
+        if let wake, wake != commit.wake, !wake.isNow, !run.isClosed, !isParked { updateRunStatus() }
+        if commit.awaitsDeploy { compatibility.refreshStatus() }
         // The record of a plain step has no operations besides its history entry.
         let changes =
             commit.isEmpty && operations.isEmpty
-            ? 0 : parts.database.connection.changes(in: commit.operations + operations)
+            ? 0 : parts.database.connection.commitCount(in: commit.operations + operations)
         let changesRun = runState.core.isChanged || wake == nil
         let body = try commit.seal(
             of: id, operations, entry, &runState.core, wake: wake, version: shard.store.formatVersion,
@@ -75,14 +75,14 @@ extension LiveActor {
         slot.load.countRecord(bytes: body.byteCount, at: shard.reading.monotonic)
         if changesRun { partition.claims.removeIfStopped(self.id, run.record) }
         lastPosition = shard.append(body, to: partition)
-        if changes > 0 { parts.database.connection.recorded(changes, at: lastPosition) }
+        if changes > 0 { parts.database.connection.markRecorded(changes, at: lastPosition) }
     }
 
     /// Adds the run's current waits to the next record.
-    func describeRun() {
+    func updateRunStatus() {
         // A closed run has no waits in memory, and its last record already describes them.
         guard !run.isClosed || commit.wake.isNow else { return }
-        run.describe()
+        run.updateStatus()
         if run.record != commit.run { run.markChanged() }
     }
 
@@ -90,7 +90,7 @@ extension LiveActor {
     private func wakeTime(isLeaving: Bool = false) -> WakeTime? {
         if run.status == .destroyed {
             return parts.deduplication.isEmpty
-                ? nil : .at(Tombstone.expiry(destroyedAt: run.record.since))
+                ? nil : .at(Tombstone.expiry(destroyedAt: run.record.statusChangedAt))
         }
         if lifecycle.isCommandOnly, isParked, !run.status.hasEnded {
             // The command ran no user code, so keep the wake time. Any crash was already counted.
@@ -120,14 +120,14 @@ extension LiveActor {
 
     /// Calls `then` once all records appended to the partition so far are committed (R17). It is not called
     /// if the epoch ends first.
-    func whenCommitted(_ then: @escaping () -> Void) { hold(.call(then)) }
+    func whenCommitted(_ then: @escaping () -> Void) { holdUntilCommit(.call(then)) }
 
     /// Reverts an unwritten record's changes to the partition's outbox and inbox.
-    func withdraw(_ operations: [TurnOperation] = []) {
+    func revertMessaging(_ operations: [TurnOperation] = []) {
         partition.outbox.withdraw()
         if case .message(_, let place, _)? = shard.caller {
             for case .ofPartition(.put(.inbox, _, _)) in commit.operations + operations {
-                partition.inbox.withdraw(place)
+                partition.inbox.revertApplied(place)
             }
         }
         commit.removeAll()

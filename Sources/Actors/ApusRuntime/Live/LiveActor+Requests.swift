@@ -9,9 +9,9 @@ import Logging
 extension LiveActor {
     func perform(_ request: ShardRequest) {
         // Activating the actor has started a migration that spans several records.
-        if turn != nil { return slot.queue.block(request) }
+        if turnSite != nil { return slot.queue.block(request) }
         touch()
-        parts.retention.noteUse(self)
+        parts.retention.markUsed(self)
         if replyIfDuplicate(request) { return }
         do { try DiskAdmission(shard: shard).check(request, to: kind) } catch {
             return request.reply(.failure(error))
@@ -19,7 +19,7 @@ extension LiveActor {
         if let refusal = lifecycle.rejection, request.needsCode {
             return rejectParked(request, refusal)
         }
-        if let sender = request.sender { run.note(caller: sender) }
+        if let sender = request.sender { run.add(caller: sender) }
         switch request.request.operation {
         case .action(let name, let input) where kind.streamActions.contains(name):
             parts.streaming.start(name, input, request, self)
@@ -35,7 +35,7 @@ extension LiveActor {
             }
         case .delete(let condition):
             // Check again, because `onWake` may have just exempted the actor from retention.
-            if condition.skipsKept, (try? parts.retention.isKept(self)) != false {
+            if condition.skipsKept, (try? parts.retention.isExempt(self)) != false {
                 return replyToRead(request, with: .success(.output(SteeringOutcome.kept.document)))
             }
             let reply = ActorReply.output(SteeringOutcome(changed: true, detail: "deleted").document)
@@ -58,17 +58,17 @@ extension LiveActor {
 
     /// Replies to a request to create an actor that already exists.
     func replyToCreation(_ request: ShardRequest, mustBeNew: Bool) throws {
-        parts.retention.noteUse(self)
+        parts.retention.markUsed(self)
         let running = parts.actions.runningRequest(withKeyOf: request.request)
         if try parts.deduplication.checkKey(of: request.request, running: running, self) == .reused {
             return replyToRead(request, with: .failure(.idempotencyKeyReused))
         }
         let earlier = try request.request.identity.map {
-            try parts.deduplication.recall($0.identityInActor, self)
+            try parts.deduplication.lookUp($0.identityInActor, self)
         }
         // The request was addressed to a previous actor with this key.
         if earlier == .known(.destroyed) { return request.reply(.failure(.destroyed(address))) }
-        let isCreator = earlier == .known(.reply(ReplyRecord.creation))
+        let isCreator = earlier == .known(.reply(ReplyRecord.creationReply))
         guard isCreator || !mustBeNew else {
             return replyToRead(
                 request, with: .failure(ActorError(.duplicateKey, "actor \(address) already exists")))
@@ -88,7 +88,7 @@ extension LiveActor {
     }
 
     /// Validates the input of a request, so that an invalid request does not create the actor.
-    func check(_ operation: ActorRequest.Operation) throws(ActorError) {
+    func validateInput(_ operation: ActorRequest.Operation) throws(ActorError) {
         switch operation {
         case .action(let name, let input):
             try turns.validate { try kind.validate(input: input.bytes, of: name) }
@@ -98,7 +98,7 @@ extension LiveActor {
             try parts.queues.validate(body.bytes, for: queue, options, isAwaited: true, self)
         case .connection(let use):
             try turns.validate {
-                try kind.connections?.validate(ConnectionInput(use.document).parameters.bytes)
+                try kind.connectionRules?.validateParameters(ConnectionInput(use.document).parameters.bytes)
             }
         case .getOrCreate(let input?), .create(let input?):
             try turns.validate { try kind.validate(input: input.bytes) }
@@ -123,9 +123,9 @@ extension LiveActor {
                     action, input, outputBytesMax: ActorMessage.payloadBytesMax, self)
             }
             let operations =
-                [partition.inbox.note(place)] + partition.outbox.answer(message, at: place, .success(reply))
+                [partition.inbox.markApplied(place)] + partition.outbox.postResponse(message, at: place, .success(reply))
             guard !turn.isQuery else { return partition.record(operations) }
-            run.note(caller: message.sender)
+            run.add(caller: message.sender)
             record(turn, also: operations) {}
         } catch {
             let error = turns.publicError(error, of: "action \(action)")

@@ -10,15 +10,15 @@ extension LiveActor: RunHost {
     var claims: StepClaims? { partition.claims }
     var traces: TracePart { parts.traces }
     var isAwake: Bool { lifecycle.isActive }
-    var isInTurn: Bool { turn != nil }
-    var holdsSteps: Bool { partition.holdsSteps || shard.stop.holdsSteps }
-    var durability: (wake: WakeTime, isCommitted: Bool) { (commit.wake, partition.committed >= lastPosition) }
+    var isInTurn: Bool { turnSite != nil }
+    var defersSteps: Bool { partition.defersSteps || shard.gracefulStop.defersSteps }
+    var durability: (wake: WakeTime, isCommitted: Bool) { (commit.wake, partition.committedPosition >= lastPosition) }
 
     var isCodeUnchanged: Bool {
         // An actor's ID is the position of its first record. A restore command replaces the history.
         shard.settings.isFirstProgram
-            || shard.settings.replayCheck == nil && id.rawValue > partition.start.rawValue
-                && run.record.steering.isEmpty
+            || shard.settings.replayCheck == nil && id.rawValue > partition.startPosition.rawValue
+                && run.record.recentCommands.isEmpty
     }
 
     var pausedSince: Timestamp? {
@@ -44,7 +44,7 @@ extension LiveActor: RunHost {
         )
     }
 
-    func ask(_ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) {
-        shard.ask(request, done)
+    func sendRequest(_ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) {
+        shard.sendRequest(request, done)
     }
 }

@@ -8,61 +8,61 @@ import DequeModule
 extension LiveActor {
     var timerKey: Shard.TimerKey { Shard.TimerKey(partition: partition.id, actor: id) }
 
-    var scheduleTimer: Timestamp? { parts.schedules.timer(self) }
+    var nextScheduleTime: Timestamp? { parts.schedules.nextFiringTime(self) }
 
     /// The idle timeout. It is at least 1 ms, because zero would make the shard spin on a busy actor.
     private var idleMicros: UInt64 {
         let idle = shard.settings.idleOverride.map { min($0, kind.shortestRetention ?? $0) } ?? options.idle
         let micros = UInt64(
-            clamping: min(idle, run.permits.idleMax ?? idle).wholeMicroseconds)
-        return micros < 1_000 && shard.time.clock.isReal ? 1_000 : micros
+            clamping: min(idle, run.permits.idleTimeout ?? idle).wholeMicroseconds)
+        return micros < 1_000 && shard.time.clock.isRealTime ? 1_000 : micros
     }
 
     func touch() { lastActivity = shard.reading.wall.rawValue }
 
     /// Sets the timer to the actor's next deadline, unless it already fires earlier.
-    func arm() {
+    func armTimer() {
         var next = lastActivity &+ idleMicros
         if next < lastActivity { next = .max }
         var deadline = min(run.nextDeadline(), parts.deadline)
         deadline = min(deadline, slot.queue.nextTimeout)
         if !commit.isEmpty, run.isWaiting { deadline = min(deadline, run.progressDeadline) }
         next = min(next, deadline)
-        guard armed.map({ next < $0 }) ?? true else { return }
-        armed = next
+        guard armedDeadline.map({ next < $0 }) ?? true else { return }
+        armedDeadline = next
         partition.timers.schedule(id, at: next)
     }
 
     func timerFired() {
-        armed = nil
+        armedDeadline = nil
         guard lifecycle.isActive else { return deactivation.abandonTasks() }
-        guard turn == nil else { return slot.queue.afterTurn.append { [self] in timerFired() } }
+        guard turnSite == nil else { return slot.queue.afterTurn.append { [self] in timerFired() } }
         // Tests disable this rule to make timers fire up to 500 ms early.
-        let time = shard.settings.rules.contains(.timersInTime) ? now : now + .milliseconds(500)
+        let time = shard.settings.rules.contains(.noEarlyTimers) ? now : now + .milliseconds(500)
         expireWaiters(time.rawValue)
         parts.timerFired(at: time, self)
         run.timeOutSteps(at: time)
         if shard.reading.wall.rawValue >= run.progressDeadline { recordProgress() }
-        if let horizon = run.endDueWaits(at: time), lifecycle.isActive, scheduleTimer ?? horizon <= horizon {
+        if let horizon = run.endDueWaits(at: time), lifecycle.isActive, nextScheduleTime ?? horizon <= horizon {
             // `ScheduleTable` needs the actual time to detect missed firings.
             let due = max(horizon, now)
-            if scheduleTimer != nil { compatibility.reviewPendingWork(at: due) }
+            if nextScheduleTime != nil { compatibility.reviewPendingWork(at: due) }
             parts.schedules.fireNext(at: due, self)
         }
         // The scheduled action may have destroyed the actor.
         guard lifecycle.isActive else { return }
         let isIdle = shard.reading.wall.rawValue >= lastActivity &+ idleMicros
-        if isIdle, canHibernate, run.isStopped || !shard.live.nonHibernatingKinds.contains(address.kind.name)
+        if isIdle, canHibernate, run.isStopped || !shard.liveActors.nonHibernatingKinds.contains(address.kind.name)
         {
             deactivation.hibernate()
         } else {
             if isIdle { touch() }
-            arm()
+            armTimer()
         }
     }
 
     /// Stores the progress of a waiting run, such as the start of a loop iteration, that has no record yet.
     func recordProgress() {
-        if lifecycle.isActive, turn == nil, !commit.isEmpty, run.isWaiting { record([]) {} }
+        if lifecycle.isActive, turnSite == nil, !commit.isEmpty, run.isWaiting { record([]) {} }
     }
 }

@@ -8,44 +8,44 @@ import DequeModule
 /// arrive during a turn, and must wait.
 extension LiveActor {
     /// Runs synchronous user code as a turn. After a trap it never returns, and `CodeFaults` ends the turn.
-    func enter<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value {
+    func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value {
         let caller = shard.caller
-        (turn, turnCaller) = (place, caller)
+        (turnSite, turnCaller) = (place, caller)
         defer {
-            (turn, turnCaller) = (nil, nil)
+            (turnSite, turnCaller) = (nil, nil)
             // The shard may have served other callers meanwhile.
             shard.caller = caller
-            if !slot.queue.afterTurn.isEmpty || lifecycle.isActive && slot.queue.hasBlocked {
+            if !slot.queue.afterTurn.isEmpty || lifecycle.isActive && slot.queue.hasBlockedRequests {
                 resumeWaitingWork()
             }
         }
-        return try shard.executor.admit(self, body)
+        return try shard.executor.runContained(self, body)
     }
 
-    func beginTurnWithoutThread(_ place: TurnSite) { turn = place }
+    func beginTurnWithoutThread(_ place: TurnSite) { turnSite = place }
 
     /// Ends a turn started by `beginTurnWithoutThread`, and calls `first` before any deferred work.
     func endTurnWithoutThread(_ first: () -> Void) {
-        (turn, turnCaller) = (nil, nil)
+        (turnSite, turnCaller) = (nil, nil)
         resumeWaitingWork()
         first()
     }
 
     /// Calls `body` immediately if no turn is running, and otherwise after the current turn.
-    func whenFree(_ body: @escaping () -> Void) {
-        if turn == nil { body() } else { slot.queue.afterTurn.append(body) }
+    func whenOutsideTurn(_ body: @escaping () -> Void) {
+        if turnSite == nil { body() } else { slot.queue.afterTurn.append(body) }
     }
 
-    /// Like `whenFree`, but if the actor is being unloaded, calls `body` after the unload.
+    /// Like `whenOutsideTurn`, but if the actor is being unloaded, calls `body` after the unload.
     func afterTurnOrUnload(_ body: @escaping () -> Void) {
-        if lifecycle.isActive { whenFree(body) } else { slot.queue.afterUnload.append(body) }
+        if lifecycle.isActive { whenOutsideTurn(body) } else { slot.queue.afterUnload.append(body) }
     }
 
     /// Runs each deferred closure as a separate job, so that a trap in one does not lose the others.
     private func resumeWaitingWork() {
         shard.executor.post { [self] in
             // If another turn has started, it resumes the deferred work when it ends.
-            guard turn == nil else { return }
+            guard turnSite == nil else { return }
             if let body = slot.queue.afterTurn.popFirst() {
                 resumeWaitingWork()
                 return body()
@@ -56,25 +56,25 @@ extension LiveActor {
 
     /// Records a turn together with `extra`, and publishes its events after the commit (W3).
     func record(_ turn: RecordableTurn, also extra: [TurnOperation] = [], _ then: @escaping () -> Void) {
-        let extra = extra + sending(turn.posts)
+        let extra = extra + addToOutbox(turn.posts)
         let committed = { [self] in
             if !turn.broadcasts.isEmpty { partition.subscriptions.publish(turn.broadcasts, of: address) }
             if !turn.decisions.isEmpty {
                 for (text, person) in turn.decisions { shard.settings.audit?(text, person, address) }
             }
             if !turn.connections.isEmpty {
-                partition.connections.committed(turn.connections, of: address, id)
+                partition.connections.didCommit(turn.connections, of: address, id)
             }
             then()
         }
-        if turn.destroys { return deactivation.destroy(recording: extra, committed) }
+        if turn.destroysActor { return deactivation.destroy(recording: extra, committed) }
         record(turn.operations + extra, committed)
         if turn.hasMessages { run.offerMessages() }
-        if turn.hasMessages || turn.hasSchedules || parts.deadline < armed ?? .max { arm() }
+        if turn.hasMessages || turn.hasSchedules || parts.deadline < armedDeadline ?? .max { armTimer() }
     }
 
     /// Adds messages to the partition's outbox, and returns their operations for the next record.
-    func sending(_ posts: [OutgoingPost]) -> [TurnOperation] {
+    func addToOutbox(_ posts: [OutgoingPost]) -> [TurnOperation] {
         posts.map { partition.outbox.post(message($0)).operation }
     }
 }
@@ -86,12 +86,12 @@ extension LiveActor: UserCode {
     func enqueue(_ job: consuming ExecutorJob) { shard.executor.enqueue(UnownedJob(job), of: self) }
 
     func describe(isTurn: Bool) -> String {
-        "\(isTurn ? turn?.description ?? "a turn" : "the code of the run") of \(address)"
+        "\(isTurn ? turnSite?.description ?? "a turn" : "the code of the run") of \(address)"
     }
 
     func blockingTimeLimit(isTurn: Bool) -> Duration? {
         isTurn && parts.database.connection.hasOwnTimeLimit ? nil : options.turnTimeout
     }
 
-    func lost(_ loss: ThreadLoss, isTurn: Bool) { faults.lost(loss, isTurn: isTurn) }
+    func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) { faults.handleThreadLoss(loss, isTurn: isTurn) }
 }

@@ -29,7 +29,7 @@ final class LiveActor: @unchecked Sendable {
     var instance: any ActorInstance
 
     /// The site of the current turn; nil between turns.
-    var turn: TurnSite?
+    var turnSite: TurnSite?
     var turnCaller: TurnCaller?
     /// The pending calls from the run and from actions into the runtime.
     var calls = OpenSet<OpenCall>()
@@ -47,7 +47,7 @@ final class LiveActor: @unchecked Sendable {
     var hasRunHistory: Bool?
     var lastActivity: UInt64
     /// The deadline of the actor's timer, or nil if no timer is set.
-    var armed: UInt64?
+    var armedDeadline: UInt64?
 
     /// Initializes a new actor, which `Activation.create` completes.
     init(
@@ -63,7 +63,7 @@ final class LiveActor: @unchecked Sendable {
         instance = ParkedInstance(state: [], refusal: .codeTrapped)
         parts = ActorParts(
             StoredPages(shard.store, partition.id), among: shard.openDatabases,
-            isSimulated: shard.settings.steppedSeed != nil, connections: kind.connections)
+            isSimulated: shard.settings.steppedSeed != nil, connections: kind.connectionRules)
         let now = partition.now(shard.reading)
         id = .partition
         createdAt = now.rawValue
@@ -95,8 +95,8 @@ final class LiveActor: @unchecked Sendable {
         slot = ActorSlot(address, .active(rejection == nil ? .enabled : .commandOnly(rejection)))
         parts = ActorParts(
             StoredPages(shard.store, partition.id), among: shard.openDatabases,
-            isSimulated: shard.settings.steppedSeed != nil, connections: kind.connections)
-        parts.database.pages.name(stored.id)
+            isSimulated: shard.settings.steppedSeed != nil, connections: kind.connectionRules)
+        parts.database.pages.setActorID(stored.id)
         instance = ParkedInstance(state: stored.state ?? [], refusal: .codeTrapped)
     }
 
@@ -120,19 +120,19 @@ final class LiveActor: @unchecked Sendable {
     /// which then lasts until the upgrade or the next restart.
     var explicitParking: Parking? { run.record.parking ?? shard.upgradeWaitlist.actors[timerKey]?.quarantine }
     /// Like `explicitParking`, but also set if this process cannot use some of the actor's data.
-    var parking: Parking? { explicitParking ?? partition.actors.problem(of: id) }
+    var parking: Parking? { explicitParking ?? partition.actors.statusOverride(of: id) }
 
     /// Whether the actor is idle and can hibernate.
     var canHibernate: Bool {
-        lifecycle.isActive && turn == nil && slot.queue.senderCount == 0 && (run.isStopped || run.isWaiting)
-            && partition.committed >= max(lastPosition, awaitedPosition) && !parts.isBusy(at: now)
+        lifecycle.isActive && turnSite == nil && slot.queue.senderCount == 0 && (run.isStopped || run.isWaiting)
+            && partition.committedPosition >= max(lastPosition, awaitedPosition) && !parts.isBusy(at: now)
     }
 
     /// Whether a change of owner would interrupt running code.
-    var isWorking: Bool {
+    var isRunningUserCode: Bool {
         lifecycle.isActive
-            && (turn != nil || run.attempts > 0 || !parts.actions.running.isEmpty
-                || parts.streaming.hasOpeningReply)
+            && (turnSite != nil || run.runningAttemptCount > 0 || !parts.actions.runningActions.isEmpty
+                || parts.streaming.hasUnstartedReply)
     }
 
     /// Identifies a run globally: by its cluster, its actor, and how often it was restarted.
@@ -145,7 +145,7 @@ final class LiveActor: @unchecked Sendable {
         writer.string(address.description)
         writer.varint(lineage.origin ?? id.rawValue)
         // Include the restart count, so that a restarted run gets new idempotency keys.
-        if lineage.restarts > 0 { writer.varint(lineage.restarts) }
+        if lineage.restartCount > 0 { writer.varint(lineage.restartCount) }
         return writer.bytes
     }
 }

@@ -30,10 +30,10 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     private let limits: DatabaseLimits
     private let isSimulated: Bool
     private let turnCounter = Atomic<UInt64>(0)
-    private let time = Atomic<UInt64>(0)
-    private let isOver = Atomic<Bool>(false)
+    private let turnTime = Atomic<UInt64>(0)
+    private let isClosed = Atomic<Bool>(false)
     /// Whether any statement has run. Lets actors without SQL skip the locking.
-    private let isUsed = Atomic<Bool>(false)
+    private let hasRunStatement = Atomic<Bool>(false)
     private let isBulkCancelled = Atomic<Bool>(false)
     private let isTimedBySQL = Atomic<Bool>(false)
     /// When an unfinished export or import expires, in microseconds since 1970.
@@ -47,9 +47,9 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     /// Whether the connection is registered with `openDatabases`.
     private var isConnected = false
     /// Whether a statement has run since the last eviction attempt.
-    private var wasUsed = false
+    private var wasRecentlyUsed = false
     /// Whether the turn has run a statement.
-    private var isOpen = false
+    private var isInTransaction = false
     /// Whether the open transaction would span several records if the format version allowed it.
     private var lacksStaging = false
 
@@ -60,25 +60,25 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         self.openDatabases = openDatabases
         self.isSimulated = isSimulated
         var limits = DatabaseLimits()
-        if isSimulated { limits.statementTime = nil }
+        if isSimulated { limits.statementTimeout = nil }
         self.limits = limits
     }
 
     // MARK: Statements
 
-    var turn: UInt64 { turnCounter.load(ordering: .relaxed) }
+    var turnNumber: UInt64 { turnCounter.load(ordering: .relaxed) }
 
     func rows(_ sql: SQL, _ access: DatabaseAccess, in turn: UInt64) throws(DatabaseError) -> [SQLRow] {
-        try use(access, in: turn) { (database) throws(DatabaseError) in try database.rows(sql) }
+        try withDatabase(access, in: turn) { (database) throws(DatabaseError) in try database.rows(sql) }
     }
 
     func execute(
         _ sql: SQL, _ access: DatabaseAccess, in turn: UInt64
     ) throws(DatabaseError) -> StatementResult {
-        try use(access, in: turn) { (database) throws(DatabaseError) in try database.execute(sql) }
+        try withDatabase(access, in: turn) { (database) throws(DatabaseError) in try database.execute(sql) }
     }
 
-    private func use<Value: Sendable>(
+    private func withDatabase<Value: Sendable>(
         _ access: DatabaseAccess, in turn: UInt64, _ body: (ActorDatabase) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value {
         // An unknown stack size is `SIZE_MAX`, which Swift imports as -1.
@@ -86,17 +86,17 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
             throw DatabaseError(.limit, "the thread's stack is almost full; check for infinite recursion")
         }
         return try lock.withLock { (_) throws(DatabaseError) -> Value in
-            guard turn == self.turn, !isOver.load(ordering: .relaxed) else {
+            guard turn == self.turnNumber, !isClosed.load(ordering: .relaxed) else {
                 throw DatabaseError(.ended, "the database cannot be used after its turn has ended")
             }
             let database = openIfNeeded()
-            if !isOpen {
-                isOpen = true
+            if !isInTransaction {
+                isInTransaction = true
                 releaseAppliedPages(database)
                 pages.resetReadAhead()
                 database.begin(access == .read ? .read : .write, at: transactionContext)
             }
-            wasUsed = true
+            wasRecentlyUsed = true
             if !isConnected {
                 isConnected = true
                 openDatabases.add(self)
@@ -106,7 +106,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     }
 
     private var transactionContext: TransactionContext {
-        let time = time.load(ordering: .relaxed)
+        let time = turnTime.load(ordering: .relaxed)
         // Random values may be used as secrets, so the seed must not be predictable in production.
         return TransactionContext(
             microseconds: time, seed: isSimulated ? time : UInt64.random(in: .min ... .max))
@@ -117,7 +117,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         let made = ActorDatabase(
             source: pages, limits: limits, scratchDirectory: isSimulated ? nil : pages.scratchDirectory)
         database = made
-        isUsed.store(true, ordering: .relaxed)
+        hasRunStatement.store(true, ordering: .relaxed)
         return made
     }
 
@@ -125,8 +125,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     /// - Returns: whether it is closed.
     func closeIfUnused() -> Bool {
         lock.withLockIfAvailable { _ in
-            guard !isOpen, !wasUsed else {
-                wasUsed = false
+            guard !isInTransaction, !wasRecentlyUsed else {
+                wasRecentlyUsed = false
                 return false
             }
             if let database {
@@ -153,34 +153,34 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         guard let revision else { return }
         // Discard the read-ahead cache, which may be older than the pages being freed.
         pages.resetReadAhead()
-        database.applied(through: revision)
+        database.markApplied(through: revision)
     }
 
     // MARK: Export and import
 
     func byteCount() throws(DatabaseError) -> Int {
-        try use(.read, in: turn) { (database) throws(DatabaseError) in try database.byteCount() }
+        try withDatabase(.read, in: turnNumber) { (database) throws(DatabaseError) in try database.byteCount() }
     }
 
     /// Returns one chunk of the database file for an export.
-    func piece(at place: DatabaseDocuments.Place) throws(DatabaseError) -> DatabaseDocuments.Piece {
-        try use(.read, in: turn) { (database) throws(DatabaseError) in
+    func piece(at place: DatabaseDocuments.ChunkRequest) throws(DatabaseError) -> DatabaseDocuments.Chunk {
+        try withDatabase(.read, in: turnNumber) { (database) throws(DatabaseError) in
             defer { extendTransfer(database) }
-            return try database.piece(at: place)
+            return try database.readChunk(at: place)
         }
     }
 
     /// Stores one chunk of an imported file.
     /// - Returns: whether the file is complete.
-    func receive(_ piece: DatabaseDocuments.Piece) throws(DatabaseError) -> Bool {
-        try use(.read, in: turn) { (database) throws(DatabaseError) in
+    func receive(_ piece: DatabaseDocuments.Chunk) throws(DatabaseError) -> Bool {
+        try withDatabase(.read, in: turnNumber) { (database) throws(DatabaseError) in
             defer { extendTransfer(database) }
             return try database.receive(piece)
         }
     }
 
     private func extendTransfer(_ database: ActorDatabase) {
-        let deadline = time.load(ordering: .relaxed) &+ ActorDatabase.transferIdleMicros
+        let deadline = turnTime.load(ordering: .relaxed) &+ ActorDatabase.transferIdleMicros
         transferDeadline.store(database.isTransferring ? deadline : 0, ordering: .relaxed)
     }
 
@@ -199,16 +199,16 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     }
 
     func readIsolated(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
-        try use(.read, in: turn) { (database) throws(DatabaseError) in try database.readIsolated(sql) }
+        try withDatabase(.read, in: turnNumber) { (database) throws(DatabaseError) in try database.readIsolated(sql) }
     }
 
-    /// Runs the turn's transaction as a bulk transaction. Unless it is staged, `end` returns its change.
+    /// Runs the turn's transaction as a bulk transaction. Unless it is staged, `endTransaction` returns its change.
     /// - Parameter threshold: the size above which it is staged; nil if it must fit in one record.
-    func bulk<Value: Sendable>(
+    func runBulk<Value: Sendable>(
         _ purpose: BulkOptions.Purpose, stagingOver threshold: Int?,
         _ body: (ActorDatabase) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> (Value, StagedChange?) {
-        try use(.write, in: turn) { (database) throws(DatabaseError) in
+        try withDatabase(.write, in: turnNumber) { (database) throws(DatabaseError) in
             defer { if !database.isTransferring { transferDeadline.store(0, ordering: .relaxed) } }
             let options = BulkOptions(purpose) { [unowned self] in isBulkCancelled.load(ordering: .relaxed) }
             database.beginBulk(options, at: transactionContext)
@@ -217,7 +217,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
             guard let threshold, let staged = try database.stage(ifLargerThan: threshold) else {
                 return (value, nil)
             }
-            isOpen = false
+            isInTransaction = false
             return (value, staged)
         }
     }
@@ -239,12 +239,12 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
 
     func begin(at now: Timestamp) {
         turnCounter.add(1, ordering: .relaxed)
-        time.store(now.rawValue, ordering: .relaxed)
+        turnTime.store(now.rawValue, ordering: .relaxed)
     }
 
     /// Applies the pending migrations in the turn's transaction.
     func migrate(_ migrations: [SQL]) throws(DatabaseError) {
-        _ = try use(.write, in: turn) { (database) throws(DatabaseError) in
+        _ = try withDatabase(.write, in: turnNumber) { (database) throws(DatabaseError) in
             try database.migrate(migrations)
         }
     }
@@ -255,12 +255,12 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     /// Commits or rolls back the turn's transaction.
     /// - Parameter isKept: false if the turn failed or was read-only.
     /// - Returns: the encoded `DatabaseChange`; nil if nothing changed.
-    func end(isKept: Bool) throws -> [UInt8]? {
+    func endTransaction(committing isKept: Bool) throws -> [UInt8]? {
         turnCounter.add(1, ordering: .relaxed)
-        guard isUsed.load(ordering: .relaxed) else { return nil }
+        guard hasRunStatement.load(ordering: .relaxed) else { return nil }
         return try lock.withLock { _ in
-            guard isOpen, let database else { return nil }
-            isOpen = false
+            guard isInTransaction, let database else { return nil }
+            isInTransaction = false
             defer { lacksStaging = false }
             guard isKept else {
                 database.rollback()
@@ -296,13 +296,13 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     }
 
     /// Counts the database commits among a record's operations.
-    func changes(in operations: @autoclosure () -> [TurnOperation]) -> Int {
-        guard isUsed.load(ordering: .relaxed) else { return 0 }
+    func commitCount(in operations: @autoclosure () -> [TurnOperation]) -> Int {
+        guard hasRunStatement.load(ordering: .relaxed) else { return 0 }
         return operations().count { if case .changeDatabase = $0 { true } else { false } }
     }
 
     /// Assigns a log position to the oldest `count` commits that have none.
-    func recorded(_ count: Int, at position: LogPosition) {
+    func markRecorded(_ count: Int, at position: LogPosition) {
         guard count > 0 else { return }
         commits.withLock { commits in
             var first = commits.endIndex
@@ -312,5 +312,5 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     }
 
     /// Makes all further statements fail, including those of abandoned user code.
-    func close() { isOver.store(true, ordering: .relaxed) }
+    func close() { isClosed.store(true, ordering: .relaxed) }
 }

@@ -12,7 +12,7 @@ protocol OpenCallOwner: AnyObject {
 /// `@unchecked Sendable`: used only on its actor's shard.
 class OpenCall: OpenEntry, @unchecked Sendable {
     private let actor: any OpenCallOwner
-    final var place: Int?
+    final var openSetIndex: Int?
 
     init(of actor: any OpenCallOwner) {
         self.actor = actor
@@ -21,11 +21,11 @@ class OpenCall: OpenEntry, @unchecked Sendable {
 
     /// Fails the call because the epoch has ended. Its record may or may not be committed, so it must not
     /// report success, but the suspended task must be able to finish.
-    func lose() {}
+    func failAtEpochEnd() {}
 
     /// Unregisters the call. Returns false if it has already ended and must not be resumed again.
-    final func end() -> Bool {
-        guard place != nil else { return false }
+    final func unregister() -> Bool {
+        guard openSetIndex != nil else { return false }
         actor.calls.remove(self)
         return true
     }
@@ -36,7 +36,7 @@ class OpenCall: OpenEntry, @unchecked Sendable {
 /// `@unchecked Sendable`: used only on its actor's shard.
 final class OpenOperation<Value: Sendable>: OpenCall, @unchecked Sendable {
     private let continuation: UnsafeContinuation<Value, any Error>
-    private let lost: any Error
+    private let epochEndError: any Error
 
     /// Registers the call with `actor`. The continuation throws `lost` if the epoch ends before the call
     /// completes.
@@ -45,13 +45,13 @@ final class OpenOperation<Value: Sendable>: OpenCall, @unchecked Sendable {
         lost: any Error = RunClosed()
     ) {
         self.continuation = continuation
-        self.lost = lost
+        self.epochEndError = lost
         super.init(of: actor)
     }
 
-    func resume(_ result: Result<Value, any Error>) { if end() { continuation.resume(with: result) } }
+    func resume(_ result: Result<Value, any Error>) { if unregister() { continuation.resume(with: result) } }
 
     func succeed() where Value == Void { resume(.success(())) }
 
-    override func lose() { resume(.failure(lost)) }
+    override func failAtEpochEnd() { resume(.failure(epochEndError)) }
 }

@@ -8,15 +8,15 @@ final class ParkedInstance: ActorInstance {
     let encodedState: [UInt8]
     let unreadPaths: [String] = []
     /// The error for operations that need user code.
-    private let refusal: ActorError
+    private let rejection: ActorError
 
     init(state: [UInt8], refusal: ActorError) {
         encodedState = state
-        self.refusal = refusal
+        self.rejection = refusal
     }
 
     func create(input: [UInt8]?, now: Timestamp, caller: RequestContext?) throws -> TurnEffects {
-        throw refusal
+        throw rejection
     }
     func restore(state: [UInt8]?) {}
     func wake(now: Timestamp) -> TurnEffects { TurnEffects() }
@@ -24,23 +24,23 @@ final class ParkedInstance: ActorInstance {
 
     func destroy(now: Timestamp, caller: RequestContext?) -> TurnEffects {
         var effects = TurnEffects()
-        effects.destroys = true
+        effects.destroysActor = true
         return effects
     }
 
-    func fail(_ failure: RunFailure, now: Timestamp) -> TurnEffects { TurnEffects() }
-    func cancel(_ cancellation: RunCancellation, now: Timestamp) -> TurnEffects { TurnEffects() }
+    func handleFailure(_ failure: RunFailure, now: Timestamp) -> TurnEffects { TurnEffects() }
+    func handleCancellation(_ cancellation: RunCancellation, now: Timestamp) -> TurnEffects { TurnEffects() }
 
     func perform(
         _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?, caller: RequestContext?
-    ) throws -> (output: [UInt8], effects: TurnEffects?) { throw refusal }
+    ) throws -> (output: [UInt8], effects: TurnEffects?) { throw rejection }
 
     @concurrent func perform(
         _ action: String, input: [UInt8], _ driver: any ActionDriver
-    ) async throws -> [UInt8] { throw refusal }
+    ) async throws -> [UInt8] { throw rejection }
 
     @concurrent func respond(to request: RawRequest, _ driver: any ActionDriver) async throws {
-        throw refusal
+        throw rejection
     }
 
     @concurrent func run(_ driver: any RunDriver) async throws -> [UInt8] { throw RunClosed() }

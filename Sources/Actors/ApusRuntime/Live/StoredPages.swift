@@ -6,8 +6,8 @@ import Synchronization
 final class StoredPages: PageSource {
     /// The read-ahead cache, whose window doubles while pages are read sequentially.
     private struct ReadAheadCache {
-        var next: UInt32 = 0
-        var count = 1
+        var nextPage: UInt32 = 0
+        var windowSize = 1
         var pages: [UInt32: [UInt8]] = [:]
     }
 
@@ -24,7 +24,7 @@ final class StoredPages: PageSource {
         self.partition = partition
     }
 
-    func name(_ actor: ActorID) { self.actor.store(actor.rawValue, ordering: .relaxed) }
+    func setActorID(_ actor: ActorID) { self.actor.store(actor.rawValue, ordering: .relaxed) }
 
     var appliedPosition: LogPosition { store.appliedPosition(of: partition) }
 
@@ -52,7 +52,7 @@ final class StoredPages: PageSource {
 
     func pageCount() throws -> UInt32 {
         guard id != .partition else { return 0 }
-        return try PageItems.count(store.item(PageItems.countID, of: id, in: partition, space: .page))
+        return try PageItems.decodePageCount(store.item(PageItems.countID, of: id, in: partition, space: .page))
     }
 
     func readPage(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) throws -> Bool {
@@ -63,15 +63,15 @@ final class StoredPages: PageSource {
 
     private func body(of page: UInt32) throws -> [UInt8]? {
         try readAhead.withLock { readAhead in
-            let isNext = page == readAhead.next
-            readAhead.next = page &+ 1
+            let isNext = page == readAhead.nextPage
+            readAhead.nextPage = page &+ 1
             if let body = readAhead.pages.removeValue(forKey: page) { return body }
             guard isNext else {
-                (readAhead.count, readAhead.pages) = (1, [:])
+                (readAhead.windowSize, readAhead.pages) = (1, [:])
                 return try store.item(PageItems.id(of: page), of: id, in: partition, space: .page)
             }
-            readAhead.count = min(Self.readAheadPagesMax, 2 * readAhead.count)
-            let last = page &+ UInt32(readAhead.count - 1)
+            readAhead.windowSize = min(Self.readAheadPagesMax, 2 * readAhead.windowSize)
+            let last = page &+ UInt32(readAhead.windowSize - 1)
             let items = try store.items(
                 from: PageItems.id(of: page), through: PageItems.id(of: max(page, last)), of: id,
                 in: partition, space: .page)

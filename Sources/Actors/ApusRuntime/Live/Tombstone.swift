@@ -13,7 +13,7 @@ import ApusWorkflowCore
 struct Tombstone {
     var id: ActorID
     var address: ActorAddress
-    var memory: DeduplicationCore
+    var deduplication: DeduplicationCore
 
     /// The maximum total size of the responses that a new actor inherits.
     static let inheritedBytesMax = 1 << 20
@@ -27,13 +27,13 @@ struct Tombstone {
     init(_ stored: StoredActor, in partition: PartitionID, store: any HostStore) throws {
         id = stored.id
         address = stored.address
-        memory = DeduplicationCore()
+        deduplication = DeduplicationCore()
         for item in try store.items(of: id, in: partition, space: .deduplication) {
-            try memory.restore(id: item.id, value: item.body)
+            try deduplication.restore(id: item.id, value: item.body)
         }
-        memory.markPendingKeysDestroyed()
+        deduplication.markPendingKeysDestroyed()
         // Drop the keys of schedule firings: they are never retried, and a new actor reuses their numbers.
-        _ = memory.forget { identity, _ in
+        _ = deduplication.removeKeys { identity, _ in
             if case .key(let key) = identity {
                 key.hasPrefix(RequestIdentityID.firingKeyPrefix)
             } else {
@@ -46,8 +46,8 @@ struct Tombstone {
     /// deleted.
     /// - Returns: The operations for each record to write, and the time of the next check.
     func expire(at now: UInt64) -> (records: [[TurnOperation]], next: UInt64?) {
-        guard memory.hasWebhookEvents(at: now) else { return ([[.destroy]], nil) }
-        var (memory, records) = (memory, [[TurnOperation]]())
+        guard deduplication.hasWebhookEvents(at: now) else { return ([[.destroy]], nil) }
+        var (memory, records) = (deduplication, [[TurnOperation]]())
         // Add 1, because `sweep` keeps entries that are exactly as old as the retention period.
         repeat { records.append(memory.sweep(now + 1).map(TurnOperation.init)) } while memory.isSweeping
         let next = Self.expiry(destroyedAt: now)
@@ -56,23 +56,23 @@ struct Tombstone {
     }
 
     /// Returns the stored response to a duplicate request; nil if the request is new.
-    func answer(to request: ActorRequest) -> Result<ActorReply, ActorError>? {
+    func storedResponse(to request: ActorRequest) -> Result<ActorReply, ActorError>? {
         if case .blob(.write(let write)) = request.operation,
             case .webhook(_, let queue, let key) = write.origin
         {
-            let isNew = memory.check(.message(queue: queue, key: key, isAwaited: false)) == .new
+            let isNew = deduplication.check(.message(queue: queue, key: key, isAwaited: false)) == .new
             return isNew ? nil : .success(.accepted(0))
         }
         guard let identity = request.identityInActor else { return nil }
         // Time zero disables key expiry, because `expire` deletes the keys after the retention period.
-        if IdempotencyKeyCheck(request, against: memory, at: Timestamp(rawValue: 0)) == .reused {
+        if IdempotencyKeyCheck(request, against: deduplication, at: Timestamp(rawValue: 0)) == .reused {
             return .failure(.idempotencyKeyReused)
         }
-        switch memory.check(identity) {
+        switch deduplication.check(identity) {
         case .new: return nil
         case .expired: return .failure(.sessionExpired)
         case .known(let outcome):
-            guard case .reply(let bytes) = Self.surviving(outcome) else {
+            guard case .reply(let bytes) = Self.outcomeAfterDestruction(outcome) else {
                 return .failure(.destroyed(address))
             }
             do { return try ReplyRecord.decode(bytes) } catch { return .failure(.internalError) }
@@ -83,13 +83,13 @@ struct Tombstone {
     func hasReceived(_ message: ActorMessage) -> Bool {
         guard case .send(let queue, _, let delivery) = message.content, let key = delivery.deduplicationKey
         else { return false }
-        return memory.check(.message(queue: queue, key: key, isAwaited: false)) != .new
+        return deduplication.check(.message(queue: queue, key: key, isAwaited: false)) != .new
     }
 
     /// Converts an outcome for use after destruction. Pending messages and creations become `destroyed`,
     /// because a message can no longer complete and a creation's reply describes the actor.
-    static func surviving(_ outcome: DeduplicationCore.Outcome) -> DeduplicationCore.Outcome {
-        guard case .reply(let bytes) = outcome, bytes != ReplyRecord.creation else { return .destroyed }
+    static func outcomeAfterDestruction(_ outcome: DeduplicationCore.Outcome) -> DeduplicationCore.Outcome {
+        guard case .reply(let bytes) = outcome, bytes != ReplyRecord.creationReply else { return .destroyed }
         return outcome
     }
 

@@ -12,7 +12,7 @@ package final class MemoryStore: HostStore {
         var items: [ItemSpace: [[UInt8]: [UInt8]]] = [:]
 
         /// The actor with its state deltas applied, as `PartitionStore` would return it.
-        var whole: StoredActor {
+        var materializedActor: StoredActor {
             var whole = stored
             do { try whole.apply(StoredItem.sorted(items[.stateEdit] ?? [:])) } catch {
                 invariantViolated("the state of \(stored.address): \(error)")
@@ -22,16 +22,16 @@ package final class MemoryStore: HostStore {
     }
 
     struct Tables {
-        var ends: [PartitionID: LogEnd] = [:]
+        var logEnds: [PartitionID: LogEnd] = [:]
         var rows: [PartitionID: [ActorID: Row]] = [:]
         /// The items that belong to a partition rather than to an actor.
-        var own: [PartitionID: [ItemSpace: [[UInt8]: [UInt8]]]] = [:]
+        var partitionItems: [PartitionID: [ItemSpace: [[UInt8]: [UInt8]]]] = [:]
         var usedSpaces: Set<ItemSpace> = []
     }
 
     private struct MutableState {
         var tables = Tables()
-        var records = 0
+        var recordCount = 0
         var recordBytes = 0
         var crashAfter: Int?
         var isCrashed = false
@@ -40,10 +40,10 @@ package final class MemoryStore: HostStore {
         var onApplied: (@Sendable ([DurableMark]) -> Void)?
         var onCrash: [@Sendable () -> Void] = []
         var afterRecords: (@Sendable (Int) -> Void)?
-        var captured: [[UInt8]]?
+        var capturedRecords: [[UInt8]]?
     }
 
-    private let live = Mutex(MutableState())
+    private let mutableState = Mutex(MutableState())
     package let identity: StoreIdentity
 
     /// - Parameters:
@@ -56,13 +56,13 @@ package final class MemoryStore: HostStore {
         identity = StoreIdentity(
             cluster: ClusterID(high: 1, low: 2), node: NodeID(rawValue: 1), store: StoreID(high: 3, low: 4),
             incarnation: Incarnation(rawValue: 1), ring: ring)
-        live.withLock { $0.crashAfter = crashAfter }
+        mutableState.withLock { $0.crashAfter = crashAfter }
     }
 
     private init(copying tables: Tables, of old: MemoryStore, crashAfter: Int?) {
         identity = old.identity
         let version = old.formatVersion
-        live.withLock { live in
+        mutableState.withLock { live in
             live.tables = tables
             live.formatVersion = version
             live.crashAfter = crashAfter
@@ -71,13 +71,13 @@ package final class MemoryStore: HostStore {
 
     /// Returns a copy for a restarted process, with a new crash point.
     package func reopened(crashAfter: Int?) -> MemoryStore {
-        MemoryStore(copying: live.withLock { $0.tables }, of: self, crashAfter: crashAfter)
+        MemoryStore(copying: mutableState.withLock { $0.tables }, of: self, crashAfter: crashAfter)
     }
 
     /// Returns a copy for a restarted process. A crash point that was not reached carries over.
     package func reopened() -> MemoryStore {
-        let (tables, left) = live.withLock { live in
-            (live.tables, live.isCrashed ? nil : live.crashAfter.map { $0 - live.records })
+        let (tables, left) = mutableState.withLock { live in
+            (live.tables, live.isCrashed ? nil : live.crashAfter.map { $0 - live.recordCount })
         }
         return MemoryStore(copying: tables, of: self, crashAfter: left)
     }
@@ -85,31 +85,31 @@ package final class MemoryStore: HostStore {
     /// Returns a copy in which `partition` is reverted to its contents in `earlier`, to simulate data loss
     /// from a forced promotion.
     package func reopened(reverting partition: PartitionID, to earlier: MemoryStore) -> MemoryStore {
-        var tables = live.withLock { $0.tables }
-        let old = earlier.live.withLock { $0.tables }
-        tables.ends[partition] = old.ends[partition]
+        var tables = mutableState.withLock { $0.tables }
+        let old = earlier.mutableState.withLock { $0.tables }
+        tables.logEnds[partition] = old.logEnds[partition]
         tables.rows[partition] = old.rows[partition]
-        tables.own[partition] = old.own[partition]
+        tables.partitionItems[partition] = old.partitionItems[partition]
         return MemoryStore(copying: tables, of: self, crashAfter: nil)
     }
 
     /// Whether the store crashed at its `crashAfter` limit.
-    package var hasCrashedAsChosen: Bool { live.withLock { $0.isCrashed && $0.records == $0.crashAfter } }
+    package var hasReachedCrashPoint: Bool { mutableState.withLock { $0.isCrashed && $0.recordCount == $0.crashAfter } }
 
-    package var isCrashed: Bool { live.withLock { $0.isCrashed } }
+    package var isCrashed: Bool { mutableState.withLock { $0.isCrashed } }
     /// The number of turn records stored since the store was opened.
-    package var recordCount: Int { live.withLock { $0.records } }
+    package var recordCount: Int { mutableState.withLock { $0.recordCount } }
     /// The bytes of all records stored since the store was opened.
-    package var recordBytes: Int { live.withLock { $0.recordBytes } }
+    package var recordBytes: Int { mutableState.withLock { $0.recordBytes } }
     /// Returns the records since the previous call. The first call starts the capture.
-    package func captureRecords() -> [[UInt8]] { live.withLock { exchange(&$0.captured, with: []) ?? [] } }
+    package func captureRecords() -> [[UInt8]] { mutableState.withLock { exchange(&$0.capturedRecords, with: []) ?? [] } }
 
     /// The item spaces of actors that any record has written to or deleted from.
-    package var usedSpaces: Set<ItemSpace> { live.withLock { $0.tables.usedSpaces } }
+    package var usedSpaces: Set<ItemSpace> { mutableState.withLock { $0.tables.usedSpaces } }
 
     /// Overwrites every actor's state, to simulate data from another version of the program.
     package func overwriteStates(with state: [UInt8]) {
-        live.withLock { live in
+        mutableState.withLock { live in
             for (partition, rows) in live.tables.rows {
                 for id in rows.keys {
                     live.tables.rows[partition]?[id]?.stored.state = state
@@ -121,7 +121,7 @@ package final class MemoryStore: HostStore {
 
     /// Simulates a crash now. All later records are dropped.
     package func crash() {
-        let crashed = live.withLock { live in
+        let crashed = mutableState.withLock { live in
             defer { live.onCrash = [] }
             live.isCrashed = true
             return live.onCrash
@@ -131,11 +131,11 @@ package final class MemoryStore: HostStore {
 
     /// Calls `body` with ``recordCount`` after each append, before the host learns of the commit.
     package func afterEachRecord(_ body: @escaping @Sendable (Int) -> Void) {
-        live.withLock { $0.afterRecords = body }
+        mutableState.withLock { $0.afterRecords = body }
     }
 
     package func onCrash(_ body: @escaping @Sendable () -> Void) {
-        let isLate = live.withLock { live in
+        let isLate = mutableState.withLock { live in
             if !live.isCrashed { live.onCrash.append(body) }
             return live.isCrashed
         }
@@ -145,13 +145,13 @@ package final class MemoryStore: HostStore {
     // MARK: HostStore
 
     package var formatVersion: FormatVersion {
-        get { live.withLock { $0.formatVersion } }
-        set { live.withLock { $0.formatVersion = newValue } }
+        get { mutableState.withLock { $0.formatVersion } }
+        set { mutableState.withLock { $0.formatVersion = newValue } }
     }
 
     package var backlogBytes: Int { 0 }
     package func logEnd(of partition: PartitionID) -> LogEnd {
-        live.withLock { $0.tables.ends[partition] ?? .empty }
+        mutableState.withLock { $0.tables.logEnds[partition] ?? .empty }
     }
 
     package var startsEmptyLogs: Bool { false }
@@ -160,7 +160,7 @@ package final class MemoryStore: HostStore {
         onEvents: @escaping @Sendable ([PartitionEvent]) -> Void,
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) {
-        live.withLock { $0.onEvents = onEvents }
+        mutableState.withLock { $0.onEvents = onEvents }
         onEvents(
             (0..<identity.ring.partitionCount).flatMap { number -> [PartitionEvent] in
                 let end = logEnd(of: PartitionID(number))
@@ -176,32 +176,32 @@ package final class MemoryStore: HostStore {
     }
 
     package func setOnApplied(_ handler: @escaping @Sendable ([DurableMark]) -> Void) {
-        live.withLock { $0.onApplied = handler }
+        mutableState.withLock { $0.onApplied = handler }
     }
 
     package func append(_ records: [SealedRecord]) {
-        let (kept, notify, crashed) = live.withLock { live in
+        let (kept, notify, crashed) = mutableState.withLock { live in
             var kept: [DurableMark] = []
             var crashed: [@Sendable () -> Void] = []
             for record in records where !live.isCrashed {
-                if live.records == live.crashAfter, Self.isTurn(record) {
+                if live.recordCount == live.crashAfter, Self.isTurn(record) {
                     live.isCrashed = true
                     crashed = live.onCrash
                     live.onCrash = []
                 } else {
-                    live.tables.keep(record)
-                    if Self.isTurn(record) { live.records += 1 }
+                    live.tables.apply(record)
+                    if Self.isTurn(record) { live.recordCount += 1 }
                     live.recordBytes += record.bytes.count
-                    live.captured?.append(record.bytes)
+                    live.capturedRecords?.append(record.bytes)
                     kept.append(DurableMark(partition: record.partition, position: record.position))
                 }
             }
             return (kept, live.onEvents, crashed)
         }
         if !kept.isEmpty {
-            live.withLock { $0.afterRecords }?(recordCount)
+            mutableState.withLock { $0.afterRecords }?(recordCount)
             notify?(kept.map { .committed($0.partition, $0.position) })
-            live.withLock { $0.onApplied }?(kept)
+            mutableState.withLock { $0.onApplied }?(kept)
         }
         for body in crashed { body() }
     }
@@ -214,18 +214,18 @@ package final class MemoryStore: HostStore {
     package func requestApply(_ partitions: [PartitionID]) {}
 
     package func actor(at address: ActorAddress, in partition: PartitionID) -> StoredActor? {
-        live.withLock { $0.tables.rows[partition]?.values.first { $0.stored.address == address }?.whole }
+        mutableState.withLock { $0.tables.rows[partition]?.values.first { $0.stored.address == address }?.materializedActor }
     }
 
     package func actor(_ id: ActorID, in partition: PartitionID) -> StoredActor? {
-        live.withLock { $0.tables.rows[partition]?[id]?.whole }
+        mutableState.withLock { $0.tables.rows[partition]?[id]?.materializedActor }
     }
 
     package func items(of actor: ActorID, in partition: PartitionID, space: ItemSpace) -> [StoredItem] {
-        live.withLock { live in
+        mutableState.withLock { live in
             let items =
                 actor == .partition
-                ? live.tables.own[partition] : live.tables.rows[partition]?[actor]?.items
+                ? live.tables.partitionItems[partition] : live.tables.rows[partition]?[actor]?.items
             return StoredItem.sorted(items?[space] ?? [:])
         }
     }
@@ -233,15 +233,15 @@ package final class MemoryStore: HostStore {
     package func item(
         _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) -> [UInt8]? {
-        live.withLock { live in
+        mutableState.withLock { live in
             actor == .partition
-                ? live.tables.own[partition]?[space]?[id]
+                ? live.tables.partitionItems[partition]?[space]?[id]
                 : live.tables.rows[partition]?[actor]?.items[space]?[id]
         }
     }
 
     package func wakeTimes(in partition: PartitionID) -> [(id: ActorID, wakeAt: UInt64)] {
-        let rows = live.withLock { $0.tables.rows[partition] ?? [:] }
+        let rows = mutableState.withLock { $0.tables.rows[partition] ?? [:] }
         return rows.values.compactMap { row in
             row.stored.wakeAt.map { (id: row.stored.id, wakeAt: $0) }
         }.sorted { ($0.wakeAt, $0.id) < ($1.wakeAt, $1.id) }
@@ -250,9 +250,9 @@ package final class MemoryStore: HostStore {
     package func actors(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) -> [StoredActor] {
-        let rows = live.withLock { $0.tables.rows[partition] ?? [:] }
+        let rows = mutableState.withLock { $0.tables.rows[partition] ?? [:] }
         var found: [StoredActor] = []
-        for stored in rows.values.map(\.whole) {
+        for stored in rows.values.map(\.materializedActor) {
             if let kind, stored.address.kind.name != kind { continue }
             if let after, stored.address <= after { continue }
             found.append(stored)
@@ -264,7 +264,7 @@ package final class MemoryStore: HostStore {
 }
 
 extension MemoryStore.Tables {
-    mutating func keep(_ sealed: SealedRecord) {
+    mutating func apply(_ sealed: SealedRecord) {
         var reader = ByteReader(sealed.bytes)
         guard let (record, hash) = try? JournalRecord.decode(&reader, from: sealed.bytes) else {
             invariantViolated("a record that was just written reads back")
@@ -272,7 +272,7 @@ extension MemoryStore.Tables {
         guard record.body.count <= JournalRecord.bodyBytesMax else {
             invariantViolated("records keep their size limit")
         }
-        let end = ends[record.partition] ?? .empty
+        let end = logEnds[record.partition] ?? .empty
         guard record.position == end.position.next else {
             invariantViolated("positions have no gap: \(record.position) after \(end)")
         }
@@ -281,7 +281,7 @@ extension MemoryStore.Tables {
         }
         guard record.epoch >= end.epoch else { invariantViolated("epochs never go back") }
         guard record.time >= end.time else { invariantViolated("time never goes back") }
-        ends[record.partition] = LogEnd(
+        logEnds[record.partition] = LogEnd(
             epoch: record.epoch, position: record.position, hash: hash, time: record.time)
         guard record.kind == .turn else { return }
         guard let (actor, operations) = try? TurnBody.decode(record.body) else {
@@ -322,9 +322,9 @@ extension MemoryStore.Tables {
             for operation in operations { perform(operation, on: id, in: partition) }
         case .destroy: rows[partition]?[id] = nil
         case .ofPartition(.put(let space, let item, let value)):
-            own[partition, default: [:]][space, default: [:]][item] = value
+            partitionItems[partition, default: [:]][space, default: [:]][item] = value
         case .ofPartition(let deletion):
-            Self.delete(deletion, from: &own[partition, default: [:]])
+            Self.delete(deletion, from: &partitionItems[partition, default: [:]])
         }
     }
 

@@ -7,24 +7,24 @@ import Synchronization
 package final class NodeStore: HostStore {
     private struct MutableState {
         var epochs: [PartitionID: Epoch] = [:]
-        var held: [SealedRecord] = []
+        var uncommittedRecords: [SealedRecord] = []
         var onEvents: (@Sendable ([PartitionEvent]) -> Void)?
         var onApplied: (@Sendable ([DurableMark]) -> Void)?
     }
 
     private let base: MemoryStore
-    private let holds: Bool
-    private let live = Mutex(MutableState())
+    private let defersCommits: Bool
+    private let mutableState = Mutex(MutableState())
 
-    /// Creates a view of `base`. If `holds` is true, records stay uncommitted until `release` is called, so
+    /// Creates a view of `base`. If `holds` is true, records stay uncommitted until `commitPending` is called, so
     /// that a failover can lose them.
     package init(_ base: MemoryStore, holds: Bool) {
         self.base = base
-        self.holds = holds
+        self.defersCommits = holds
     }
 
-    package func take(_ partition: PartitionID, _ epoch: Epoch) {
-        live.withLock { live in
+    package func grantOwnership(_ partition: PartitionID, _ epoch: Epoch) {
+        mutableState.withLock { live in
             live.epochs[partition] = epoch
             live.onEvents?([
                 .lead(partition, epoch, after: base.logEnd(of: partition)), .serve(partition, epoch),
@@ -32,35 +32,35 @@ package final class NodeStore: HostStore {
         }
     }
 
-    package func lose(_ partition: PartitionID) {
-        live.withLock { live in
+    package func revokeOwnership(_ partition: PartitionID) {
+        mutableState.withLock { live in
             guard let epoch = live.epochs.removeValue(forKey: partition) else { return }
-            live.held.removeAll { $0.partition == partition }
+            live.uncommittedRecords.removeAll { $0.partition == partition }
             live.onEvents?([.standDown(partition, epoch)])
         }
     }
 
     package func append(_ records: [SealedRecord]) {
-        live.withLock { live in
-            live.held += records.filter { record in
+        mutableState.withLock { live in
+            live.uncommittedRecords += records.filter { record in
                 var reader = ByteReader(record.bytes)
                 guard let (record, _) = try? JournalRecord.decode(&reader, from: record.bytes) else {
                     return false
                 }
                 return live.epochs[record.partition] == record.epoch
             }
-            if !holds { commit(&live) }
+            if !defersCommits { commit(&live) }
         }
     }
 
     /// Commits the pending records.
-    package func release() { live.withLock { commit(&$0) } }
+    package func commitPending() { mutableState.withLock { commit(&$0) } }
 
     private func commit(_ live: inout MutableState) {
-        guard !live.held.isEmpty else { return }
-        base.append(live.held)
-        let marks = live.held.map { DurableMark(partition: $0.partition, position: $0.position) }
-        live.held = []
+        guard !live.uncommittedRecords.isEmpty else { return }
+        base.append(live.uncommittedRecords)
+        let marks = live.uncommittedRecords.map { DurableMark(partition: $0.partition, position: $0.position) }
+        live.uncommittedRecords = []
         live.onEvents?(marks.map { .committed($0.partition, $0.position) })
         live.onApplied?(marks)
     }
@@ -74,12 +74,12 @@ package final class NodeStore: HostStore {
     package func start(
         onEvents: @escaping @Sendable ([PartitionEvent]) -> Void,
         onFailure: @escaping @Sendable (StoreError) -> Void
-    ) { live.withLock { $0.onEvents = onEvents } }
+    ) { mutableState.withLock { $0.onEvents = onEvents } }
     package func setOnApplied(_ handler: @escaping @Sendable ([DurableMark]) -> Void) {
-        live.withLock { $0.onApplied = handler }
+        mutableState.withLock { $0.onApplied = handler }
     }
     package func confirmRead(_ partition: PartitionID, _ reply: @escaping @Sendable (Bool) -> Void) {
-        reply(live.withLock { $0.epochs[partition] != nil })
+        reply(mutableState.withLock { $0.epochs[partition] != nil })
     }
     package func appliedPosition(of partition: PartitionID) -> LogPosition {
         base.appliedPosition(of: partition)

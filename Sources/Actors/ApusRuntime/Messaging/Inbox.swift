@@ -32,10 +32,10 @@ final class Inbox {
     private let shard: Shard
     private var core = InboxCore()
     /// For each blocked stream, the blocking message and the monotonic time in microseconds when it blocked.
-    private var held: [PartitionID: (number: UInt64, since: UInt64)] = [:]
+    private var blockedStreams: [PartitionID: (number: UInt64, since: UInt64)] = [:]
     /// A cache of undelivered messages for actors that cannot be loaded. An entry is needed until the state
     /// store has applied its position.
-    private var unapplied: [ActorID: (messages: UndeliveredMessages, position: LogPosition)] = [:]
+    private var undeliveredCache: [ActorID: (messages: UndeliveredMessages, position: LogPosition)] = [:]
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
@@ -49,13 +49,13 @@ final class Inbox {
     /// Processes a batch, and responds when the result is committed.
     func receive(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
         let partition = partition
-        guard !shard.isStopping, !shard.courier.holdsMessages, partition.isServing,
+        guard !shard.isStopping, !shard.courier.isDeliveryPaused, partition.isServing,
             !partition.isMessagingDamaged, !partition.calls.isRepeatingMessages,
             shard.store.backlogBytes <= shard.settings.backlogBytesMax
         else { return done(.unavailable) }
         reportLoss(before: batch)
         var isHeld = false
-        if case .perform(let start) = core.verdict(on: batch) {
+        if case .perform(let start) = core.decision(for: batch) {
             for index in start..<batch.messages.count where !isHeld {
                 guard batch.flow == .answer || partition.outbox.hasRoomForResponse(to: batch.source) else {
                     isHeld = true
@@ -63,13 +63,13 @@ final class Inbox {
                 }
                 let place = InboxPosition(
                     partition: partition, source: batch.source, flow: batch.flow,
-                    number: batch.first + UInt64(index))
+                    number: batch.firstNumber + UInt64(index))
                 shard.caller = .message(batch.messages[index], place, done)
                 defer { shard.caller = nil }
                 switch perform(batch.messages[index], place) {
                 case .performed:
                     // If the stream did not advance, the record was rejected and the sender must retry.
-                    guard core.performed(from: place.source, place.flow) >= place.number else {
+                    guard core.lastApplied(from: place.source, place.flow) >= place.number else {
                         return done(.unavailable)
                     }
                     shard.counters.messagesReceived += 1
@@ -81,12 +81,12 @@ final class Inbox {
             }
         }
         let result = BatchResult.received(
-            through: core.performed(from: batch.source, batch.flow), isHeld: isHeld)
+            through: core.lastApplied(from: batch.source, batch.flow), isHeld: isHeld)
         shard.whenCommitted(partition, .callback { isCommitted in done(isCommitted ? result : .unavailable) })
     }
 
     private func reportLoss(before batch: MessageBatch) {
-        let lost = core.lost(before: batch)
+        let lost = core.lostCount(before: batch)
         guard lost > 0 else { return }
         shard.logger.error(
             """
@@ -96,8 +96,8 @@ final class Inbox {
     }
 
     private func perform(_ message: ActorMessage, _ place: InboxPosition) -> DeliveryOutcome {
-        if (message.isAnswer ? message.sender : message.target).isLimit {
-            if message.isAnswer {
+        if (message.isResponse ? message.sender : message.target).isLimit {
+            if message.isResponse {
                 partition.claims.receive(message, at: place)
             } else {
                 partition.limiter.receive(message, at: place)
@@ -105,19 +105,19 @@ final class Inbox {
             return .performed
         }
         do {
-            return message.isAnswer ? try receiveResponse(message, place) : try request(message, place)
+            return message.isResponse ? try receiveResponse(message, place) : try receiveRequest(message, place)
         } catch let error as ActorError {
             if error == .storeUnavailable { return .failed }
             // No caller can repeat a creation whose `onCreate` found the outbox full.
             if message.isOneWay, error.is(.outboxFull), mayBlock(place) { return .held }
-            guard !message.isAnswer else { return recordResponseWithoutLoading(message, place) }
+            guard !message.isResponse else { return recordResponseWithoutLoading(message, place) }
             if error.awaitedVersion != nil {
                 // A call is stored and repeated after the upgrade. A message stays in the sender's outbox.
                 guard case .call = message.content else { return .held }
                 partition.calls.begin(message, place)
                 return .performed
             }
-            if !partition.calls.storeForOtherCode(message, place, after: error) {
+            if !partition.calls.storeIfIncompatible(message, place, after: error) {
                 reject(message, place, error)
             }
             return .performed
@@ -133,35 +133,35 @@ final class Inbox {
 
     /// Advances the stream past a message.
     /// - Returns: the operation that must be part of the record of its effect.
-    func note(_ place: InboxPosition) -> TurnOperation {
-        if place.flow == .request { held[place.source] = nil }
-        return core.note(place.number, from: place.source, place.flow)
+    func markApplied(_ place: InboxPosition) -> TurnOperation {
+        if place.flow == .request { blockedStreams[place.source] = nil }
+        return core.markApplied(place.number, from: place.source, place.flow)
     }
 
-    /// Reverts `note`, because the record was rejected.
-    func withdraw(_ place: InboxPosition) { _ = core.note(place.number - 1, from: place.source, place.flow) }
+    /// Reverts `add`, because the record was rejected.
+    func revertApplied(_ place: InboxPosition) { _ = core.markApplied(place.number - 1, from: place.source, place.flow) }
 
     // MARK: Requests
 
-    private func request(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
+    private func receiveRequest(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
         let address = message.target
         let kind = try shard.kind(address)
         if waitsForBacklog(message, place) { return .held }
         if message.isOneWay, let actor = partition.actors[address] {
             // The sender does not wait, so its next message would overtake a call that waits in the slot.
-            guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
+            guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
             if actor.overflowTarget != nil, mayBlock(place) { return .held }
         }
         let missing = PendingWork(message)?.missingDeclaration(in: kind)
         switch message.content {
         case .call where message.createsTarget: break
         case .call(let action, _)
-        where ActorRequest.Operation.isForRuns(action) || action == ChildCall.action
+        where ActorRequest.Operation.isCallableByRuns(action) || action == ChildCall.action
             || OutgoingCall.queue(requestedBy: action) != nil:
             partition.calls.begin(message, place)
             return .performed
         case .call(let action, _):
-            if missing != nil || kind.asyncActions.contains(kind.names.action(action)) {
+            if missing != nil || kind.asyncActions.contains(kind.storedNames.action(action)) {
                 partition.calls.begin(message, place)
                 return .performed
             }
@@ -172,29 +172,29 @@ final class Inbox {
         case .actor(let found): actor = found
         case .none(let tombstone):
             if message.destroysTarget || tombstone?.hasReceived(message) == true {
-                partition.record([note(place)])
+                partition.record([markApplied(place)])
                 return .performed
             }
-            let operation = missing == nil ? message.operation.map(kind.names.resolve) : nil
+            let operation = missing == nil ? message.operation.map(kind.storedNames.resolve) : nil
             actor = try create(address, for: operation, replacing: tombstone)
-            shard.live.capacity.starts.noteCreation(in: partition)
+            shard.liveActors.capacity.deferredStarts.trackCreation(in: partition)
         }
-        guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
-        actor.parts.retention.noteUse(actor)
+        guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
+        actor.parts.retention.markUsed(actor)
         switch message.content {
         case .send(let queue, let body, let delivery):
-            actor.run.note(caller: message.sender)
-            if missing != nil { actor.commit.awaitsCode = true }
+            actor.run.add(caller: message.sender)
+            if missing != nil { actor.commit.awaitsDeploy = true }
             return try actor.parts.queues.receive(
-                body, to: kind.names.queue(queue), delivery, in: message.trace, position: { note(place) },
+                body, to: kind.storedNames.queue(queue), delivery, in: message.trace, position: { markApplied(place) },
                 actor)
-                ? .performed : hold(message, place)
-        case .call where message.createsTarget: partition.record([note(place)])
+                ? .performed : blockStream(message, place)
+        case .call where message.createsTarget: partition.record([markApplied(place)])
         case .call(let action, let input):
             if actor.isParked {
                 partition.calls.begin(message, place)
             } else {
-                try actor.receive(kind.names.action(action), input, message, at: place)
+                try actor.receive(kind.storedNames.action(action), input, message, at: place)
             }
         case .answer, .returned: break
         }
@@ -217,10 +217,10 @@ final class Inbox {
     /// Whether a message would create an actor while the backlog is full. It is admitted after
     /// `fullQueueTimeout`, because the backlog may depend on the messages behind it.
     private func waitsForBacklog(_ message: ActorMessage, _ place: InboxPosition) -> Bool {
-        guard shard.live.capacity.roomForChildren <= 0, !message.destroysTarget else { return false }
+        guard shard.liveActors.capacity.roomForChildren <= 0, !message.destroysTarget else { return false }
         // The start of a child run waits in `DeferredStarts` instead.
         if !message.isOneWay, case .call(let action, _) = message.content,
-            ActorRequest.Operation.isForRuns(action) || action == ChildCall.action
+            ActorRequest.Operation.isCallableByRuns(action) || action == ChildCall.action
         {
             return false
         }
@@ -230,15 +230,15 @@ final class Inbox {
     /// Whether the message has blocked its stream for less than `fullQueueTimeout`.
     private func mayBlock(_ place: InboxPosition) -> Bool {
         let now = shard.reading.monotonic
-        guard let first = held[place.source], first.number == place.number else {
-            held[place.source] = (place.number, now)
+        guard let first = blockedStreams[place.source], first.number == place.number else {
+            blockedStreams[place.source] = (place.number, now)
             return true
         }
         return now - first.since < UInt64(clamping: shard.settings.fullQueueTimeout.wholeMicroseconds)
     }
 
     /// Blocks the stream because the target queue is full. Throws once `fullQueueTimeout` has passed.
-    private func hold(_ message: ActorMessage, _ place: InboxPosition) throws(ActorError) -> DeliveryOutcome {
+    private func blockStream(_ message: ActorMessage, _ place: InboxPosition) throws(ActorError) -> DeliveryOutcome {
         if mayBlock(place) { return .held }
         guard case .send(let queue, _, _) = message.content else { return .failed }
         throw ActorError(
@@ -247,7 +247,7 @@ final class Inbox {
 
     /// Sends an error response for a message that can never be processed, and advances its stream.
     func reject(_ message: ActorMessage, _ place: InboxPosition, _ error: ActorError) {
-        partition.record([note(place)] + partition.outbox.answer(message, at: place, .failure(error)))
+        partition.record([markApplied(place)] + partition.outbox.postResponse(message, at: place, .failure(error)))
     }
 
     // MARK: Responses
@@ -278,13 +278,13 @@ final class Inbox {
                 let answer = core.record(
                     .call(sent, deadline: deadline, .answered(reply)), at: call.node,
                     time: partition.now(shard.reading).rawValue)
-                _ = shard.append(ActorCommit.record(of: stored.id, answer, [note(place)]), to: partition)
+                _ = shard.append(ActorCommit.record(of: stored.id, answer, [markApplied(place)]), to: partition)
             case .returned(let queue, let body, let error):
                 let returned = UndeliveredMessage(
                     time: partition.now(shard.reading).rawValue, target: message.sender, queue: queue,
                     body: body,
                     error: error)
-                try keep(returned, with: stored.id, place)
+                try storeUndelivered(returned, with: stored.id, place)
             case .send, .call: return drop(message, place)
             }
             return .performed
@@ -294,32 +294,32 @@ final class Inbox {
         }
     }
 
-    private func keep(_ message: UndeliveredMessage, with sender: ActorID, _ place: InboxPosition) throws {
+    private func storeUndelivered(_ message: UndeliveredMessage, with sender: ActorID, _ place: InboxPosition) throws {
         let applied = shard.store.appliedPosition(of: partition.id)
-        unapplied = unapplied.filter { $0.value.position > applied }
+        undeliveredCache = undeliveredCache.filter { $0.value.position > applied }
         var messages =
-            try unapplied[sender]?.messages
+            try undeliveredCache[sender]?.messages
             ?? UndeliveredMessages(shard.store.items(of: sender, in: partition.id, space: .undelivered))
-        let record = ActorCommit.record(of: sender, nil, messages.add(message) + [note(place)])
-        unapplied[sender] = (messages, shard.append(record, to: partition))
+        let record = ActorCommit.record(of: sender, nil, messages.add(message) + [markApplied(place)])
+        undeliveredCache[sender] = (messages, shard.append(record, to: partition))
         shard.counters.messagesUndelivered += 1
     }
 
     private func receiveResponse(_ message: ActorMessage, _ place: InboxPosition) throws -> DeliveryOutcome {
         if case .actor(let actor) = try partition.actors.find(message.target), actor.id == message.actorID {
-            guard actor.lifecycle.isActive, actor.turn == nil else { return .busy(actor) }
+            guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
             switch message.content {
             case .answer(let number, let reply):
-                if try actor.run.calls.receiveResponse(to: number, from: place.source, reply, { note(place) })
+                if try actor.run.calls.receiveResponse(to: number, from: place.source, reply, { markApplied(place) })
                 {
                     return .performed
                 }
             case .returned(let queue, let body, let error):
                 try actor.parts.outbox.loadUndelivered(actor)
-                actor.parts.outbox.requeue(
+                actor.parts.outbox.recordRejected(
                     UndeliveredMessage(
                         time: actor.now.rawValue, target: message.sender, queue: queue, body: body,
-                        error: error), note(place), actor)
+                        error: error), markApplied(place), actor)
                 return .performed
             case .send, .call: break
             }
@@ -339,7 +339,7 @@ final class Inbox {
                 and the sender no longer exists
                 """)
         }
-        partition.record([note(place)])
+        partition.record([markApplied(place)])
         return .performed
     }
 }

@@ -10,7 +10,7 @@ import Logging
 final class Outbox {
     /// The number of acknowledged messages that triggers a record just to delete them. Otherwise they are
     /// deleted with the partition's next record, or after `trimMicros`.
-    private static let trimCount: UInt64 = 256
+    private static let trimThreshold: UInt64 = 256
     private static let trimMicros: UInt64 = 1_000_000
 
     private unowned let partition: OwnedPartition
@@ -29,7 +29,7 @@ final class Outbox {
         for item in try shard.store.items(of: .partition, in: partition.id, space: .outbox) {
             try core.restore(id: item.id, value: item.body)
         }
-        if !core.isEmpty { shard.courier.busy.insert(partition.id) }
+        if !core.isEmpty { shard.courier.busyPartitions.insert(partition.id) }
     }
 
     // MARK: Posting
@@ -69,7 +69,7 @@ final class Outbox {
     {
         var message = message
         message.hasUnregisteredTarget =
-            !message.isAnswer && !message.target.isLimit && shard.kinds[message.target.kind.name] == nil
+            !message.isResponse && !message.target.isLimit && shard.kinds[message.target.kind.name] == nil
             && shard.store.formatVersion >= .v4
         let destination = shard.ring.partition(of: message.target)
         let (number, operation) = core.post(message, to: destination, at: partition.position.next)
@@ -77,13 +77,13 @@ final class Outbox {
         if isUnawaited, !message.target.isLimit, !core.hasRoom(for: 0, 0, to: destination) {
             overflows[destination, default: [:]][message.actorID] = message.target
         }
-        shard.courier.busy.insert(partition.id)
+        shard.courier.busyPartitions.insert(partition.id)
         shard.counters.messagesSent += 1
         return (destination, number, operation)
     }
 
     /// Posts the outcome of an incoming message to its sender, except for a success that nobody awaits.
-    func answer(
+    func postResponse(
         _ message: ActorMessage, at place: InboxPosition, _ result: Result<ActorReply, ActorError>
     ) -> [TurnOperation] {
         if message.isOneWay || message.isSend, case .success = result { return [] }
@@ -109,24 +109,24 @@ final class Outbox {
 
     /// Adds the deletion of acknowledged messages to a record.
     func trim(in body: inout TurnBody) {
-        guard core.untrimmed > 0 else { return }
+        guard core.untrimmedCount > 0 else { return }
         trimAt = nil
         for operation in core.trim() { body.append(operation) }
     }
 
     // MARK: Sending
 
-    func didCommit() { if !core.isEmpty { shard.courier.due.insert(partition.id) } }
+    func didCommit() { if !core.isEmpty { shard.courier.duePartitions.insert(partition.id) } }
 
     /// Sends the committed messages that are not in transit.
-    func ship() {
+    func sendPending() {
         guard partition.isServing, !partition.isMessagingDamaged else { return }
         let now = shard.reading.monotonic
         let committed =
-            shard.settings.rules.contains(.outboxAfterCommit) ? partition.committed : partition.position
-        for shipment in core.ship(from: partition.id, committed: committed, now: now) {
-            shard.courier.carry(shipment.batch) { [partition] result in
-                partition.shard.executor.post { partition.outbox.noteResult(result, of: shipment) }
+            shard.settings.rules.contains(.outboxAfterCommit) ? partition.committedPosition : partition.position
+        for shipment in core.takeBatches(from: partition.id, committed: committed, now: now) {
+            shard.courier.sendBatch(shipment.batch) { [partition] result in
+                partition.shard.executor.post { partition.outbox.handleResult(result, of: shipment) }
             }
         }
         guard let due = [core.nextDue, trimAt].compactMap({ $0 }).min() else {
@@ -136,10 +136,10 @@ final class Outbox {
         partition.timers.schedule(.partition, at: shard.reading.wall.rawValue + (due > now ? due - now : 0))
     }
 
-    private func noteResult(_ result: BatchResult, of shipment: OutboxCore.Shipment) {
+    private func handleResult(_ result: BatchResult, of shipment: OutboxCore.OutgoingBatch) {
         guard !shard.isStopping, partition.isServing else { return }
         let now = shard.reading.monotonic
-        let lost = core.noteResult(result, of: shipment.stream, attempt: shipment.attempt, now: now)
+        let lost = core.handleResult(result, of: shipment.stream, attempt: shipment.attempt, now: now)
         if lost > 0 {
             shard.logger.error(
                 """
@@ -149,12 +149,12 @@ final class Outbox {
         }
         let destination = shipment.batch.destination
         if !overflows.isEmpty, core.hasRoom(for: 1, 0, to: destination) { overflows[destination] = nil }
-        if core.untrimmed >= Self.trimCount {
+        if core.untrimmedCount >= Self.trimThreshold {
             partition.record([])
-        } else if core.untrimmed > 0, trimAt == nil {
+        } else if core.untrimmedCount > 0, trimAt == nil {
             trimAt = now + Self.trimMicros
         }
-        shard.courier.due.insert(partition.id)
+        shard.courier.duePartitions.insert(partition.id)
     }
 
     /// Clears the retry delay for `destination`. Returns whether the outbox has any unacknowledged messages.
@@ -166,7 +166,7 @@ final class Outbox {
     func timerFired() {
         guard !shard.isStopping else { return }
         if let trimAt, trimAt <= shard.reading.monotonic { partition.record([]) }
-        shard.courier.due.insert(partition.id)
+        shard.courier.duePartitions.insert(partition.id)
     }
 }
 

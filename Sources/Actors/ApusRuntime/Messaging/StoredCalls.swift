@@ -18,21 +18,21 @@ final class StoredCalls {
     private let shard: Shard
     /// For each parked actor, the number of calls that wait for its release, and a position by which all of
     /// them are stored.
-    private var suspended: [ActorAddress: (count: Int, position: LogPosition)] = [:]
+    private var suspendedCalls: [ActorAddress: (count: Int, position: LogPosition)] = [:]
     /// The actors whose stored calls could not be read and are reread when the timer fires. A nil element
     /// means all actors.
     private var targetsToReload: Set<ActorAddress?> = []
     /// The IDs of the calls whose action or queue the deployed code does not declare.
-    private var undeliverable: Set<[UInt8]> = []
+    private var undeliverableIDs: Set<[UInt8]> = []
     /// Calls that failed with a temporary error, and are retried when the timer fires.
     private var retries: [(message: ActorMessage, source: PartitionID, number: UInt64)] = []
     /// The number of stored messages whose delivery is posted to the shard.
-    private var postedMessages: Int = 0
+    private var postedMessageCount: Int = 0
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
     /// Whether a new message would overtake a stored message.
-    var isRepeatingMessages: Bool { postedMessages > 0 }
+    var isRepeatingMessages: Bool { postedMessageCount > 0 }
 
     func begin(_ message: ActorMessage, _ place: InboxPosition) {
         store(message, place)
@@ -41,13 +41,13 @@ final class StoredCalls {
 
     private func store(_ message: ActorMessage, _ place: InboxPosition) {
         partition.record([
-            partition.inbox.note(place), .ofPartition(.put(.call, id: place.id, message.encoded())),
+            partition.inbox.markApplied(place), .ofPartition(.put(.call, id: place.id, message.encoded())),
         ])
     }
 
     /// Stores a call or a message that failed because its sender runs other code.
     /// - Returns: false if the sender must receive the error.
-    func storeForOtherCode(_ message: ActorMessage, _ place: InboxPosition, after error: ActorError) -> Bool {
+    func storeIfIncompatible(_ message: ActorMessage, _ place: InboxPosition, after error: ActorError) -> Bool {
         // Earlier releases neither deliver stored messages nor mark unregistered targets.
         guard shard.store.formatVersion >= .v4,
             deferIfUndeclared(message, place, because: incompatibility(of: message, after: error))
@@ -60,22 +60,22 @@ final class StoredCalls {
     /// - Returns: false if the request is not a stored call, or if too many calls wait.
     func suspend(_ request: ShardRequest) -> Bool {
         let address = request.request.target
-        let count = suspended[address]?.count ?? 0
+        let count = suspendedCalls[address]?.count ?? 0
         guard request.isStoredCall, count < shard.settings.waitersMax else { return false }
-        suspended[address] = (count + 1, partition.position)
+        suspendedCalls[address] = (count + 1, partition.position)
         request.abandon()
         return true
     }
 
-    func hasSuspended(to address: ActorAddress) -> Bool { suspended[address] != nil }
+    func hasSuspended(to address: ActorAddress) -> Bool { suspendedCalls[address] != nil }
 
     /// Repeats the unfinished calls to one actor, or to all actors.
     func resume(to address: ActorAddress? = nil) {
         let last =
             if let address {
-                suspended.removeValue(forKey: address)?.position
+                suspendedCalls.removeValue(forKey: address)?.position
             } else {
-                exchange(&suspended, with: [:]).values.map(\.position).max()
+                exchange(&suspendedCalls, with: [:]).values.map(\.position).max()
             }
         partition.whenApplied(last ?? .zero) { [unowned self] in repeatStoredCalls(to: address) }
     }
@@ -83,17 +83,17 @@ final class StoredCalls {
     private func repeatStoredCalls(to address: ActorAddress?) {
         // Drop only the retries of calls that are repeated here. The state store may not have the others yet.
         var repeated: Set<[UInt8]> = []
-        defer { retries.removeAll { repeated.contains(place(from: $0.source, $0.number).id) } }
+        defer { retries.removeAll { repeated.contains(inboxPosition(from: $0.source, $0.number).id) } }
         do {
             for item in try shard.store.items(of: .partition, in: partition.id, space: .call) {
                 let message = try ActorMessage.decode(item.body)
                 guard address ?? message.target == message.target else { continue }
                 let place = try InboxPosition(id: item.id, in: partition)
                 repeated.insert(item.id)
-                if message.isSend { postedMessages += 1 }
+                if message.isSend { postedMessageCount += 1 }
                 // One job for each call, because the called code may trap.
                 shard.post {
-                    if message.isSend { place.partition.calls.postedMessages -= 1 }
+                    if message.isSend { place.partition.calls.postedMessageCount -= 1 }
                     place.partition.calls.perform(message, place)
                 }
             }
@@ -109,27 +109,27 @@ final class StoredCalls {
     func timerFired() {
         for address in exchange(&targetsToReload, with: []) { repeatStoredCalls(to: address) }
         for (message, source, number) in exchange(&retries, with: []) {
-            let place = place(from: source, number)
+            let place = inboxPosition(from: source, number)
             shard.post { place.partition.calls.perform(message, place) }
         }
     }
 
-    private func place(from source: PartitionID, _ number: UInt64) -> InboxPosition {
+    private func inboxPosition(from source: PartitionID, _ number: UInt64) -> InboxPosition {
         InboxPosition(partition: partition, source: source, flow: .request, number: number)
     }
 
     /// Executes a call, unless it must wait for room in the shard's backlog.
     private func perform(_ message: ActorMessage, _ place: InboxPosition) {
-        guard !partition.isOver else { return }
-        let (capacity, child) = (shard.live.capacity, message.target)
-        if capacity.starts.contains(child) {
-            capacity.starts.add(message, at: place)
+        guard !partition.hasEnded else { return }
+        let (capacity, child) = (shard.liveActors.capacity, message.target)
+        if capacity.deferredStarts.contains(child) {
+            capacity.deferredStarts.add(message, at: place)
             // A cancellation must neither overtake the start nor wait for the backlog.
-            if !message.startsRun { capacity.starts.release(child, on: shard) }
-        } else if capacity.starts.count > 0 || capacity.roomForChildren <= 0, message.startsRun,
+            if !message.startsRun { capacity.deferredStarts.release(child, on: shard) }
+        } else if capacity.deferredStarts.count > 0 || capacity.roomForChildren <= 0, message.startsRun,
             !exists(child)
         {
-            capacity.starts.add(message, at: place)
+            capacity.deferredStarts.add(message, at: place)
         } else {
             execute(message, place)
         }
@@ -148,7 +148,7 @@ final class StoredCalls {
         if let child {
             do {
                 guard let chosen = try self.operation(for: child, message) else {
-                    return end(message, place, .success(Self.childStarted))
+                    return end(message, place, .success(Self.childStartedReply))
                 }
                 operation = chosen
             } catch {
@@ -166,13 +166,13 @@ final class StoredCalls {
         if let kind = shard.kinds[message.target.kind.name] {
             let missing = PendingWork(message)?.missingDeclaration(in: kind)
             if deferIfUndeclared(message, place, because: missing) { return }
-            operation = kind.names.resolve(operation)
+            operation = kind.storedNames.resolve(operation)
         }
         var request = ActorRequest(
             target: message.target, operation: operation,
             identity: .key("\(RequestIdentityID.callKeyPrefix)\(place.source.rawValue) \(place.number)"))
         request.actorTrace = message.trace
-        let isSteered = child != nil && operation.isSteering
+        let isSteered = child != nil && operation.isManagementCommand
         // A call that awaits a run passes its optional timeout as the input.
         let isWait = action == OperationDefinition.awaitRun.action
         let limit = isWait ? UInt64(String(decoding: input, as: UTF8.self)) : nil
@@ -182,20 +182,20 @@ final class StoredCalls {
             deadline: limit.map { ShardRequest.deadline(in: $0, from: shard.reading.monotonic) },
             isStoredCall: true
         ) { result in
-            let result = isSteered ? result.map { _ in Self.childStarted } : result
+            let result = isSteered ? result.map { _ in Self.childStartedReply } : result
             place.partition.shard.executor.perform { place.partition.calls.end(message, place, result) }
         }
         (work.parent, work.sender) = (child?.parent, message.sender)
         work.workID = message.workHash.map { TurnOperation.itemID($0) + (message.isOneWay ? place.id : []) }
         shard.handle(work)
-        if case .getOrCreate = operation { shard.live.capacity.starts.noteCreation(in: partition) }
+        if case .getOrCreate = operation { shard.liveActors.capacity.deferredStarts.trackCreation(in: partition) }
     }
 
     /// Explains an error that other code would not return; nil for any other error.
     private func incompatibility(of message: ActorMessage, after error: ActorError) -> String? {
         let name = message.target.kind.name
         guard let kind = shard.kinds[name] else {
-            return message.hasUnregisteredTarget ? nil : ReplayChecker.missing(kind: name)
+            return message.hasUnregisteredTarget ? nil : ReplayChecker.missingKindMessage(kind: name)
         }
         guard error.isTypeMismatch else { return nil }
         // The action itself may have thrown the error. Its decoder has just returned, so it does not trap.
@@ -206,16 +206,16 @@ final class StoredCalls {
     private func deferIfUndeclared(
         _ message: ActorMessage, _ place: InboxPosition, because reason: String?
     ) -> Bool {
-        guard let reason, undeliverable.count < shard.settings.waitersMax || undeliverable.contains(place.id)
+        guard let reason, undeliverableIDs.count < shard.settings.waitersMax || undeliverableIDs.contains(place.id)
         else { return false }
-        if undeliverable.insert(place.id).inserted {
+        if undeliverableIDs.insert(place.id).inserted {
             let noun = message.isSend ? "message" : "call"
             shard.logger.error("a \(noun) from \(message.sender) to \(message.target) is waiting: \(reason)")
         }
         return true
     }
 
-    private static let childStarted = ActorReply.output(Payload("true"))
+    private static let childStartedReply = ActorReply.output(Payload("true"))
 
     /// Converts a parent's call to an operation; nil if this call has already started the child.
     private func operation(for call: ChildCall, _ message: ActorMessage) throws -> ActorRequest.Operation? {
@@ -280,13 +280,13 @@ final class StoredCalls {
             result = .failure(.tooLarge("the action's output", limit: ActorMessage.payloadBytesMax))
         }
         partition.record(
-            [.ofPartition(.delete(.call, id: place.id))] + partition.outbox.answer(message, at: place, result)
+            [.ofPartition(.delete(.call, id: place.id))] + partition.outbox.postResponse(message, at: place, result)
         )
     }
 }
 
 extension ActorRequest.Operation {
-    fileprivate var isSteering: Bool { if case .steer = self { true } else { false } }
+    fileprivate var isManagementCommand: Bool { if case .steer = self { true } else { false } }
 }
 
 extension ActorMessage {

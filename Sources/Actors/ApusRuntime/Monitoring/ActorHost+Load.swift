@@ -5,15 +5,15 @@ import ApusStorage
 extension ActorHost {
     package func busiest(limit: Int) async -> LoadDocument {
         var documents: [LoadDocument] = []
-        for shard in shards { documents.append(await shard.executor.run { shard.busiest(limit: limit) }) }
+        for shard in shards { documents.append(await shard.executor.run { shard.topLoad(limit: limit) }) }
         return LoadDocument(merging: documents, limit: limit)
     }
 }
 
 extension Shard {
-    fileprivate func busiest(limit: Int) -> LoadDocument {
+    fileprivate func topLoad(limit: Int) -> LoadDocument {
         let (node, now) = (store.identity.node, time.clock.reading().monotonic)
-        let active = live.values.compactMap { actor in
+        let active = liveActors.values.compactMap { actor in
             actor.slot.load.entry(partition: actor.partition.id, node: node, at: now).map { (actor, $0) }
         }
         return LoadDocument(

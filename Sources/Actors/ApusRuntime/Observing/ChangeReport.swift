@@ -14,7 +14,7 @@ struct ActorView {
     /// The JSON from `ActorDocument`.
     var document = Payload.null.bytes
     /// The run's globally unique name.
-    var run: [UInt8] = []
+    var runName: [UInt8] = []
     var lineage = RunLineage()
     /// Reads the whole history.
     var history: () throws -> [HistoryEntry] = { [] }
@@ -32,11 +32,11 @@ struct ChangeReport {
     var cancelledEntries: [HistoryEntry] = []
     /// The changed entries, oldest change first.
     var entries: [HistoryEntry]
-    var cancelled: Set<[PathComponent]>
+    var cancelledBranches: Set<[PathComponent]>
     /// The sequence numbers that are still in the history.
-    var retained: RangeSet<UInt64>
+    var retainedSequences: RangeSet<UInt64>
     /// The observer's cursor after the complete report.
-    var end: ChangeCursor
+    var endCursor: ChangeCursor
 
     /// - Parameters:
     ///   - entries: the entries that the observers have not seen.
@@ -47,18 +47,18 @@ struct ChangeReport {
     ) {
         self.view = view
         self.entries = entries.sorted { ($0.recordedAt, $0.sequence) < ($1.recordedAt, $1.sequence) }
-        self.cancelled = cancelled
-        self.retained = retained
-        end = ChangeCursor(actorID: view.actorID, lastCommandTime: view.lastCommandTime)
+        self.cancelledBranches = cancelled
+        self.retainedSequences = retained
+        endCursor = ChangeCursor(actorID: view.actorID, lastCommandTime: view.lastCommandTime)
         // Keep the cursor at `newest` while more entries can still get that timestamp. This may resend
         // entries, but never skips one.
-        end.time = view.hasPendingOperations || newest >= view.now ? newest : newest + 1
+        endCursor.time = view.hasPendingOperations || newest >= view.now ? newest : newest + 1
     }
 
     /// Builds the report for an observer that resumes at `place`, or the full history if that is nil.
     init(_ view: ActorView, history: [HistoryEntry], after place: ChangeCursor?) {
         let newest = history.map(\.recordedAt).max() ?? 0
-        let cancelled = ActorDescription.cancelledBranches(history)
+        let cancelled = BranchCancellation.cancelledBranches(history)
         let retained = ObservedActor.sequences(of: history)
         let here = ChangeCursor(actorID: view.actorID, lastCommandTime: view.lastCommandTime)
         guard let place, place.hasSameHistory(as: here) else {
@@ -67,9 +67,9 @@ struct ChangeReport {
         }
         let new = history.filter(place.isBefore)
         self.init(view, new, cancelled: cancelled, retained: retained, newest: newest)
-        let ended = ActorDescription.cancelledBranches(new)
+        let ended = BranchCancellation.cancelledBranches(new)
         cancelledEntries = history.filter {
-            $0.operation.isOpen && !place.isBefore($0) && ActorDescription.isInside($0, of: ended)
+            $0.operation.isOpen && !place.isBefore($0) && BranchCancellation.isInside($0, of: ended)
         }
         removeHiddenEntries()
     }
@@ -78,31 +78,31 @@ struct ChangeReport {
     /// sequence number of a deleted entry that an observer still has.
     mutating func removeHiddenEntries() {
         for entry in entries where entry.operation.kind.isHidden {
-            retained.remove(contentsOf: entry.sequence..<entry.sequence + 1)
+            retainedSequences.remove(contentsOf: entry.sequence..<entry.sequence + 1)
         }
     }
 
     func delivery(of address: ActorAddress) -> EventDelivery {
-        let ranges = Payload(encoding: retained.ranges.map { [$0.lowerBound, $0.upperBound - 1] })
+        let ranges = Payload(encoding: retainedSequences.ranges.map { [$0.lowerBound, $0.upperBound - 1] })
         let room = max(Self.bytesMax - view.document.count - ranges.bytes.count - 200, Self.entryBytesMin)
         let (always, shown) = (cancelledEntries.map(encode), entries.filter { !$0.operation.kind.isHidden })
         let page = shown.lazy.map(encode).prefix(encodedWithin: room - Payload(encoding: always).bytes.count)
         let isPartial = page.count < shown.count
-        var place = end
+        var place = endCursor
         if isPartial, let last = shown.prefix(page.count).last {
             (place.time, place.sequence) = (last.recordedAt, last.sequence)
         }
         let payload = Payload.object([
             "actor": Payload(view.document).verbatim, "entries": always + page, "retained": ranges.verbatim,
-            "at": place.description, "more": isPartial.ifTrue,
+            "at": place.description, "more": isPartial.nilIfFalse,
         ])
         return EventDelivery(
-            actor: address, event: ClientWire.changes, payload: payload, position: place.description,
+            actor: address, event: ClientWire.changesEvent, payload: payload, position: place.description,
             isPartial: isPartial)
     }
 
     private func encode(_ entry: HistoryEntry) -> Payload.Verbatim {
-        let name = view.lineage.stepName(view.run, entry.sequence)
-        return Payload(encoding: EntryDocument(entry, run: name, cancelled: cancelled), depth: 2).verbatim
+        let name = view.lineage.stepKeySeed(view.runName, entry.sequence)
+        return Payload(encoding: EntryDocument(entry, run: name, cancelled: cancelledBranches), depth: 2).verbatim
     }
 }

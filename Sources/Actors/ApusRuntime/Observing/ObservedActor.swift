@@ -20,18 +20,18 @@ final class ObservedActor {
     /// The actor's JSON description, as sent in the last notification.
     var document: [UInt8] = []
     /// The sequence numbers that are still in the history.
-    private(set) var retained = RangeSet<UInt64>()
+    private(set) var retainedSequences = RangeSet<UInt64>()
     /// The paths of the cancelled branches.
-    private(set) var cancelled: Set<[PathComponent]> = []
+    private(set) var cancelledBranches: Set<[PathComponent]> = []
     /// The entries recorded since the last notification, by sequence number.
-    private var changed: [UInt64: HistoryEntry] = [:]
+    private var changedEntries: [UInt64: HistoryEntry] = [:]
     /// Whether entries were deleted since the last notification.
     private var hasDeletions = false
-    var hasChanged: Bool { hasDeletions || !changed.isEmpty }
+    var hasChanged: Bool { hasDeletions || !changedEntries.isEmpty }
     /// The time of the newest entry.
-    private(set) var newest: UInt64 = 0
+    private(set) var newestEntryTime: UInt64 = 0
     /// Whether a record could not be applied incrementally, so that the history must be read again.
-    var isLost = false
+    var needsReload = false
     /// The position of the actor's last record.
     var position = LogPosition.zero
 
@@ -39,10 +39,10 @@ final class ObservedActor {
 
     /// Discards pending changes and restarts change tracking from the full history.
     func reset(_ history: [HistoryEntry]) {
-        (changed, hasDeletions, isLost) = ([:], false, false)
-        retained = Self.sequences(of: history)
-        cancelled = ActorDescription.cancelledBranches(history)
-        newest = history.map(\.recordedAt).max() ?? 0
+        (changedEntries, hasDeletions, needsReload) = ([:], false, false)
+        retainedSequences = Self.sequences(of: history)
+        cancelledBranches = BranchCancellation.cancelledBranches(history)
+        newestEntryTime = history.map(\.recordedAt).max() ?? 0
     }
 
     static func sequences(of history: [HistoryEntry]) -> RangeSet<UInt64> {
@@ -53,29 +53,29 @@ final class ObservedActor {
 
     /// Tracks a newly recorded entry.
     /// - Parameter inside: returns the history entries under a path.
-    func note(_ entry: HistoryEntry, inside: (HistoryPath) -> [HistoryEntry]) {
-        changed[entry.sequence] = entry
-        retained.insert(contentsOf: entry.sequence..<entry.sequence + 1)
-        newest = max(newest, entry.recordedAt)
+    func track(_ entry: HistoryEntry, inside: (HistoryPath) -> [HistoryEntry]) {
+        changedEntries[entry.sequence] = entry
+        retainedSequences.insert(contentsOf: entry.sequence..<entry.sequence + 1)
+        newestEntryTime = max(newestEntryTime, entry.recordedAt)
         for name in entry.operation.cancelledBranches {
             let branch = entry.path.components + [.name(name)]
-            cancelled.insert(branch)
+            cancelledBranches.insert(branch)
             // Report the branch's unfinished operations again, now as cancelled.
             for open in inside(HistoryPath(branch)) where open.operation.isOpen {
-                changed[open.sequence] = open
+                changedEntries[open.sequence] = open
             }
         }
     }
 
-    func forget(_ sequence: UInt64) {
-        changed[sequence] = nil
-        retained.remove(contentsOf: sequence..<sequence + 1)
+    func removeEntry(_ sequence: UInt64) {
+        changedEntries[sequence] = nil
+        retainedSequences.remove(contentsOf: sequence..<sequence + 1)
         hasDeletions = true
     }
 
     /// Returns and clears the changes since the last notification.
     func takeChanges() -> [HistoryEntry] {
-        defer { (changed, hasDeletions) = ([:], false) }
-        return Array(changed.values)
+        defer { (changedEntries, hasDeletions) = ([:], false) }
+        return Array(changedEntries.values)
     }
 }

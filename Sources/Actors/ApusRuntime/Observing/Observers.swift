@@ -12,10 +12,10 @@ import Logging
 final class Observers {
     private unowned let partition: OwnedPartition
     private let shard: Shard
-    private var observed: [ActorAddress: ObservedActor] = [:]
+    private var observedActors: [ActorAddress: ObservedActor] = [:]
     private var addresses: [ActorID: ActorAddress] = [:]
     /// The history of a hibernated actor that an observer is reading in parts.
-    private var cached: (id: ActorID, history: [HistoryEntry])?
+    private var cachedHistory: (id: ActorID, history: [HistoryEntry])?
     private var cacheVersion = 0
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
@@ -26,7 +26,7 @@ final class Observers {
         do {
             let view = try view(of: address)
             let history = try view.history()
-            let place = observer.after.flatMap(ChangeCursor.init)
+            let place = observer.resumePosition.flatMap(ChangeCursor.init)
             let delivery = ChangeReport(view, history: history, after: place).delivery(of: address)
             send(delivery, to: [observer])
             guard !delivery.isPartial else {
@@ -35,34 +35,34 @@ final class Observers {
             }
             partition.subscriptions.add(observer)
             // Do not reset existing tracking, which would drop changes pending for other observers.
-            if observed[address] == nil { track(view, history, at: address) }
+            if observedActors[address] == nil { track(view, history, at: address) }
         } catch {
             shard.logger.error("cannot observe \(address): \(error)")
             observer.end(.internalError)
         }
     }
 
-    func forget(_ address: ActorAddress) {
-        if let old = observed.removeValue(forKey: address) { addresses[ActorID(rawValue: old.actorID)] = nil }
+    func stopTracking(_ address: ActorAddress) {
+        if let old = observedActors.removeValue(forKey: address) { addresses[ActorID(rawValue: old.actorID)] = nil }
     }
 
     private func track(_ view: ActorView, _ history: [HistoryEntry], at address: ActorAddress) {
-        forget(address)
+        stopTracking(address)
         let actor = ObservedActor(actorID: view.actorID)
         actor.reset(history)
         (actor.document, actor.lastCommandTime) = (view.document, view.lastCommandTime)
-        observed[address] = actor
+        observedActors[address] = actor
         if view.actorID > 0 { addresses[ActorID(rawValue: view.actorID)] = address }
     }
 
     /// Caches a history for five seconds, so that it is not read again for each partial delivery.
     private func cache(_ history: [HistoryEntry], of id: ActorID) {
-        cached = (id, history)
+        cachedHistory = (id, history)
         cacheVersion += 1
-        after(.seconds(5)) { [cacheVersion] in if $0.cacheVersion == cacheVersion { $0.cached = nil } }
+        runAfter(.seconds(5)) { [cacheVersion] in if $0.cacheVersion == cacheVersion { $0.cachedHistory = nil } }
     }
 
-    private func after(_ delay: Duration, _ body: @escaping @Sendable (Observers) -> Void) {
+    private func runAfter(_ delay: Duration, _ body: @escaping @Sendable (Observers) -> Void) {
         guard delay > .zero else { return body(self) }
         Task { [partition] in
             try? await Task.sleep(for: delay)
@@ -88,60 +88,60 @@ final class Observers {
     // MARK: Changes
 
     /// Reports that an actor may have changed without a record.
-    func noteChange(of address: ActorAddress) {
-        guard !observed.isEmpty, let actor = observed[address] else { return }
+    func markChanged(of address: ActorAddress) {
+        guard !observedActors.isEmpty, let actor = observedActors[address] else { return }
         switch actor.phase {
         case .idle:
             actor.phase = .due
             // Check in a separate job, so that the run has already moved on to its next operation.
             shard.whenCommitted(
                 partition,
-                .call { [partition] in partition.shard.post { partition.observers.check(address) } })
+                .call { [partition] in partition.shard.post { partition.observers.checkForChanges(address) } })
         case .due: break
         case .throttled: actor.phase = .throttled(hasChanged: true)
         }
     }
 
     /// Collects the changes of a record, if its actor is observed.
-    func noteChanges(in record: SealedRecord) {
-        guard !observed.isEmpty || cached != nil, let id = TurnBody.actor(ofRecord: record.bytes) else {
+    func collectChanges(in record: SealedRecord) {
+        guard !observedActors.isEmpty || cachedHistory != nil, let id = TurnBody.actor(ofRecord: record.bytes) else {
             return
         }
-        if cached?.id == id { cached = nil }
-        guard let address = addresses[id], let actor = observed[address] else { return }
+        if cachedHistory?.id == id { cachedHistory = nil }
+        guard let address = addresses[id], let actor = observedActors[address] else { return }
         actor.position = record.position
         do {
             for operation in try TurnBody.decode(Array(record.bytes[JournalRecord.headerBytes...])).operations
             {
                 switch operation {
                 case .put(.history, _, let value):
-                    actor.note(try HistoryEntry.decode(value)) {
+                    actor.track(try HistoryEntry.decode(value)) {
                         partition.actors[address]?.run.history.entries(under: $0) ?? []
                     }
-                case .delete(.history, let id): actor.forget(try TurnOperation.itemNumber(id))
-                case .deleteRange(.history, _, _), .destroy: actor.isLost = true
+                case .delete(.history, let id): actor.removeEntry(try TurnOperation.itemNumber(id))
+                case .deleteRange(.history, _, _), .destroy: actor.needsReload = true
                 default: break
                 }
             }
-        } catch { actor.isLost = true }
-        noteChange(of: address)
+        } catch { actor.needsReload = true }
+        markChanged(of: address)
     }
 
-    private func check(_ address: ActorAddress) {
-        guard let actor = observed[address], !partition.isOver else { return }
+    private func checkForChanges(_ address: ActorAddress) {
+        guard let actor = observedActors[address], !partition.hasEnded else { return }
         guard
             partition.actors[address] != nil
                 || shard.store.appliedPosition(of: partition.id) >= actor.position
         else {
             partition.requestApply()
             actor.phase = .throttled(hasChanged: true)
-            return pause(address, for: .milliseconds(10))
+            return throttle(address, for: .milliseconds(10))
         }
         do {
             // The phase stays `due` during this call, because the view can append a record itself.
             let isSent = try sendChanges(of: actor, at: address)
-            observed[address]?.phase = isSent ? .throttled(hasChanged: false) : .idle
-            if isSent { pause(address, for: shard.settings.observerThrottleInterval) }
+            observedActors[address]?.phase = isSent ? .throttled(hasChanged: false) : .idle
+            if isSent { throttle(address, for: shard.settings.observerThrottleInterval) }
         } catch {
             shard.logger.error("stopped observing \(address): \(error)")
             for observer in partition.subscriptions.takeObservers(of: address) {
@@ -154,15 +154,15 @@ final class Observers {
     private func sendChanges(of actor: ObservedActor, at address: ActorAddress) throws -> Bool {
         let view = try view(of: address)
         var report: ChangeReport
-        if view.actorID != actor.actorID || view.lastCommandTime != actor.lastCommandTime || actor.isLost {
+        if view.actorID != actor.actorID || view.lastCommandTime != actor.lastCommandTime || actor.needsReload {
             let history = try view.history()
             report = ChangeReport(view, history: history, after: nil)
             track(view, history, at: address)
         } else {
             guard view.document != actor.document || actor.hasChanged else { return false }
             report = ChangeReport(
-                view, actor.takeChanges(), cancelled: actor.cancelled, retained: actor.retained,
-                newest: actor.newest)
+                view, actor.takeChanges(), cancelled: actor.cancelledBranches, retained: actor.retainedSequences,
+                newest: actor.newestEntryTime)
             report.removeHiddenEntries()
             actor.document = view.document
         }
@@ -173,13 +173,13 @@ final class Observers {
     }
 
     /// Waits for `delay`, and then reports any changes that accumulated in the meantime.
-    private func pause(_ address: ActorAddress, for delay: Duration) {
-        after(delay) {
-            guard let actor = $0.observed[address], case .throttled(let hasChanged) = actor.phase else {
+    private func throttle(_ address: ActorAddress, for delay: Duration) {
+        runAfter(delay) {
+            guard let actor = $0.observedActors[address], case .throttled(let hasChanged) = actor.phase else {
                 return
             }
             actor.phase = .idle
-            if hasChanged { $0.noteChange(of: address) }
+            if hasChanged { $0.markChanged(of: address) }
         }
     }
 
@@ -193,7 +193,7 @@ final class Observers {
             // An actor that is being created has no ID yet.
             guard actor.run.record.status != .destroyed, actor.id != .partition else { return view }
             // Record pending operations now. They cannot be reported until they are recorded.
-            if actor.lifecycle.isActive, actor.turn == nil, !actor.isParked, !actor.commit.isEmpty {
+            if actor.lifecycle.isActive, actor.turnSite == nil, !actor.isParked, !actor.commit.isEmpty {
                 actor.record([]) {}
             }
             (view.actorID, view.hasPendingOperations, run) = (
@@ -210,12 +210,12 @@ final class Observers {
                 Payload(encoding: try DescribedActor.stored(stored, partition).description()).bytes
         }
         let (id, lineage) = (ActorID(rawValue: view.actorID), run?.lineage ?? RunLineage())
-        (view.lastCommandTime, view.lineage) = (run?.steering.last?.time ?? 0, lineage)
-        view.run = LiveActor.runName(shard.store.identity, address, id, lineage)
+        (view.lastCommandTime, view.lineage) = (run?.recentCommands.last?.time ?? 0, lineage)
+        view.runName = LiveActor.runName(shard.store.identity, address, id, lineage)
         view.history = { [self] in
             // The history is not in memory if the run has ended or the actor is still loading.
             if let actor, actor.run.history.entryCount > 0 { return Self.recordedHistory(of: actor) }
-            if let cached, cached.id == id { return cached.history }
+            if let cachedHistory, cachedHistory.id == id { return cachedHistory.history }
             return try shard.store.history(of: id, in: partition.id, lineage)
         }
         return view

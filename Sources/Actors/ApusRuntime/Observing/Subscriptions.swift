@@ -11,24 +11,24 @@ struct Subscriber {
     var address: ActorAddress
     var event: String
     /// The position of the last event that the client received from an earlier subscription.
-    var after: String?
+    var resumePosition: String?
     /// The position of the last delivered event; nil if the actor does not retain this event.
-    var place: EventCursor?
+    var cursor: EventCursor?
     var deliver: @Sendable (EventDelivery) -> Void
 
-    var isObserver: Bool { event == ClientWire.changes }
+    var isObserver: Bool { event == ClientWire.changesEvent }
 
     func end(_ error: ActorError) { deliver(EventDelivery(ending: error, event: event, of: address)) }
 
     /// Delivers an event and advances the cursor. `actorID` is nil if the actor is not in memory.
     fileprivate mutating func send(_ payload: [UInt8], actorID: UInt64?) {
-        if let actorID, let place, place.actorID != actorID {
-            self.place = EventCursor(actorID: actorID, number: 0)
+        if let actorID, let cursor, cursor.actorID != actorID {
+            self.cursor = EventCursor(actorID: actorID, number: 0)
         }
-        place?.number += 1
+        cursor?.number += 1
         deliver(
             EventDelivery(
-                actor: address, event: event, payload: Payload(payload), position: place?.description))
+                actor: address, event: event, payload: Payload(payload), position: cursor?.description))
     }
 }
 
@@ -39,12 +39,12 @@ final class Subscriptions {
     /// The subscribers by actor and event name. Empty tables are removed.
     private var subscribers: [ActorAddress: [String: OrderedTable<SubscriptionID, Subscriber>]] = [:]
     /// Subscriptions that wait for a commit or a read confirmation before they start.
-    private var starting: Set<SubscriptionID> = []
+    private var pendingIDs: Set<SubscriptionID> = []
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
     func subscribe(_ subscriber: Subscriber) {
-        if !partition.dispatcher.delays(.subscription(subscriber), at: subscriber.address) {
+        if !partition.dispatcher.enqueueIfBlocked(.subscription(subscriber), at: subscriber.address) {
             start(subscriber)
         }
     }
@@ -52,35 +52,35 @@ final class Subscriptions {
     /// Sends the retained events, and then every later event (A40).
     func start(_ subscriber: Subscriber) {
         guard !subscriber.isObserver else { return startObserving(subscriber) }
-        let count = shard.kinds[subscriber.address.kind.name]?.retainedEvents[subscriber.event] ?? 0
+        let count = shard.kinds[subscriber.address.kind.name]?.retainedEventCounts[subscriber.event] ?? 0
         guard count > 0 else { return add(subscriber) }
-        let (actorID, retained) = retained(subscriber.event, count, of: subscriber.address)
+        let (actorID, retained) = retainedEvents(subscriber.event, count, of: subscriber.address)
         let known =
-            subscriber.after.flatMap(EventCursor.init).map { $0.actorID == actorID ? $0.number : 0 } ?? 0
+            subscriber.resumePosition.flatMap(EventCursor.init).map { $0.actorID == actorID ? $0.number : 0 } ?? 0
         // The retained events may be uncommitted. Wait until they are committed and published, so that the
         // subscriber receives each event exactly once (A12).
-        starting.insert(subscriber.id)
+        pendingIDs.insert(subscriber.id)
         let release = Release.callback { [partition] isCommitted in
-            guard partition.subscriptions.starting.remove(subscriber.id) != nil else { return }
+            guard partition.subscriptions.pendingIDs.remove(subscriber.id) != nil else { return }
             guard isCommitted else { return subscriber.end(.moved) }
             var subscriber = subscriber
             for (number, payload) in retained where number > known {
-                subscriber.place = EventCursor(actorID: actorID, number: number - 1)
+                subscriber.cursor = EventCursor(actorID: actorID, number: number - 1)
                 subscriber.send(payload, actorID: actorID)
             }
-            subscriber.place = EventCursor(actorID: actorID, number: retained.last?.number ?? 0)
+            subscriber.cursor = EventCursor(actorID: actorID, number: retained.last?.number ?? 0)
             partition.subscriptions.add(subscriber)
         }
         shard.whenCommitted(partition, release)
     }
 
     private func startObserving(_ observer: Subscriber) {
-        starting.insert(observer.id)
+        pendingIDs.insert(observer.id)
         // Confirm ownership first, so that a former owner does not deliver stale initial state.
         shard.store.confirmRead(partition.id) { [partition] isConfirmed in
             partition.shard.executor.post {
-                guard partition.subscriptions.starting.remove(observer.id) != nil else { return }
-                if isConfirmed, !partition.isOver {
+                guard partition.subscriptions.pendingIDs.remove(observer.id) != nil else { return }
+                if isConfirmed, !partition.hasEnded {
                     partition.observers.sendInitialState(observer)
                 } else {
                     observer.end(.moved)
@@ -95,7 +95,7 @@ final class Subscriptions {
     }
 
     func unsubscribe(_ id: SubscriptionID, from address: ActorAddress) {
-        starting.remove(id)
+        pendingIDs.remove(id)
         partition.actors.slot(at: address)?.queue.cancel(id)
         for event in subscribers[address]?.map(\.key) ?? [] {
             subscribers[address]?[event]?.removeValue(forKey: id)
@@ -104,18 +104,18 @@ final class Subscriptions {
     }
 
     func observers(of address: ActorAddress) -> [Subscriber] {
-        subscribers[address]?[ClientWire.changes]?.values ?? []
+        subscribers[address]?[ClientWire.changesEvent]?.values ?? []
     }
 
     func takeObservers(of address: ActorAddress) -> [Subscriber] {
-        defer { removeAll(of: ClientWire.changes, from: address) }
+        defer { removeAll(of: ClientWire.changesEvent, from: address) }
         return observers(of: address)
     }
 
     private func removeAll(of event: String, from address: ActorAddress) {
         subscribers[address]?[event] = nil
         if subscribers[address]?.isEmpty == true { subscribers[address] = nil }
-        if event == ClientWire.changes { partition.observers.forget(address) }
+        if event == ClientWire.changesEvent { partition.observers.stopTracking(address) }
     }
 
     func endAll(_ error: ActorError) {
@@ -137,12 +137,12 @@ final class Subscriptions {
         }
     }
 
-    private func retained(
+    private func retainedEvents(
         _ event: String, _ count: Int, of address: ActorAddress
     ) -> (actorID: UInt64, events: [(number: UInt64, payload: [UInt8])]) {
         if let actor = partition.actors[address] {
             guard actor.run.record.status != .destroyed else { return (0, []) }
-            return (actor.id.rawValue, actor.parts.events.retained.last(event, count: count))
+            return (actor.id.rawValue, actor.parts.events.retainedEvents.last(event, count: count))
         }
         do {
             guard let stored = try shard.store.actor(at: address, in: partition.id) else { return (0, []) }

@@ -13,7 +13,7 @@ enum ComponentTimer: UInt64 {
     func fire(in partition: OwnedPartition) {
         switch self {
         case .storedCalls: partition.calls.timerFired()
-        case .inheritedClaims: partition.claims.inherited.wakeNext(in: partition)
+        case .inheritedClaims: partition.claims.inheritedClaims.wakeNext(in: partition)
         case .claimAudit: partition.claims.auditTimerFired()
         case .claimOffers: partition.claims.timerFired()
         case .limiter: partition.limiter.timerFired()

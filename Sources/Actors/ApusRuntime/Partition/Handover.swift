@@ -17,12 +17,12 @@ package enum HandoverRequest: Sendable {
 final class Handover {
     private unowned let partition: OwnedPartition
     private var onDone: (@Sendable () -> Void)?
-    private var working = WorkingActors()
+    private var workingActors = WorkingActors()
     private var delayWatcher: (report: @Sendable (Duration) -> Void, last: Duration)?
 
     init(_ partition: OwnedPartition) { self.partition = partition }
 
-    var holdsSteps: Bool { onDone != nil }
+    var defersSteps: Bool { onDone != nil }
 
     func handle(_ request: HandoverRequest) {
         switch request {
@@ -30,17 +30,17 @@ final class Handover {
             guard onDone == nil else { return }
             guard partition.isServing else { return done() }
             onDone = done
-            partition.shard.partitions.handingOver.insert(partition.id)
-        case .watchDelay(let report): if holdsSteps { delayWatcher = (report, .zero) }
+            partition.shard.partitions.pendingHandovers.insert(partition.id)
+        case .watchDelay(let report): if defersSteps { delayWatcher = (report, .zero) }
         case .insist:
-            if partition.isServing, holdsSteps { unloadActors() }
+            if partition.isServing, defersSteps { unloadActors() }
         case .cancel:
             delayWatcher = nil
             guard exchange(&onDone, with: nil) != nil else { return }
-            for actor in partition.actors.sorted {
+            for actor in partition.actors.sortedActors {
                 actor.run.beginHeldSteps()
                 // Rearm the actor's timer, which ignored schedules during the handover.
-                if actor.lifecycle.isActive { actor.arm() }
+                if actor.lifecycle.isActive { actor.armTimer() }
             }
             if partition.phase == .handingOver { partition.resume() }
         }
@@ -49,12 +49,12 @@ final class Handover {
     /// Unloads the actors once their running work has finished. Called at the end of each round.
     /// - Returns: Whether the handover is still waiting for running work.
     func advance() -> Bool {
-        guard partition.isServing, holdsSteps else { return false }
-        if working.haveFinished(among: { partition.actors.sorted }) {
+        guard partition.isServing, defersSteps else { return false }
+        if workingActors.haveFinished(among: { partition.actors.sortedActors }) {
             unloadActors()
             return false
         }
-        if let (report, last) = delayWatcher, case let delay = working.delay, delay != last {
+        if let (report, last) = delayWatcher, case let delay = workingActors.requestedDelay, delay != last {
             delayWatcher = (report, delay)
             report(delay)
         }
@@ -65,9 +65,9 @@ final class Handover {
         let partition = partition
         partition.phase = .handingOver
         // Unload each actor in a separate job, so that a trap or a blocked hook does not delay the others.
-        for actor in partition.actors.sorted where actor.lifecycle.isActive {
+        for actor in partition.actors.sortedActors where actor.lifecycle.isActive {
             partition.shard.executor.post {
-                if partition.phase == .handingOver { actor.deactivation.leaveForHandover() }
+                if partition.phase == .handingOver { actor.deactivation.unloadForHandover() }
             }
         }
         partition.shard.executor.post {

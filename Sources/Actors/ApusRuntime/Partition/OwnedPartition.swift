@@ -48,34 +48,34 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) lazy var sweeper = Sweeper(self)
 
     /// The end of the log before the epoch, or the position at which a cancelled handover stopped.
-    private(set) var start: LogPosition
+    private(set) var startPosition: LogPosition
     private(set) var position: LogPosition
     private var hash: UInt64
-    private(set) var committed: LogPosition
+    private(set) var committedPosition: LogPosition
     /// When the wait for the next commit began, in microseconds of the monotonic clock.
     private(set) var waitingSince: UInt64
     private var clock: PartitionClock
     /// The positions of split records that are not fully committed, oldest first.
     private var splitRecords: [ClosedRange<UInt64>] = []
     /// Output that waits for the commit of a position, in the order of the positions.
-    private var gate = Deque<(position: LogPosition, release: Release)>()
+    private var outputGate = Deque<(position: LogPosition, release: Release)>()
     var meter = PartitionMeter()
     /// The requests that have not received a response yet.
-    var open = OpenSet<ShardRequest>()
+    var openRequests = OpenSet<ShardRequest>()
     /// One-shot callbacks to run the next time that the state store applies records.
-    var awaitingApply: [() -> Void] = []
+    var applyCallbacks: [() -> Void] = []
     /// Whether the partition has been served in this epoch.
-    private(set) var isTakenOver = false
+    private(set) var hasServed = false
     /// Whether the stored inbox or outbox is unreadable. If so, messaging stops to prevent duplicates.
     private(set) var isMessagingDamaged = false
     /// Actors that were due at the takeover and have not been woken.
-    private var overdue: Set<ActorID> = []
+    private var overdueActors: Set<ActorID> = []
 
     /// Starts an epoch, and appends its first record.
     init(id: PartitionID, end: LogEnd, epoch: Epoch, shard: Shard) {
         (self.id, self.epoch, self.shard) = (id, epoch, shard)
         // Nothing runs before `serve`, and by then the whole log is committed.
-        (start, position, committed, hash) = (end.position, end.position, end.position, end.hash)
+        (startPosition, position, committedPosition, hash) = (end.position, end.position, end.position, end.hash)
         waitingSince = shard.reading.monotonic
         clock = PartitionClock(last: Timestamp(rawValue: end.time), reading: shard.reading)
         guard end.position > .zero || shard.store.startsEmptyLogs else { return }
@@ -91,8 +91,8 @@ final class OwnedPartition: @unchecked Sendable {
     }
 
     var isServing: Bool { phase == .serving }
-    var isOver: Bool { phase == .over }
-    var holdsSteps: Bool { handover.holdsSteps }
+    var hasEnded: Bool { phase == .over }
+    var defersSteps: Bool { handover.defersSteps }
 
     /// Returns the partition time, which never decreases, even across owners.
     func now(_ reading: ClockReading) -> Timestamp { clock.advance(to: reading) }
@@ -118,20 +118,20 @@ final class OwnedPartition: @unchecked Sendable {
     }
 
     /// Performs `release` when everything appended so far is committed.
-    func hold(_ release: Release) { gate.append((position, release)) }
+    func holdUntilCommit(_ release: Release) { outputGate.append((position, release)) }
 
     /// Performs `release` when everything up to a position is committed.
-    func hold(_ release: Release, at position: LogPosition) {
-        var place = gate.endIndex
-        while place > gate.startIndex, gate[place - 1].position > position { place -= 1 }
-        gate.insert((position, release), at: place)
+    func holdUntilCommit(_ release: Release, at position: LogPosition) {
+        var place = outputGate.endIndex
+        while place > outputGate.startIndex, outputGate[place - 1].position > position { place -= 1 }
+        outputGate.insert((position, release), at: place)
     }
 
-    var isCommitted: Bool { committed >= position }
+    var isCommitted: Bool { committedPosition >= position }
 
     func commit(_ position: LogPosition, _ reading: ClockReading) {
-        guard position > committed else { return }
-        (committed, waitingSince) = (position, reading.monotonic)
+        guard position > committedPosition else { return }
+        (committedPosition, waitingSince) = (position, reading.monotonic)
         if let micros = meter.didCommit(through: position, at: reading.monotonic) {
             shard.counters.commitDurations.observe(micros: micros)
             shard.settings.latencyObserver?(.commits, "", micros)
@@ -139,7 +139,7 @@ final class OwnedPartition: @unchecked Sendable {
         guard !splitRecords.isEmpty else { return }
         splitRecords.removeAll { $0.upperBound <= position.rawValue }
         if let open = splitRecords.first, open.contains(position.rawValue) {
-            committed = LogPosition(rawValue: open.lowerBound - 1)
+            committedPosition = LogPosition(rawValue: open.lowerBound - 1)
         }
     }
 
@@ -151,8 +151,8 @@ final class OwnedPartition: @unchecked Sendable {
     /// Removes the next release whose record is committed.
     func popReleased() -> Release? {
         // Avoid `first`: it retains the release, which usually costs a cache miss.
-        guard !gate.isEmpty, gate[0].position <= committed else { return nil }
-        return gate.removeFirst().release
+        guard !outputGate.isEmpty, outputGate[0].position <= committedPosition else { return nil }
+        return outputGate.removeFirst().release
     }
 
     /// Asks the state store to apply the partition's records without its usual delay.
@@ -161,12 +161,12 @@ final class OwnedPartition: @unchecked Sendable {
     /// Calls `then` once the state store has applied `position`. It is not called if the epoch ends first.
     func whenApplied(_ position: LogPosition, _ then: @escaping () -> Void) {
         guard shard.store.appliedPosition(of: id) < position else { return then() }
-        awaitingApply.append { [self] in whenApplied(position, then) }
+        applyCallbacks.append { [self] in whenApplied(position, then) }
         requestApply()
     }
 
     func didApply(through position: LogPosition) {
-        for body in exchange(&awaitingApply, with: []) { body() }
+        for body in exchange(&applyCallbacks, with: []) { body() }
         catchUp()
         actors.didApply(through: position)
     }
@@ -181,22 +181,22 @@ final class OwnedPartition: @unchecked Sendable {
 
     /// Continues the epoch after a cancelled handover.
     func resume() {
-        (start, phase) = (position, .catchingUp)
+        (startPosition, phase) = (position, .catchingUp)
         catchUp()
     }
 
     /// Starts to serve once the state store has all earlier records, because turns read from it.
     func catchUp() {
         guard phase == .catchingUp else { return }
-        guard shard.store.appliedPosition(of: id) >= start else { return requestApply() }
+        guard shard.store.appliedPosition(of: id) >= startPosition else { return requestApply() }
         // Timers and messages are read only once in an epoch, so a temporary error must delay the start.
         do { _ = try shard.store.items(of: .partition, in: id, space: .inbox) } catch {
             if error.isTransient { return retryRead(of: .partition, after: error) }
         }
         guard recoverSplitRecord() else { return }
         phase = .serving
-        if exchange(&isTakenOver, with: true) {
-            shard.courier.due.insert(id)
+        if exchange(&hasServed, with: true) {
+            shard.courier.duePartitions.insert(id)
         } else {
             loadMessaging()
             shard.partitions.pendingStartCount.subtract(1, ordering: .relaxed)
@@ -224,7 +224,7 @@ final class OwnedPartition: @unchecked Sendable {
         guard !staged.isEmpty else { return true }
         do {
             for record in try SplitRecord.records(finishing: staged) { _ = shard.append(record, to: self) }
-            start = position
+            startPosition = position
             requestApply()
         } catch {
             shard.logger.critical("partition \(id.rawValue) cannot finish a partly written change: \(error)")
@@ -249,8 +249,8 @@ final class OwnedPartition: @unchecked Sendable {
         guard shard.settings.rules.contains(.wakesDueActors) else { return }
         do {
             for due in try shard.store.wakeTimes(in: id) {
-                let time = due.wakeAt == WakeTime.nextStart.stored ? 0 : due.wakeAt
-                if time <= shard.reading.wall.rawValue, overdue.insert(due.id).inserted {
+                let time = due.wakeAt == WakeTime.nextStart.storedValue ? 0 : due.wakeAt
+                if time <= shard.reading.wall.rawValue, overdueActors.insert(due.id).inserted {
                     shard.partitions.pendingStartCount.add(1, ordering: .relaxed)
                 }
                 timers.schedule(due.id, at: time)
@@ -262,28 +262,28 @@ final class OwnedPartition: @unchecked Sendable {
     }
 
     func markWoken(_ actor: ActorID) {
-        if overdue.remove(actor) != nil { shard.partitions.pendingStartCount.subtract(1, ordering: .relaxed) }
+        if overdueActors.remove(actor) != nil { shard.partitions.pendingStartCount.subtract(1, ordering: .relaxed) }
     }
 
     /// Reschedules a timer for one second later, after a transient failure to read the state store.
     func retryRead(of actor: ActorID, after error: StoreError) {
         timers.schedule(actor, at: (shard.reading.wall + .seconds(1)).rawValue)
-        shard.partitions.failedReads.note(shard.reading.monotonic) { _ in
+        shard.partitions.readFailureThrottle.logIfDue(shard.reading.monotonic) { _ in
             shard.logger.error("cannot read partition \(id.rawValue); retrying: \(error)")
         }
     }
 
     /// Ends the epoch, and notifies everything that waits for it.
-    func end() {
-        (phase, awaitingApply) = (.over, [])
-        let starts = exchange(&overdue, with: []).count + (isTakenOver ? 0 : 1)
+    func endEpoch() {
+        (phase, applyCallbacks) = (.over, [])
+        let starts = exchange(&overdueActors, with: []).count + (hasServed ? 0 : 1)
         shard.partitions.pendingStartCount.subtract(starts, ordering: .relaxed)
         shard.round.withdraw(id)
         actors.abortAll()
         claims.end()
-        shard.live.capacity.starts.removeAll(of: self)
-        for request in open.all { request.reply(.failure(.moved)) }
-        for (_, release) in exchange(&gate, with: []) { release.drop() }
+        shard.liveActors.capacity.deferredStarts.removeAll(of: self)
+        for request in openRequests.all { request.reply(.failure(.moved)) }
+        for (_, release) in exchange(&outputGate, with: []) { release.drop() }
         subscriptions.endAll(.moved)
         connections.epochEnded()
     }

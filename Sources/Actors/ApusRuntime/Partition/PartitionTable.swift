@@ -9,24 +9,24 @@ final class PartitionTable {
     /// The unprocessed events. Storing them here instead of on the stack preserves them if user code traps or
     /// blocks the thread.
     private var events = Deque<PartitionEvent>()
-    private var releasing: [OwnedPartition] = []
+    private var partitionsWithOutput: [OwnedPartition] = []
     /// Partitions whose handover waits for running steps.
-    var handingOver: Set<PartitionID> = []
+    var pendingHandovers: Set<PartitionID> = []
     /// The number of partitions that are not serving yet plus the number of overdue actors not yet woken. Any
     /// thread may read it.
     let pendingStartCount = Atomic<Int>(0)
     var onServing: (PartitionID) -> Void = { _ in }
     /// Requests a backfill of the missing search attributes of a partition's stored actors.
     var requestBackfill: (PartitionID) -> Void = { _ in }
-    var failedReads = LogThrottle(every: .seconds(10))
-    var diskRejections = LogThrottle(every: .seconds(60))
+    var readFailureThrottle = LogThrottle(every: .seconds(10))
+    var lowDiskThrottle = LogThrottle(every: .seconds(60))
     let sweeps = SweepTimers()
 
     subscript(id: PartitionID) -> OwnedPartition? { byID[id] }
     var values: some Collection<OwnedPartition> { byID.values }
-    var served: [PartitionID] { values.filter(\.isServing).map(\.id).sorted() }
+    var servedIDs: [PartitionID] { values.filter(\.isServing).map(\.id).sorted() }
     var timerCount: Int { values.reduce(0) { $0 + $1.timers.count } }
-    var hasUnprocessedWork: Bool { !events.isEmpty || !releasing.isEmpty }
+    var hasUnprocessedWork: Bool { !events.isEmpty || !partitionsWithOutput.isEmpty }
 
     func handle(_ arrived: [PartitionEvent], on shard: Shard) {
         performReleases()
@@ -34,17 +34,17 @@ final class PartitionTable {
         while let event = events.popFirst() {
             switch event {
             case .standDown(let id, let epoch):
-                if let partition = byID[id], partition.epoch <= epoch { byID.removeValue(forKey: id)?.end() }
+                if let partition = byID[id], partition.epoch <= epoch { byID.removeValue(forKey: id)?.endEpoch() }
             case .lead where shard.isStopping: pendingStartCount.subtract(1, ordering: .relaxed)
             case .lead(let id, let epoch, let end):
-                byID.removeValue(forKey: id)?.end()
+                byID.removeValue(forKey: id)?.endEpoch()
                 byID[id] = OwnedPartition(id: id, end: end, epoch: epoch, shard: shard)
             case .serve(let id, let epoch):
                 if let partition = byID[id], partition.epoch == epoch { partition.serve() }
             case .committed(let id, let position):
                 guard let partition = byID[id] else { continue }
                 partition.commit(position, shard.reading)
-                releasing.append(partition)
+                partitionsWithOutput.append(partition)
                 performReleases()
             }
         }
@@ -52,14 +52,14 @@ final class PartitionTable {
 
     /// Performs the responses, events and effects whose records are committed (R17).
     private func performReleases() {
-        while let partition = releasing.last {
+        while let partition = partitionsWithOutput.last {
             while let release = partition.popReleased() { release.perform() }
             partition.outbox.didCommit()
-            if releasing.last === partition { releasing.removeLast() }
+            if partitionsWithOutput.last === partition { partitionsWithOutput.removeLast() }
         }
     }
 
     func continueHandovers() {
-        for id in handingOver.sorted() where byID[id]?.handover.advance() != true { handingOver.remove(id) }
+        for id in pendingHandovers.sorted() where byID[id]?.handover.advance() != true { pendingHandovers.remove(id) }
     }
 }

@@ -17,24 +17,24 @@ final class PartitionTimers {
     /// Replaces the actor's deadline, in microseconds since 1970.
     func schedule(_ actor: ActorID, at due: UInt64) {
         timers.schedule(actor, at: due)
-        report()
+        registerDeadline()
     }
 
     func cancel(_ actor: ActorID) {
         timers.cancel(actor)
-        report()
+        registerDeadline()
     }
 
     /// Removes the earliest timer if it is due. Call this after the shard has removed the reported deadline.
     func popDue(_ now: UInt64) -> ActorID? {
         registeredDeadline = nil
-        defer { report() }
+        defer { registerDeadline() }
         return timers.popDue(now)
     }
 
-    private func report() {
-        let next = timers.next()
-        guard next != registeredDeadline, !partition.isOver else { return }
+    private func registerDeadline() {
+        let next = timers.nextDeadline()
+        guard next != registeredDeadline, !partition.hasEnded else { return }
         registeredDeadline = next
         if let next {
             partition.shard.timers.schedule(partition.id, at: next)

@@ -14,7 +14,7 @@ protocol ActionHost: TurnHost {
 /// turns, whose results are stored until it succeeds, so that a repeated request does not repeat them (A13).
 final class ActionPart: ActorPart, ActionOwner {
     /// The running asynchronous actions, in start order, which is also deadline order.
-    private(set) var running: [RunningAction] = []
+    private(set) var runningActions: [RunningAction] = []
     private var startCount: UInt64 = 0
     /// The results of the turns of unfinished actions, by request and by identifier; nil until they are read
     /// from storage.
@@ -71,23 +71,23 @@ final class ActionPart: ActorPart, ActionOwner {
 
     /// Returns the request that started a running action with the same idempotency key, if any.
     func runningRequest(withKeyOf request: ActorRequest) -> ActorRequest? {
-        guard !running.isEmpty, let key = request.clientKey else { return nil }
-        return running.first { $0.identity == key }?.requests.first?.request
+        guard !runningActions.isEmpty, let key = request.clientKey else { return nil }
+        return runningActions.first { $0.identity == key }?.requests.first?.request
     }
 
     private func start(_ name: String, _ input: Payload, _ request: ShardRequest, _ host: any ActionHost) {
         let identity = request.request.identity?.identityInActor
-        if let identity, let action = running.first(where: { $0.identity == identity }) {
+        if let identity, let action = runningActions.first(where: { $0.identity == identity }) {
             return action.requests.append(request)
         }
-        guard running.count < host.settings.waitersMax else { return request.reply(.failure(.overloaded)) }
+        guard runningActions.count < host.settings.waitersMax else { return request.reply(.failure(.overloaded)) }
         let action = RunningAction(name, for: request, number: takeNumber(), host)
         guard admit(action, input, host) else { return }
-        running.append(action)
+        runningActions.append(action)
         host.touch()
         host.deadlinesChanged()
         // The action has external side effects, so like a response it waits for earlier commits.
-        host.whenCommitted { if !action.isOver { action.task = host.launch(action, input: input.bytes) } }
+        host.whenCommitted { if !action.hasEnded { action.task = host.launch(action, input: input.bytes) } }
     }
 
     func takeNumber() -> UInt64 {
@@ -118,12 +118,12 @@ final class ActionPart: ActorPart, ActionOwner {
     }
 
     func finish(_ action: RunningAction, _ result: Result<[UInt8], any Error>, _ host: any TurnHost) {
-        guard !action.isOver else { return }
+        guard !action.hasEnded else { return }
         switch result {
         case .success(let output) where output.count <= RecordedValue.bytesMax:
             let reply = ActorReply.output(Payload(output))
             remove(action, cancelling: false, host)
-            let memory = deduplication.remember(action.requests[0].request, .result(.success(reply)), host)
+            let memory = deduplication.storeOutcome(action.requests[0].request, .result(.success(reply)), host)
             host.record(memory + deleteTurnResults(of: action.identity)) { action.reply(.success(reply)) }
         case .success: fail(action, .tooLarge("the action's output", limit: RecordedValue.bytesMax), host)
         case .failure(let error):
@@ -143,7 +143,7 @@ final class ActionPart: ActorPart, ActionOwner {
     }
 
     private func remove(_ action: RunningAction, cancelling: Bool, _ host: any PartHost) {
-        if let index = running.firstIndex(where: { $0 === action }) { running.remove(at: index) }
+        if let index = runningActions.firstIndex(where: { $0 === action }) { runningActions.remove(at: index) }
         action.close(cancelling: cancelling)
         host.touch()
         host.deadlinesChanged()
@@ -151,7 +151,7 @@ final class ActionPart: ActorPart, ActionOwner {
 
     /// Ends all actions, and returns their unanswered requests.
     func abandonAll(cancelling: Bool) -> [ShardRequest] {
-        let actions = exchange(&running, with: [])
+        let actions = exchange(&runningActions, with: [])
         for action in actions { action.close(cancelling: cancelling) }
         return actions.flatMap(\.requests)
     }
@@ -161,25 +161,25 @@ final class ActionPart: ActorPart, ActionOwner {
 
     var deadline: Timestamp? {
         guard let first = callTimeouts.isEmpty ? nil : callTimeouts.lazy.map(\.at).min() else {
-            return running.first?.deadline
+            return runningActions.first?.deadline
         }
-        return min(first, running.first?.deadline ?? first)
+        return min(first, runningActions.first?.deadline ?? first)
     }
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {
         for (call, due) in callTimeouts where due <= time { call.resume(.success(.timedOut)) }
         callTimeouts.removeAll { $0.at <= time }
-        for action in running where action.deadline <= time {
+        for action in runningActions where action.deadline <= time {
             let task = action.task
             fail(action, .actionTimedOut(action.name, after: "\(host.kind.options.actionTimeout)"), host)
-            task?.giveUp()
+            task?.abandon()
         }
     }
 
-    func isBusy(at time: Timestamp) -> Bool { !running.isEmpty }
+    func isBusy(at time: Timestamp) -> Bool { !runningActions.isEmpty }
 
     func stop(with error: ActorError, _ host: any PartHost) {
-        for action in running { fail(action, error, host) }
+        for action in runningActions { fail(action, error, host) }
     }
 
     func epochEnded() { _ = abandonAll(cancelling: true) }
@@ -191,7 +191,7 @@ final class ActionPart: ActorPart, ActionOwner {
         _ name: String?, of action: RunningAction, _ body: (Timestamp) throws -> (RecordedValue, TurnEffects),
         _ host: any TurnHost, _ resume: @escaping (Result<OperationResult, any Error>) -> Void
     ) {
-        guard !action.isOver else { return resume(.failure(CancellationError())) }
+        guard !action.hasEnded else { return resume(.failure(CancellationError())) }
         guard let place = action.nextTurn(name) else {
             return resume(.failure(TurnNameReused(name: name ?? "")))
         }
@@ -221,7 +221,7 @@ final class ActionPart: ActorPart, ActionOwner {
         _ sql: SQL, for action: RunningAction, _ host: any TurnHost,
         _ resume: @escaping (Result<[SQLRow], any Error>) -> Void
     ) {
-        guard !action.isOver else { return resume(.failure(CancellationError())) }
+        guard !action.hasEnded else { return resume(.failure(CancellationError())) }
         host.touch()
         let rows = Result { try host.turns.rows(sql, in: .ofAction(action.name)) }
         host.whenCommitted { resume(rows) }
@@ -232,7 +232,7 @@ final class ActionPart: ActorPart, ActionOwner {
         var results: [[UInt8]: [[UInt8]: ActionTurn]] = [:]
         for item in try host.storage.items(in: .actionTurn) {
             let turn = try ActionTurn.decode(item.body)
-            if turn.time &+ DeduplicationCore.retentionMicros < host.now.rawValue {
+            if turn.committedAt &+ DeduplicationCore.retentionMicros < host.now.rawValue {
                 host.recordInBatches([.delete(.actionTurn, id: item.id)])
             } else {
                 results[try ActionTurn.request(inID: item.id), default: [:]][item.id] = turn
@@ -253,7 +253,7 @@ final class ActionPart: ActorPart, ActionOwner {
     private func deleteExpiredTurnResults(
         of identity: RequestIdentityID?, _ host: any PartHost
     ) -> [TurnOperation] {
-        guard let identity, let oldest = turnResults?[identity.encoded]?.values.map(\.time).min(),
+        guard let identity, let oldest = turnResults?[identity.encoded]?.values.map(\.committedAt).min(),
             oldest &+ DeduplicationCore.retentionMicros < host.now.rawValue
         else { return [] }
         return deleteTurnResults(of: identity)

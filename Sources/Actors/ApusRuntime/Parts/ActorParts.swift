@@ -2,7 +2,7 @@ import Apus
 import ApusBase
 import ApusProtocol
 
-/// The parts of one actor. To add a part, declare it here and list it in `each`.
+/// The parts of one actor. To add a part, declare it here and list it in `forEach`.
 final class ActorParts {
     let deduplication = DeduplicationPart()
     let outbox = OutboxPart()
@@ -37,7 +37,7 @@ final class ActorParts {
     }
 
     /// Visits the parts in the order in which their operations appear in a record.
-    func each(_ visit: (any ActorPart) throws -> Void) rethrows {
+    func forEach(_ visit: (any ActorPart) throws -> Void) rethrows {
         try visit(queues)
         try visit(deduplication)
         try visit(events)
@@ -55,28 +55,28 @@ final class ActorParts {
     }
 
     func restore(_ host: any PartHost) throws {
-        try each { try $0.restore(host) }
+        try forEach { try $0.restore(host) }
         refreshTimes()
     }
 
     func refreshTimes() {
         (wakeTime, deadline) = (nil, .max)
-        each { part in
+        forEach { part in
             if let time = part.wakeTime { wakeTime = min(wakeTime ?? time, time) }
             if let time = part.deadline { deadline = min(deadline, time.rawValue) }
         }
     }
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {
-        each { $0.timerFired(at: time, host) }
+        forEach { $0.timerFired(at: time, host) }
         refreshTimes()
     }
 
-    func stop(with error: ActorError, _ host: any PartHost) { each { $0.stop(with: error, host) } }
+    func stop(with error: ActorError, _ host: any PartHost) { forEach { $0.stop(with: error, host) } }
 
     func isBusy(at time: Timestamp) -> Bool {
         var isBusy = false
-        each { isBusy = isBusy || $0.isBusy(at: time) }
+        forEach { isBusy = isBusy || $0.isBusy(at: time) }
         return isBusy
     }
 }

@@ -6,11 +6,11 @@ import ApusStorage
 /// that changes them.
 final class AttributePart: ActorPart {
     /// The encoded `AttributeRecord` as it is stored.
-    private var stored: [UInt8]?
+    private var storedRecord: [UInt8]?
     /// The stored reasons for attention, or nil until a turn of this activation has reported them.
     private(set) var attention: Set<AttentionReason>?
 
-    var record: AttributeRecord? { stored.flatMap { try? AttributeRecord.decode($0) } }
+    var record: AttributeRecord? { storedRecord.flatMap { try? AttributeRecord.decode($0) } }
 
     static func operation(_ record: [UInt8]?) -> TurnOperation {
         record.map { .put(.attributes, id: AttributeRecord.itemID, $0) }
@@ -21,7 +21,7 @@ final class AttributePart: ActorPart {
     /// a rolling deploy, a node whose code declares attributes would otherwise trust stale values.
     func restore(_ host: any PartHost) throws {
         if host.admission.version >= .v3 {
-            stored = try host.storage.item(AttributeRecord.itemID, in: .attributes)
+            storedRecord = try host.storage.item(AttributeRecord.itemID, in: .attributes)
         }
     }
 
@@ -38,8 +38,8 @@ final class AttributePart: ActorPart {
         else {
             return false
         }
-        stored = host.enter(.state) { try? host.kind.attributes(ofState: host.instance.encodedState) }
-        host.addToCommit([Self.operation(stored)])
+        storedRecord = host.runUserCode(.state) { try? host.kind.attributes(ofState: host.instance.encodedState) }
+        host.addToCommit([Self.operation(storedRecord)])
         return true
     }
 
@@ -50,7 +50,7 @@ final class AttributePart: ActorPart {
     /// Stores changed attributes. Before format version 3 they are skipped, and the backfill adds them later.
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         if let reasons = effects.attention, host.admission.version >= .v4 {
-            for reason in AttentionReason.stored where reasons.contains(reason) != attention?.contains(reason)
+            for reason in AttentionReason.storedReasons where reasons.contains(reason) != attention?.contains(reason)
             {
                 turn.operations.append(
                     reasons.contains(reason)
@@ -59,8 +59,8 @@ final class AttributePart: ActorPart {
             }
             attention = reasons
         }
-        guard let new = effects.attributes, new != stored, host.admission.version >= .v3 else { return }
-        stored = new
+        guard let new = effects.attributes, new != storedRecord, host.admission.version >= .v3 else { return }
+        storedRecord = new
         turn.operations.append(Self.operation(new))
     }
 }

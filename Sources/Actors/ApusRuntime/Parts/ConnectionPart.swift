@@ -28,7 +28,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
     static let batchSize = 256
 
     let rules: ConnectionRules
-    private let shared = Mutex(ConnectionTable())
+    private let lockedTable = Mutex(ConnectionTable())
     /// When the next `onDisconnect` is due.
     private(set) var wakeTime: Timestamp?
     /// Whether the timer is off, because the hooks are already queued or cannot run in this activation.
@@ -37,22 +37,22 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
 
     init(_ rules: ConnectionRules) { self.rules = rules }
 
-    var table: ConnectionTable { shared.withLock { $0 } }
+    var table: ConnectionTable { lockedTable.withLock { $0 } }
     var deadline: Timestamp? { isTimerSuspended ? nil : wakeTime }
 
     func restore(_ host: any PartHost) throws {
         guard host.admission.version >= .v3 else { return }
         let table = try ConnectionTable(items: host.storage.items(in: .connection).map { ($0.id, $0.body) })
-        shared.withLock { $0 = table }
+        lockedTable.withLock { $0 = table }
         wasUsed = table.hasRecords
-        if !table.ended.isEmpty { wakeTime = host.now }
+        if !table.endedRecords.isEmpty { wakeTime = host.now }
         (host as? any ConnectionHost)?.connectionHub.add(table, of: host.address, host.id)
     }
 
     // MARK: Turns
 
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
-        effects.destroys ? 0 : effects.connections.reduce(128) { $0 + $1.byteCount }
+        effects.destroysActor ? 0 : effects.connections.reduce(128) { $0 + $1.byteCount }
     }
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
@@ -61,12 +61,12 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
 
     private func store(_ changes: [ConnectionChange], in turn: inout RecordableTurn, _ host: any PartHost) {
         guard !changes.isEmpty else { return }
-        let (hadRecords, trim, hasRecords, hasEnded) = shared.withLock { table in
+        let (hadRecords, trim, hasRecords, hasEnded) = lockedTable.withLock { table in
             let hadRecords = table.hasRecords
             for change in changes { table.apply(change) }
-            let trim = table.trimming(to: rules.options.replayEventsMax)
+            let trim = table.trimChange(keeping: rules.options.replayEventsMax)
             if let trim { table.apply(trim) }
-            return (hadRecords, trim, table.hasRecords, !table.ended.isEmpty)
+            return (hadRecords, trim, table.hasRecords, !table.endedRecords.isEmpty)
         }
         let all = changes + (trim.map { [$0] } ?? [])
         turn.connections += all
@@ -82,7 +82,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
     func perform(_ use: ConnectionRequest, _ request: ShardRequest, _ host: any ConnectionHost) {
         do {
             if use.command == .expire {
-                end(host.connectionHub.expired(at: host.address), .timedOut, host)
+                end(host.connectionHub.expiredIDs(at: host.address), .timedOut, host)
             } else {
                 let call = try ConnectionCall(use, request)
                 if use.command == .connect { return try connect(call, host) }
@@ -94,15 +94,15 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
 
     private func connect(_ call: ConnectionCall, _ host: any ConnectionHost) throws {
         let attach = { host.connectionHub.attach(call) }
-        if let earlier = table.open[call.key.id] {
+        if let earlier = table.openRecords[call.key.id] {
             if earlier.key == call.key { return host.whenCommitted(attach) }
             guard earlier.key.number < call.key.number else { throw DisconnectReason.replaced.error }
         }
-        guard call.position == nil else { throw table.reason(forAbsenceOf: call.key).error }
-        if table.open[call.key.id] != nil { end([call.key.id], .replaced, host) }
+        guard call.position == nil else { throw table.closureReason(for: call.key).error }
+        if table.openRecords[call.key.id] != nil { end([call.key.id], .replaced, host) }
         // `onDisconnect` may have destroyed the actor.
         guard host.isActive, let hooks = host.instance as? any ConnectionHooks else { throw ActorError.moved }
-        guard table.open.count < rules.options.connectionsMax else {
+        guard table.openRecords.count < rules.options.connectionsMax else {
             throw ActorError.tooManyConnections(limit: rules.options.connectionsMax)
         }
         let caller = call.request.request.context
@@ -116,7 +116,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
             )
         }
         host.record(turn, also: []) {
-            turn.destroys ? call.request.reply(.failure(DisconnectReason.actorDestroyed.error)) : attach()
+            turn.destroysActor ? call.request.reply(.failure(DisconnectReason.actorDestroyed.error)) : attach()
         }
     }
 
@@ -144,7 +144,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
 
     private func runHooks(_ host: any ConnectionHost) {
         for _ in 0..<Self.batchSize {
-            guard host.isActive, !host.isParked, let record = table.ended.first,
+            guard host.isActive, !host.isParked, let record = table.endedRecords.first,
                 let hooks = host.instance as? any ConnectionHooks
             else { break }
             var isTemporary = false
@@ -172,6 +172,6 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
     func stop(with error: ActorError, _ host: any PartHost) {
         guard error.is(.actorDestroyed), wasUsed, let host = host as? any ConnectionHost else { return }
         (wasUsed, wakeTime) = (false, nil)
-        host.whenCommitted { host.connectionHub.destroyed(host.address, host.id) }
+        host.whenCommitted { host.connectionHub.didDestroy(host.address, host.id) }
     }
 }

@@ -93,7 +93,7 @@ final class DatabasePart: ActorPart {
                 return done(nil)
             }
             let (staged, turn) = try performTurn("the migrations", host) {
-                let (_, staged) = try connection.bulk(.migration, stagingOver: threshold) {
+                let (_, staged) = try connection.runBulk(.migration, stagingOver: threshold) {
                     (database) throws(DatabaseError) in try database.migrate(migrations)
                 }
                 return (staged, TurnEffects())
@@ -171,7 +171,7 @@ final class DatabasePart: ActorPart {
                 return Response(json: DatabaseJSON.encode(result: result))
             }
             host.logger.notice("an external request is modifying the database of \(host.address)")
-            let (result, staged) = try connection.bulk(.script, stagingOver: threshold) {
+            let (result, staged) = try connection.runBulk(.script, stagingOver: threshold) {
                 (database) throws(DatabaseError) in try database.runScript(sql)
             }
             return Response(json: DatabaseJSON.encode(result: result), isChange: true, staged: staged)
@@ -179,7 +179,7 @@ final class DatabasePart: ActorPart {
     }
 
     private func receive(
-        _ piece: DatabaseDocuments.Piece, stagingOver threshold: Int?, _ host: any PartHost
+        _ piece: DatabaseDocuments.Chunk, stagingOver threshold: Int?, _ host: any PartHost
     ) throws -> Response {
         guard threshold != nil || piece.size <= LiveDatabase.changeBytesMax else {
             throw LiveDatabase.stagingUnavailable
@@ -192,7 +192,7 @@ final class DatabasePart: ActorPart {
         }
         let json = try DatabaseJSON.encode(DatabaseDocuments.Progress(received: received))
         let migrations = host.kind.migrations
-        let (_, staged) = try connection.bulk(.migration, stagingOver: threshold) {
+        let (_, staged) = try connection.runBulk(.migration, stagingOver: threshold) {
             (database) throws(DatabaseError) in try database.replaceWithUpload(migrations: migrations)
         }
         return Response(json: json, isChange: true, staged: staged)
@@ -205,8 +205,8 @@ extension LiveDatabase {
             """
             SELECT type, name, sql FROM sqlite_schema WHERE name NOT LIKE 'sqlite\\_%' ESCAPE '\\'
             ORDER BY type <> 'table', name
-            """, .read, in: turn)
-        let version = try rows("PRAGMA user_version", .read, in: turn)
+            """, .read, in: turnNumber)
+        let version = try rows("PRAGMA user_version", .read, in: turnNumber)
         return DatabaseDocuments.Description(
             bytes: try byteCount(), migrations: version.first?.integer ?? 0,
             schema: schema.map { .init(type: $0.text(0) ?? "", name: $0.text(1) ?? "", sql: $0.text(2)) })

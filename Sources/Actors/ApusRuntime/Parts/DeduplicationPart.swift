@@ -29,22 +29,22 @@ final class DeduplicationPart: ActorPart {
     // MARK: Loading
 
     func restore(_ host: any PartHost) throws {
-        guard host.settings.rules.contains(.rememberedRequests) else { return }
-        core.unreadFrom = []
-        repeat { try readPage(host) } while !core.hasSessions
-        guard core.unreadFrom != nil else { return }
+        guard host.settings.rules.contains(.restoresDeduplication) else { return }
+        core.firstUnloadedID = []
+        repeat { try readPage(host) } while !core.areSessionsLoaded
+        guard core.firstUnloadedID != nil else { return }
         // Load all message keys now: turns look them up, and a failed read must not fail a turn.
-        for item in try host.storage.requests(from: DeduplicationCore.firstMessageID, limit: .max) {
+        for item in try host.storage.deduplicationItems(from: DeduplicationCore.firstMessageID, limit: .max) {
             try core.restore(id: item.id, value: item.body)
         }
         loadNextPage(host)
     }
 
     private func readPage(_ host: any PartHost) throws {
-        guard let first = core.unreadFrom else { return }
-        let page = try host.storage.requests(from: first, limit: Self.entriesPerPage)
+        guard let first = core.firstUnloadedID else { return }
+        let page = try host.storage.deduplicationItems(from: first, limit: Self.entriesPerPage)
         for item in page { try core.restore(id: item.id, value: item.body) }
-        core.unreadFrom = page.count < Self.entriesPerPage ? nil : page.last.map { $0.id + [0] }
+        core.firstUnloadedID = page.count < Self.entriesPerPage ? nil : page.last.map { $0.id + [0] }
     }
 
     private func loadNextPage(_ host: any PartHost) {
@@ -55,7 +55,7 @@ final class DeduplicationPart: ActorPart {
             do { try readPage(host) } catch {
                 return host.logger.error("cannot read the deduplication entries of \(host.address): \(error)")
             }
-            guard core.unreadFrom == nil else { return loadNextPage(host) }
+            guard core.firstUnloadedID == nil else { return loadNextPage(host) }
             // Sweep now, because sweeping is disabled during loading and there may be no later request to
             // trigger it.
             repeat {
@@ -66,8 +66,8 @@ final class DeduplicationPart: ActorPart {
 
     /// Takes over the entries of a destroyed actor with the same address, and returns their operations.
     func inherit(from tombstone: Tombstone) -> [TurnOperation] {
-        let inherited = tombstone.memory.inheritedEntries(
-            bytesMax: Tombstone.inheritedBytesMax, Tombstone.surviving)
+        let inherited = tombstone.deduplication.inheritedEntries(
+            bytesMax: Tombstone.inheritedBytesMax, Tombstone.outcomeAfterDestruction)
         core = inherited.core
         return inherited.changes.map(TurnOperation.init)
     }
@@ -75,7 +75,7 @@ final class DeduplicationPart: ActorPart {
     /// Deletes the keys of schedule firings, and of messages whose effects a restore removes. Otherwise
     /// reused firing numbers and redelivered messages would be dropped as duplicates.
     func forgetRestoredWork(isLost: (_ message: UInt64) -> Bool) -> [TurnOperation] {
-        let messages = core.forget { identity, entry in
+        let messages = core.removeKeys { identity, entry in
             guard case .message = identity else { return false }
             switch entry.outcome {
             case .message(let number): return isLost(number)
@@ -98,9 +98,9 @@ final class DeduplicationPart: ActorPart {
         key.map { core.check(.message(queue: queue, key: $0, isAwaited: false)) != .new } ?? false
     }
 
-    func recall(
+    func lookUp(
         _ identity: RequestIdentityID, _ host: any PartHost
-    ) throws(ActorError) -> DeduplicationCore.Verdict {
+    ) throws(ActorError) -> DeduplicationCore.CheckResult {
         do {
             if core.mayBeUnloaded(identity),
                 let value = try host.storage.item(identity.encoded, in: .deduplication)
@@ -121,7 +121,7 @@ final class DeduplicationPart: ActorPart {
         of request: ActorRequest, running: ActorRequest?, _ host: any PartHost
     ) throws(ActorError) -> IdempotencyKeyCheck {
         guard let key = request.clientKey else { return .accepted }
-        _ = try recall(key, host)
+        _ = try lookUp(key, host)
         if let running { return running.fingerprint.matches(request.fingerprint) ? .accepted : .reused }
         return IdempotencyKeyCheck(request, against: core, at: host.now)
     }
@@ -139,7 +139,7 @@ final class DeduplicationPart: ActorPart {
                 host.replyToRead(request, with: .failure(.idempotencyKeyReused))
                 return .answered
             }
-            switch try recall(identity, host) {
+            switch try lookUp(identity, host) {
             case .new: return .new
             case .known(let outcome): return repeatResponse(outcome, to: request, host)
             case .expired: request.reply(.failure(.sessionExpired))
@@ -151,7 +151,7 @@ final class DeduplicationPart: ActorPart {
     private func repeatResponse(
         _ outcome: DeduplicationCore.Outcome, to request: ShardRequest, _ host: any PartHost
     ) -> DuplicateCheck {
-        host.count(\.repliesRepeated)
+        host.increment(\.repliesRepeated)
         switch outcome {
         case .destroyed: request.reply(.failure(.destroyed(host.address)))
         case .message(let number):
@@ -174,22 +174,22 @@ final class DeduplicationPart: ActorPart {
     // MARK: Storing responses
 
     /// Returns the operations that store an outcome. They belong in the record of the request's effect.
-    func remember(
+    func storeOutcome(
         _ identity: RequestIdentityID, _ outcome: DeduplicationCore.Outcome, _ host: any PartHost
     ) -> [TurnOperation] {
         // Load the existing entry first, so that its fingerprint is preserved.
-        if core.mayBeUnloaded(identity) { _ = try? recall(identity, host) }
+        if core.mayBeUnloaded(identity) { _ = try? lookUp(identity, host) }
         return core.record(identity, outcome, at: host.now.rawValue).map(TurnOperation.init)
     }
 
     /// Stores the outcome of a request under its identity, and binds its idempotency key.
-    func remember(
+    func storeOutcome(
         _ request: ActorRequest, _ outcome: DeduplicationCore.Outcome, _ host: any PartHost
     ) -> [TurnOperation] {
         guard let identity = request.identityInActor else { return [] }
         let isMessageKey = if case .message = identity { true } else { false }
         let changes = core.record(
-            identity, outcome, acknowledged: request.identity?.acknowledged ?? 0,
+            identity, outcome, acknowledged: request.identity?.acknowledgedSequence ?? 0,
             fingerprint: isMessageKey ? nil : storableFingerprint(of: request, host), at: host.now.rawValue)
         return changes.map(TurnOperation.init) + (isMessageKey ? bindKey(of: request, host) : [])
     }
@@ -199,7 +199,7 @@ final class DeduplicationPart: ActorPart {
         to request: ShardRequest, with result: Result<ActorReply, ActorError>,
         recording turn: RecordableTurn = RecordableTurn(), _ host: any TurnHost
     ) {
-        host.record(turn, also: remember(request.request, .result(result), host)) { request.reply(result) }
+        host.record(turn, also: storeOutcome(request.request, .result(result), host)) { request.reply(result) }
     }
 
     /// Binds the request's idempotency key without storing a response under it.
@@ -217,7 +217,7 @@ final class DeduplicationPart: ActorPart {
 
     /// When the key of an unfinished request was bound; nil if it is not bound.
     func bindingTime(of identity: RequestIdentityID) -> UInt64? {
-        core.entry(for: identity).flatMap { $0.outcome == nil ? $0.time : nil }
+        core.entry(for: identity).flatMap { $0.outcome == nil ? $0.recordedAt : nil }
     }
 
     private func storableFingerprint(of request: ActorRequest, _ host: any PartHost) -> RequestFingerprint? {
@@ -252,7 +252,7 @@ extension ActorRequest {
 
 extension RequestIdentity {
     /// The sequence number up to which the session has received all responses, or 0 for an idempotency key.
-    var acknowledged: UInt64 {
+    var acknowledgedSequence: UInt64 {
         if case .session(_, _, let acknowledged) = self { acknowledged } else { 0 }
     }
 

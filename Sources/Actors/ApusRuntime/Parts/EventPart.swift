@@ -5,16 +5,16 @@ import ApusStorage
 
 /// Retains an actor's latest events for later subscribers, as the events' declarations specify (A40).
 final class EventPart: ActorPart {
-    private(set) var retained = RetainedEvents()
+    private(set) var retainedEvents = RetainedEvents()
 
     func restore(_ host: any PartHost) throws {
-        guard !host.kind.retainedEvents.isEmpty else { return }
-        for item in try host.storage.items(in: .event) { try retained.restore(id: item.id, value: item.body) }
+        guard !host.kind.retainedEventCounts.isEmpty else { return }
+        for item in try host.storage.items(in: .event) { try retainedEvents.restore(id: item.id, value: item.body) }
     }
 
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
         effects.broadcasts.reduce(0) {
-            host.kind.retainedEvents[$1.event] == nil
+            host.kind.retainedEventCounts[$1.event] == nil
                 ? $0 : $0 + 48 + 2 * $1.event.utf8.count + $1.payload.count
         }
     }
@@ -22,17 +22,17 @@ final class EventPart: ActorPart {
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         (turn.broadcasts, turn.decisions) = (effects.broadcasts, effects.decisions)
         for (event, payload) in effects.broadcasts {
-            guard let count = host.kind.retainedEvents[event] else { continue }
-            let kept = retained.add(event, payload, count: count)
+            guard let count = host.kind.retainedEventCounts[event] else { continue }
+            let kept = retainedEvents.add(event, payload, count: count)
             turn.operations.append(.put(.event, id: kept.id, kept.value))
             turn.operations += kept.deleted.map { .delete(.event, id: $0) }
         }
         guard !effects.countedEvents.isEmpty else { return }
         for event in effects.countedEvents {
             switch event {
-            case .answerCompleted: host.count(\.answersCompleted)
-            case .answerFailed: host.count(\.answersFailed)
-            case .approvalRequested: host.count(\.approvalsRequested)
+            case .answerCompleted: host.increment(\.answersCompleted)
+            case .answerFailed: host.increment(\.answersFailed)
+            case .approvalRequested: host.increment(\.approvalsRequested)
             }
         }
     }

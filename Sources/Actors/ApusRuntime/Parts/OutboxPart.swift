@@ -8,12 +8,12 @@ import Logging
 /// Checks an actor's messages to other actors (W60), and keeps those that could not be delivered.
 final class OutboxPart: ActorPart {
     /// The undelivered messages; nil until they are read from storage, which most activations never need.
-    private var returned: UndeliveredMessages? = UndeliveredMessages()
+    private var cachedUndelivered: UndeliveredMessages? = UndeliveredMessages()
 
     /// Whether `onWake` has sent messages in this activation.
     var hasSentOnWake: Bool = false
 
-    func restore(_ host: any PartHost) { returned = nil }
+    func restore(_ host: any PartHost) { cachedUndelivered = nil }
 
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
         effects.posts.reduce(0) { $0 + host.message($1).byteCount }
@@ -59,33 +59,33 @@ final class OutboxPart: ActorPart {
 
     // MARK: Undelivered messages
 
-    /// Loads the undelivered messages. Call this before `keep` or `requeue`, which would otherwise overwrite
+    /// Loads the undelivered messages. Call this before `storeUndelivered` or `recordRejected`, which would otherwise overwrite
     /// them.
     func loadUndelivered(_ host: any PartHost) throws(ActorError) {
-        guard returned == nil else { return }
-        do { returned = try UndeliveredMessages(host.storage.items(in: .undelivered)) } catch {
+        guard cachedUndelivered == nil else { return }
+        do { cachedUndelivered = try UndeliveredMessages(host.storage.items(in: .undelivered)) } catch {
             host.logger.error("cannot read the undelivered messages of \(host.address): \(error)")
             if ActorError.hostFailure(error) == .storeUnavailable { throw .storeUnavailable }
             // Ignore corrupt items, so that they do not block the incoming response stream.
-            returned = UndeliveredMessages()
+            cachedUndelivered = UndeliveredMessages()
         }
     }
 
-    func undelivered(_ host: any PartHost) -> UndeliveredMessages {
+    func undeliveredMessages(_ host: any PartHost) -> UndeliveredMessages {
         try? loadUndelivered(host)
-        return returned ?? UndeliveredMessages()
+        return cachedUndelivered ?? UndeliveredMessages()
     }
 
     /// Returns the operations that store a message as undelivered.
-    func keep(_ message: UndeliveredMessage, _ host: any PartHost) -> [TurnOperation] {
-        host.count(\.messagesUndelivered)
-        var messages = undelivered(host)
-        defer { returned = messages }
+    func storeUndelivered(_ message: UndeliveredMessage, _ host: any PartHost) -> [TurnOperation] {
+        host.increment(\.messagesUndelivered)
+        var messages = undeliveredMessages(host)
+        defer { cachedUndelivered = messages }
         return messages.add(message)
     }
 
     /// Records a message that its target has rejected, together with the inbox position.
-    func requeue(_ message: UndeliveredMessage, _ position: TurnOperation, _ host: any PartHost) {
+    func recordRejected(_ message: UndeliveredMessage, _ position: TurnOperation, _ host: any PartHost) {
         let (noun, name) = UndeliveredMessage.destination(message.queue)
         var reason = "unknown error"
         if case .failure(let error)? = try? ReplyRecord.decode(message.error) { reason = error.message }
@@ -95,7 +95,7 @@ final class OutboxPart: ActorPart {
             \(reason)
             """)
         host.touch()
-        host.record(keep(message, host) + [position]) {}
+        host.record(storeUndelivered(message, host) + [position]) {}
         host.deadlinesChanged()
     }
 }

@@ -12,7 +12,7 @@ protocol ActorStorage: Sendable {
     /// Returns the items whose identifiers are in `first...last`.
     func items(from first: [UInt8], through last: [UInt8], in space: ItemSpace) throws -> [StoredItem]
     /// A page of the deduplication entries, in the order of their identifiers.
-    func requests(from id: [UInt8], limit: Int) throws -> [StoredItem]
+    func deduplicationItems(from id: [UInt8], limit: Int) throws -> [StoredItem]
 }
 
 /// The interface of the actor that all parts use. A part that needs more refines this protocol.
@@ -51,7 +51,7 @@ protocol PartHost: AnyObject {
     /// Calls `body` in a later round of the shard, between turns.
     func scheduleNextRound(_ body: @escaping () -> Void)
     /// Increments a metric.
-    func count(_ counter: WritableKeyPath<HostCounters, UInt64>)
+    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>)
 }
 
 extension PartHost {
@@ -60,11 +60,11 @@ extension PartHost {
     func recordInBatches(_ operations: [TurnOperation]) {
         for operation in operations {
             addToCommit([operation])
-            recordIfManyArePending()
+            flushIfOverLimit()
         }
     }
 
-    func recordIfManyArePending() {
+    func flushIfOverLimit() {
         if pendingByteCount > ActorCommit.pendingBytesMax { record([]) {} }
     }
 }
@@ -81,7 +81,7 @@ protocol TurnHost: PartHost {
     var overflowTarget: ActorAddress? { get }
 
     /// Runs synchronous user code. Until it returns, all other work of the actor waits.
-    func enter<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value
+    func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value
     /// Throws if the partition's outbox has no room for the messages.
     func checkRoom(for messages: [ActorMessage]) throws(ActorError)
     /// Writes a turn and `extra` as one record, and calls `then` when it is committed.

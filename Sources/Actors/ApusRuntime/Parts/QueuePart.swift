@@ -13,7 +13,7 @@ protocol QueueHost: TurnHost {
     var isQuarantined: Bool { get }
     func isRunWaiting(on queue: String) -> Bool
     /// Gives the waiting run a message that was never stored, and calls `then` after the commit.
-    func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void)
+    func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void)
     /// Lets the run take queued messages, if it is waiting for any.
     func messagesArrived()
     /// Offers a stored webhook event to `onUnreadMessages`, because the run has ended.
@@ -52,7 +52,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     func restore(_ host: any PartHost) throws {
         for item in try host.storage.items(in: .message) {
             var message = try QueuedMessage.decode(item.body)
-            message.queue = host.kind.names.queue(message.queue)
+            message.queue = host.kind.storedNames.queue(message.queue)
             mailbox.restore(message)
         }
     }
@@ -76,11 +76,11 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             origin: host.admission.version >= .v3 ? origin : nil)
     }
 
-    private func rememberKey(
+    private func storeKey(
         _ key: String?, of message: QueuedMessage, _ host: any PartHost
     ) -> [TurnOperation] {
         guard let key else { return [] }
-        return deduplication.remember(
+        return deduplication.storeOutcome(
             .message(queue: message.queue, key: key, isAwaited: false),
             .result(.success(.accepted(message.number))), host)
     }
@@ -126,7 +126,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
                 turn.operations += storeUndelivered(message, host)
             } else if let queued = enqueue(message, host) {
                 turn.operations +=
-                    [.put(queued)] + rememberKey(message.options.deduplicationKey, of: queued, host)
+                    [.put(queued)] + storeKey(message.options.deduplicationKey, of: queued, host)
             }
         }
     }
@@ -142,7 +142,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         let undelivered = UndeliveredMessage(
             time: host.now.rawValue, target: host.address, queue: message.queue, body: message.body,
             error: ReplyRecord.encode(.failure(.runEnded)))
-        return outbox.keep(undelivered, host)
+        return outbox.storeUndelivered(undelivered, host)
     }
 
     // MARK: Messages from clients and other actors
@@ -187,7 +187,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         if request.request.isWebhookEvent {
             // Some providers never repeat a rejected event, so it waits for room or for a restart of the run.
             if mailbox.count(in: queue) == rules.capacity {
-                reportEvents(in: queue, "the queue is full", host)
+                logWaitingEvents(in: queue, "the queue is full", host)
             }
             rules.capacity += min(.max - rules.capacity, Self.webhookBytesMax / (256 + body.bytes.count))
         } else if isRefused {
@@ -211,17 +211,17 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             return deduplication.respond(to: request, with: .failure(full), host)
         }
         let accepted = ActorReply.accepted(message.number)
-        let memory = deduplication.remember(
+        let memory = deduplication.storeOutcome(
             request.request, waits ? .message(message.number) : .result(.success(accepted)), host)
         let published = blobHolder.map { blobs.release(heldBy: $0, publishing: true, host) } ?? []
         store(message, published + memory, host) { if !waits { request.reply(.success(accepted)) } }
         if waits { host.wait(for: message.number, timeout, request) }
         guard isRefused else { return }
         host.offerLateEvent(message)
-        if mailbox.count(in: queue) == 1 { reportEvents(in: queue, "the run has ended", host) }
+        if mailbox.count(in: queue) == 1 { logWaitingEvents(in: queue, "the run has ended", host) }
     }
 
-    private func reportEvents(in queue: String, _ cause: String, _ host: any PartHost) {
+    private func logWaitingEvents(in queue: String, _ cause: String, _ host: any PartHost) {
         host.logger.warning("webhook events wait in queue \"\(queue)\" of \(host.address); \(cause)")
     }
 
@@ -264,7 +264,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             }
             return false
         }
-        let memory = rememberKey(delivery.deduplicationKey, of: message, host)
+        let memory = storeKey(delivery.deduplicationKey, of: message, host)
         store(message, [position()] + memory, host) {}
         return true
     }
@@ -283,7 +283,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         }
         _ = mailbox.take(from: [message.queue], upTo: 1, at: host.now.rawValue)
         host.addToCommit(extra)
-        host.handOver(message, then)
+        host.deliverDirectly(message, then)
     }
 
     // MARK: Taking, completion and redelivery
@@ -295,7 +295,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     }
 
     /// Makes the delayed messages that are due available for `mailbox.ready`.
-    func reveal(in queue: String, at time: UInt64) { mailbox.reveal(in: queue, at: time) }
+    func promoteDue(in queue: String, at time: UInt64) { mailbox.promoteDue(in: queue, at: time) }
 
     func remove(_ message: QueuedMessage) { mailbox.remove(message) }
     func remove(numbers: Set<UInt64>) { mailbox.remove(numbers: numbers) }
@@ -313,7 +313,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             guard let (expired, error) = removeExpired(from: queue, host) else { continue }
             for message in expired {
                 host.addToCommit(delete(message, with: error, host))
-                host.recordIfManyArePending()
+                host.flushIfOverLimit()
             }
             host.record([]) {
                 for message in expired { host.notifyWaiters(of: message.number, .failure(error)) }
@@ -337,27 +337,27 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     private func delete(
         _ message: QueuedMessage, with error: ActorError, _ host: any PartHost
     ) -> [TurnOperation] {
-        [.deleteMessage(message.number)] + answer(message.requester, .failure(error), host)
+        [.deleteMessage(message.number)] + storeReply(message.requester, .failure(error), host)
     }
 
     /// Returns the operations that store the reply to a message, for a sender that repeats its request.
-    func answer(
+    func storeReply(
         _ requester: [UInt8]?, _ result: Result<ActorReply, ActorError>, _ host: any PartHost
     ) -> [TurnOperation] {
         guard let requester, let identity = try? RequestIdentityID.decode(requester) else { return [] }
-        return deduplication.remember(identity, .result(result), host)
+        return deduplication.storeOutcome(identity, .result(result), host)
     }
 
     /// Returns whether a received message must be tracked until it is completed, because it expects a reply
     /// or its queue has retries or a dead-letter queue.
     func requiresCompletion(_ message: TakenMessage, _ host: any PartHost) -> Bool {
         let queue = host.kind.queues[message.queue]
-        return message.requester != nil || queue?.isCompletable ?? false || queue?.rules.attempts ?? 1 > 1
-            || queue?.rules.deadLetter != nil
+        return message.requester != nil || queue?.isCompletable ?? false || queue?.rules.attemptsMax ?? 1 > 1
+            || queue?.rules.deadLetterQueue != nil
     }
 
     /// Returns a taken message to its original place in its queue.
-    func putBack(
+    func reinsert(
         _ message: TakenMessage, after visibility: Duration, delivery: UInt64, _ host: any PartHost
     ) -> TurnOperation {
         let queued = QueuedMessage(
@@ -365,7 +365,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             requester: message.requester,
             visibleAt: visibility > .zero ? (host.now + visibility).rawValue : 0,
             priority: message.priority, delivery: delivery, keyHash: message.keyHash, sender: message.sender,
-            origin: message.origin)
+            origin: message.originalNumber)
         mailbox.restore(queued)
         return .put(queued)
     }
@@ -395,12 +395,12 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         var operations: [TurnOperation] = []
         var failures = messages.map { ($0.number, error) }
         // A dead-letter queue may have no consumer, so expire its old messages when new ones arrive.
-        for queue in Set(messages.compactMap { host.kind.queues[$0.queue]?.rules.deadLetter }).sorted() {
+        for queue in Set(messages.compactMap { host.kind.queues[$0.queue]?.rules.deadLetterQueue }).sorted() {
             guard let (expired, expiry) = removeExpired(from: queue, host) else { continue }
             operations += expired.flatMap { delete($0, with: expiry, host) }
             failures += expired.map { ($0.number, expiry) }
         }
-        operations += messages.flatMap { deadLetter($0, host) + answer($0.requester, .failure(error), host) }
+        operations += messages.flatMap { deadLetter($0, host) + storeReply($0.requester, .failure(error), host) }
         return (
             operations,
             { for (number, error) in failures { host.notifyWaiters(of: number, .failure(error)) } }
@@ -408,13 +408,13 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     }
 
     private func deadLetter(_ message: TakenMessage, _ host: any TurnHost) -> [TurnOperation] {
-        guard let queue = host.kind.queues[message.queue]?.rules.deadLetter,
+        guard let queue = host.kind.queues[message.queue]?.rules.deadLetterQueue,
             var rules = host.kind.queues[queue]?.rules
         else { return [] }
         if mailbox.count(in: queue) == rules.capacity {
             host.logger.warning("dead-letter queue \"\(queue)\" of \(host.address) exceeds its capacity")
         }
-        host.count(\.deadLetters)
+        host.increment(\.deadLetters)
         // Ignore the capacity: the message was already acknowledged and must not be lost.
         rules.capacity = .max
         let letter = OutgoingMessage(
@@ -433,7 +433,7 @@ extension TurnOperation {
 extension ActorError {
     /// Returns a copy of this error that reports the message as already stored, so that the sender does not
     /// resend it.
-    func noting(pendingMessage number: UInt64?) -> ActorError {
+    func adding(pendingMessage number: UInt64?) -> ActorError {
         guard let number else { return self }
         var error = self
         error.message += "; message \(number) is stored, and will be processed if the run continues"

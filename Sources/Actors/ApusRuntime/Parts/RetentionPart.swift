@@ -14,13 +14,13 @@ final class RetentionPart: ActorPart {
     /// The last-use time most recently written by this activation.
     private var storedUse: Timestamp?
     /// Whether the actor is exempt; nil until this is read from storage, which most activations never need.
-    private var cachedIsKept: Bool? = false
+    private var cachedIsExempt: Bool? = false
 
-    func restore(_ host: any PartHost) { cachedIsKept = nil }
+    func restore(_ host: any PartHost) { cachedIsExempt = nil }
 
     // MARK: Last use
 
-    func noteUse(_ host: any PartHost) {
+    func markUsed(_ host: any PartHost) {
         guard let period = host.kind.shortestRetention, host.admission.version >= .v3 else { return }
         let now = host.now
         lastUse = now
@@ -28,13 +28,13 @@ final class RetentionPart: ActorPart {
         host.record([store(use: now + min(period / 16, .hours(1)))]) {}
         // An actor that is read constantly never hibernates, but its period still ends.
         if host.kind.retention.start == .endOfRun, let actor = host as? LiveActor, actor.hasRunEnded {
-            actor.partition.sweeper.review(actor)
+            actor.partition.sweeper.scheduleExpiry(actor)
         }
     }
 
     /// Adds the exact time of the last use to the pending operations.
     /// - Parameter lastActivity: may be later than the last request, such as the end of a streamed reply.
-    func settle(lastActivity: Timestamp, _ host: any PartHost) {
+    func storeLastUse(lastActivity: Timestamp, _ host: any PartHost) {
         guard let exact = lastUse.map({ max($0, lastActivity) }), exact != storedUse else { return }
         host.addToCommit([store(use: exact)])
     }
@@ -46,31 +46,31 @@ final class RetentionPart: ActorPart {
 
     // MARK: Exemption
 
-    func isKept(_ host: any PartHost) throws -> Bool {
-        let isKept = try cachedIsKept ?? (host.storage.item(RetentionItem.keptID, in: .retention) != nil)
-        cachedIsKept = isKept
+    func isExempt(_ host: any PartHost) throws -> Bool {
+        let isKept = try cachedIsExempt ?? (host.storage.item(RetentionItem.exemptionID, in: .retention) != nil)
+        cachedIsExempt = isKept
         return isKept
     }
 
     /// Returns the operation that sets or removes the exemption.
-    func setKept(_ isKept: Bool, _ host: any PartHost) -> TurnOperation {
-        cachedIsKept = isKept
-        guard isKept else { return .delete(.retention, id: RetentionItem.keptID) }
-        return .put(.retention, id: RetentionItem.keptID, RetentionItem.encode(host.now.rawValue))
+    func setExempt(_ isKept: Bool, _ host: any PartHost) -> TurnOperation {
+        cachedIsExempt = isKept
+        guard isKept else { return .delete(.retention, id: RetentionItem.exemptionID) }
+        return .put(.retention, id: RetentionItem.exemptionID, RetentionItem.encode(host.now.rawValue))
     }
 
     func requireFormat(_ host: any PartHost) throws(ActorError) {
         guard host.admission.version >= .v3 else { throw .upgradePending("keeping an actor", needs: .v3) }
     }
 
-    func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int { effects.isKept == nil ? 0 : 32 }
+    func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int { effects.isRetentionExempt == nil ? 0 : 32 }
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
-        if effects.isKept != nil { try requireFormat(host) }
+        if effects.isRetentionExempt != nil { try requireFormat(host) }
     }
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
-        guard let isKept = effects.isKept, isKept != cachedIsKept else { return }
-        turn.operations.append(setKept(isKept, host))
+        guard let isKept = effects.isRetentionExempt, isKept != cachedIsExempt else { return }
+        turn.operations.append(setExempt(isKept, host))
     }
 }

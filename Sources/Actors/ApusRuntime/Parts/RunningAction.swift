@@ -8,7 +8,7 @@ import ApusTracing
 protocol ActionTask: AnyObject {
     func cancel()
     /// Abandons the task after a timeout, because its code may block a thread permanently.
-    func giveUp()
+    func abandon()
 }
 
 /// The part that tracks a running action and replies to its requests.
@@ -41,8 +41,8 @@ final class RunningAction: @unchecked Sendable {
     /// The tracing span of the action's code.
     var span: TraceSpan?
     /// Whether the action has ended. If its code is still running, it can no longer change the actor.
-    private(set) var isOver = false
-    private var unnamedTurns: UInt64 = 0
+    private(set) var hasEnded = false
+    private var unnamedTurnCount: UInt64 = 0
     private var turnNames: Set<[UInt8]> = []
 
     init(
@@ -64,20 +64,20 @@ final class RunningAction: @unchecked Sendable {
     var subject: String { httpRequest == nil ? "action \(name)" : name }
     /// The parent trace context for the action's turns and calls.
     var trace: TraceContext? { span?.trace }
-    var hasTurns: Bool { unnamedTurns > 0 || !turnNames.isEmpty }
+    var hasTurns: Bool { unnamedTurnCount > 0 || !turnNames.isEmpty }
 
     /// Assigns an identifier to the next turn. Returns nil if the action has already used `name`.
     func nextTurn(_ name: String?) -> ActionTurn.Name? {
         guard let name else {
-            unnamedTurns += 1
-            return .ordinal(unnamedTurns)
+            unnamedTurnCount += 1
+            return .ordinal(unnamedTurnCount)
         }
         return turnNames.insert(Array(name.utf8)).inserted ? .given(name) : nil
     }
 
     /// Ends the action and releases its task, which refers back to the action.
     func close(cancelling: Bool) {
-        isOver = true
+        hasEnded = true
         span.take()?.end(error: cancelling ? "cancelled" : nil)
         if cancelling { task?.cancel() }
         task = nil

@@ -12,7 +12,7 @@ protocol ScheduleHost: TurnHost {
     /// Whether schedules may fire now. It is false during a handover, for example.
     var mayFireSchedules: Bool { get }
     /// The actor's original ID. Unlike `id`, it is preserved when a destroyed actor is restored.
-    var origin: UInt64 { get }
+    var originalID: UInt64 { get }
     /// Prepares a request from the actor to itself, and returns a closure that performs it. `done` is called
     /// between turns.
     func prepareOwnRequest(
@@ -24,7 +24,7 @@ protocol ScheduleHost: TurnHost {
 /// The scheduled actions of an actor (A50).
 ///
 /// Overdue schedules fire in order with the overdue events of the run (see `CatchUp`), so the actor calls
-/// `timer` and `fireNext` instead of `deadline` and `timerFired`.
+/// `nextFiringTime` and `fireNext` instead of `deadline` and `timerFired`.
 final class SchedulePart: ActorPart {
     static let inputBytesMax = 64 << 10
     private static let hasWarnedOfBuiltInZone = Atomic<Bool>(false)
@@ -33,11 +33,11 @@ final class SchedulePart: ActorPart {
     /// The time until which due schedules are postponed because the actor has exceeded the outbox limit.
     private var postponedUntil: Timestamp?
 
-    var wakeTime: Timestamp? { table.wake }
+    var wakeTime: Timestamp? { table.wakeTime }
 
     func restore(_ host: any PartHost) throws {
         table = try ScheduleTable(host.storage.items(in: .schedule))
-        if !host.kind.names.actions.isEmpty { table.renameActions(host.kind.names.action) }
+        if !host.kind.storedNames.actions.isEmpty { table.renameActions(host.kind.storedNames.action) }
     }
 
     // MARK: Changes
@@ -55,7 +55,7 @@ final class SchedulePart: ActorPart {
             guard schedule.input.count <= Self.inputBytesMax else {
                 throw .tooLarge("the input of a scheduled action", limit: Self.inputBytesMax)
             }
-            do { try table.check(schedule, besides: names) } catch {
+            do { try table.checkCapacity(schedule, besides: names) } catch {
                 throw ActorError(
                     .tooManySchedules, "an actor can have at most \(ScheduleTable.schedulesMax) schedules",
                     metadata: ["limit": String(ScheduleTable.schedulesMax)])
@@ -119,8 +119,8 @@ final class SchedulePart: ActorPart {
     // MARK: Firing
 
     /// When the next schedule fires while the actor is in memory.
-    func timer(_ host: any ScheduleHost) -> Timestamp? {
-        table.isEmpty || !host.mayFireSchedules ? nil : table.timer.map { max($0, postponedUntil ?? $0) }
+    func nextFiringTime(_ host: any ScheduleHost) -> Timestamp? {
+        table.isEmpty || !host.mayFireSchedules ? nil : table.timerDeadline.map { max($0, postponedUntil ?? $0) }
     }
 
     /// Prevents hibernation while a firing is postponed, because it would wake the actor again at once.
@@ -134,7 +134,7 @@ final class SchedulePart: ActorPart {
         while !exchange(&isSettled, with: true) {
             for call in table.candidates(at: time) {
                 let work = PendingWork.action(call.action, input: call.input)
-                guard let problem = host.enter(.value, { work.problem(in: host.kind) }) else { continue }
+                guard let problem = host.runUserCode(.value, { work.problem(in: host.kind) }) else { continue }
                 table.block(call, because: "a schedule cannot fire: \(problem)")
                 isSettled = false
             }
@@ -145,16 +145,16 @@ final class SchedulePart: ActorPart {
     /// Performs at most one due action, so that other work can run before the next one.
     func fireNext(at time: Timestamp, _ host: any ScheduleHost) {
         guard !table.isEmpty, host.mayFireSchedules else { return }
-        if host.overflowTarget != nil, let due = table.timer, due <= time {
+        if host.overflowTarget != nil, let due = table.timerDeadline, due <= time {
             postponedUntil = host.now + .seconds(1)
             return
         }
-        guard let due = table.next(at: time, includingWorkID: host.admission.version >= .v3) else { return }
+        guard let due = table.processNextDue(at: time, includingWorkID: host.admission.version >= .v3) else { return }
         host.touch()
         switch due {
         case .pass(let changes): host.record(changes.operations) {}
         case .fire(let firing, let changes):
-            host.count(\.firings)
+            host.increment(\.firings)
             if host.kind.asyncActions.contains(firing.action) {
                 begin(firing, changes.operations, host)
             } else {
@@ -169,7 +169,7 @@ final class SchedulePart: ActorPart {
         do {
             var (output, turn) = try host.turns.perform(.action(firing.action), mayExceedOutboxLimit: true) {
                 let (output, effects) = try host.instance.perform(
-                    firing.action, input: firing.input, now: host.now, scheduledAt: firing.due, caller: nil)
+                    firing.action, input: firing.input, now: host.now, scheduledAt: firing.dueTime, caller: nil)
                 return (output, effects ?? TurnEffects())
             }
             turn.operations = advance + turn.operations
@@ -189,19 +189,19 @@ final class SchedulePart: ActorPart {
     /// Records the start of an asynchronous action, and performs it as a request with an idempotency key.
     /// After a crash, the action therefore continues after its completed turns (A13).
     private func begin(_ firing: Firing, _ advance: [TurnOperation], _ host: any ScheduleHost) {
-        let actor = firing.keyIncludesWorkID ? host.origin : host.id.rawValue
+        let actor = firing.keyIncludesWorkID ? host.originalID : host.id.rawValue
         let key = "\(RequestIdentityID.firingKeyPrefix)\(actor) \(firing.number)"
         let request = ActorRequest(
             target: host.address, operation: .action(firing.action, input: Payload(firing.input)),
             identity: .key(key))
         let work = firing.workID.map { $0 + key.utf8 }
-        let perform = host.prepareOwnRequest(request, scheduledAt: firing.due, workID: work) {
-            self.ended(firing, $0, host)
+        let perform = host.prepareOwnRequest(request, scheduledAt: firing.dueTime, workID: work) {
+            self.handleResult(firing, $0, host)
         }
-        host.record(advance + table.started(firing).operations, perform)
+        host.record(advance + table.markStarted(firing).operations, perform)
     }
 
-    private func ended(_ firing: Firing, _ result: Result<ActorReply, ActorError>, _ host: any PartHost) {
+    private func handleResult(_ firing: Firing, _ result: Result<ActorReply, ActorError>, _ host: any PartHost) {
         guard host.isActive else { return table.interrupt(firing) }
         switch result {
         case .success(.output(let output)):

@@ -21,27 +21,27 @@ protocol StreamHost: TurnHost {
 /// that caused them. Emitted values have no such record, so the part writes one. At most one of these records
 /// is in flight, and the next one carries all values that were emitted in the meantime.
 ///
-/// `@unchecked Sendable`: other threads call only `snapshot`, which reads `shared` under its lock.
+/// `@unchecked Sendable`: other threads call only `snapshot`, which reads `sharedState` under its lock.
 final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
-    private struct Shared {
+    private struct SharedState {
         var registry = StreamRegistry()
         /// The storage from which older events are read, or nil until the actor has stored a stream.
         var storage: (any ActorStorage)?
         /// The attempt whose commit turn is running. It is completed if that turn succeeds.
-        var committing: StreamRegistry.Writer?
+        var committingWriter: StreamRegistry.Writer?
     }
 
     /// The number of uncommitted bytes above which `emit` waits for a commit.
     static let uncommittedBytesMax = 256 << 10
 
-    private let shared = Mutex(Shared())
+    private let sharedState = Mutex(SharedState())
     /// Whether the actor has streams in memory. If not, readers look in the state store.
     private(set) var isInUse = false
     private var isFlushing = false
     private var isDestroyed = false
     private var uncommittedBytes = 0
     /// Committed changes whose events stay in memory until the state store has them, oldest first.
-    private var unapplied: [(position: LogPosition, marks: StreamRegistry.Marks)] = []
+    private var unappliedChanges: [(position: LogPosition, marks: StreamRegistry.Marks)] = []
     private var blockedWriters: [() -> Void] = []
     private(set) var wakeTime: Timestamp?
 
@@ -52,12 +52,12 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     // MARK: Reading
 
     func snapshot() -> (registry: StreamRegistry, fetch: StreamLog.Fetch) {
-        var current = shared.withLock { $0 }
-        if let writer = current.committing { current.registry.end(writer, nil) }
+        var current = sharedState.withLock { $0 }
+        if let writer = current.committingWriter { current.registry.end(writer, nil) }
         return (current.registry, Self.fetch(from: current.storage))
     }
 
-    func stream(named name: String) -> StreamLog? { shared.withLock { $0.registry.streams[name] } }
+    func stream(named name: String) -> StreamLog? { sharedState.withLock { $0.registry.streams[name] } }
 
     private static func fetch(from storage: (any ActorStorage)?) -> StreamLog.Fetch {
         { from, through in
@@ -70,7 +70,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         var registry = StreamRegistry()
         try registry.load(Self.fetch(from: host.storage))
         guard !registry.streams.isEmpty else { return }
-        host.addToCommit(change(host) { $0 = registry })
+        host.addToCommit(updateRegistry(host) { $0 = registry })
     }
 
     // MARK: Turns
@@ -85,13 +85,13 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         guard !effects.streams.isEmpty else { return }
         guard host.admission.version >= .v3 else { throw .upgradePending("writing to a stream", needs: .v3) }
-        try shared.withLock { $0.registry }.check(effects.streams)
+        try sharedState.withLock { $0.registry }.check(effects.streams)
     }
 
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         guard !effects.streams.isEmpty else { return }
-        let (writer, now) = (shared.withLock { $0.committing.take() }, host.now.rawValue)
-        let operations = change(host) { registry in
+        let (writer, now) = (sharedState.withLock { $0.committingWriter.take() }, host.now.rawValue)
+        let operations = updateRegistry(host) { registry in
             if let writer { registry.end(writer, nil) }
             // This cannot fail, because `check` has already accepted the changes.
             try? registry.apply(effects.streams, at: now)
@@ -110,37 +110,37 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         resume: @escaping () -> Void
     ) throws {
         host.addToCommit(
-            try change(host, affectsExpiry: false) { try $0.emit(value, to: stream, by: writer) })
+            try updateRegistry(host, affectsExpiry: false) { try $0.emit(value, to: stream, by: writer) })
         // Flush a large batch now, so that it cannot push an unrelated turn over the record size limit.
-        host.recordIfManyArePending()
+        host.flushIfOverLimit()
         if uncommittedBytes > Self.uncommittedBytesMax { blockedWriters.append(resume) } else { resume() }
     }
 
     /// Runs the commit turn of an attempt, which sees the attempt as completed.
-    func committing<Value>(_ writer: StreamRegistry.Writer?, _ turn: () throws -> Value) rethrows -> Value {
+    func withCommitTurn<Value>(_ writer: StreamRegistry.Writer?, _ turn: () throws -> Value) rethrows -> Value {
         guard let writer else { return try turn() }
-        shared.withLock { $0.committing = writer }
-        defer { shared.withLock { $0.committing = nil } }
+        sharedState.withLock { $0.committingWriter = writer }
+        defer { sharedState.withLock { $0.committingWriter = nil } }
         return try turn()
     }
 
     /// Ends a step attempt in all streams that it wrote to. `reason` is nil if the attempt succeeded.
     func end(_ writer: StreamRegistry.Writer, _ reason: StreamAbandonment?, _ host: any PartHost) {
-        host.addToCommit(change(host, affectsExpiry: false) { $0.end(writer, reason) })
+        host.addToCommit(updateRegistry(host, affectsExpiry: false) { $0.end(writer, reason) })
     }
 
     // MARK: The run
 
     func runEnded(_ end: StreamEnd, _ host: any PartHost) {
         guard isInUse else { return }
-        host.addToCommit(change(host) { $0.endAll(end, at: host.now.rawValue) })
+        host.addToCommit(updateRegistry(host) { $0.endAll(end, at: host.now.rawValue) })
         host.deadlinesChanged()
     }
 
     /// Restarts the streams after the run was restarted or restored from a backup.
     func runReplaced(_ host: any PartHost) {
         guard isInUse else { return }
-        host.addToCommit(change(host) { $0.restart(at: host.now.rawValue) })
+        host.addToCommit(updateRegistry(host) { $0.restart(at: host.now.rawValue) })
         host.deadlinesChanged()
     }
 
@@ -149,7 +149,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     func runResumed(discarding discarded: @autoclosure () -> Set<String>, _ host: any PartHost) throws {
         guard isInUse else { return }
         let (paths, fetch) = (discarded(), Self.fetch(from: host.storage))
-        host.addToCommit(try change(host) { try $0.resume(fetch, discarding: paths) })
+        host.addToCommit(try updateRegistry(host) { try $0.resume(fetch, discarding: paths) })
         host.deadlinesChanged()
     }
 
@@ -157,14 +157,14 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {
         guard let wakeTime, wakeTime <= time else { return }
-        host.addToCommit(change(host) { $0.expire(at: time.rawValue) })
+        host.addToCommit(updateRegistry(host) { $0.expire(at: time.rawValue) })
     }
 
     func stop(with error: ActorError, _ host: any PartHost) {
         guard error.is(.actorDestroyed), !isDestroyed, let host = host as? any StreamHost else { return }
         (isDestroyed, wakeTime) = (true, nil)
         // The record that destroys the actor deletes its streams, so these last events exist only in memory.
-        var registry = shared.withLock { $0.registry }
+        var registry = sharedState.withLock { $0.registry }
         registry.endAll(.destroyed, at: host.now.rawValue)
         registry.commitAll()
         host.whenCommitted { host.streamsDestroyed(registry) }
@@ -176,11 +176,11 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
 
     /// Changes the streams, and arranges for readers to see the change once it is committed.
     /// - Returns: the operations that store the change.
-    private func change(
+    private func updateRegistry(
         _ host: any PartHost, affectsExpiry: Bool = true, _ body: (inout StreamRegistry) throws -> Void
     ) rethrows -> [TurnOperation] {
         guard !isDestroyed else { return [] }
-        let operations = try shared.withLock { shared in
+        let operations = try sharedState.withLock { shared in
             try body(&shared.registry)
             if affectsExpiry { wakeTime = shared.registry.nextExpiry.map(Timestamp.init(rawValue:)) }
             if shared.storage == nil, host.id != .partition { shared.storage = host.storage }
@@ -204,28 +204,28 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         // An actor that is leaving memory writes nothing more. Its next activation notifies the readers.
         let isRecorded = host.pendingByteCount == 0
         guard isRecorded || host.isActive, !isDestroyed else { return }
-        let marks = shared.withLock { shared in
+        let marks = sharedState.withLock { shared in
             if shared.storage == nil { shared.storage = host.storage }
             return shared.registry.takeMarks()
         }
         if !isRecorded { host.record([]) {} }
         let (position, byteCount) = (host.logPosition, uncommittedBytes)
-        host.whenCommitted { self.committed(marks, at: position, byteCount: byteCount, host) }
+        host.whenCommitted { self.didCommit(marks, at: position, byteCount: byteCount, host) }
     }
 
-    private func committed(
+    private func didCommit(
         _ marks: StreamRegistry.Marks, at position: LogPosition, byteCount: Int, _ host: any StreamHost
     ) {
-        shared.withLock { $0.registry.committed(marks) }
+        sharedState.withLock { $0.registry.markCommitted(marks) }
         if !isDestroyed { host.streamsAdvanced() }
-        unapplied.append((position, marks))
+        unappliedChanges.append((position, marks))
         let applied = host.appliedPosition
-        let count = unapplied.firstIndex { $0.position > applied } ?? unapplied.count
-        isFlushing = shared.withLock { shared in
-            for (_, marks) in unapplied.prefix(count) { shared.registry.applied(marks) }
-            return shared.registry.isChanged
+        let count = unappliedChanges.firstIndex { $0.position > applied } ?? unappliedChanges.count
+        isFlushing = sharedState.withLock { shared in
+            for (_, marks) in unappliedChanges.prefix(count) { shared.registry.evictApplied(marks) }
+            return shared.registry.hasChanges
         }
-        unapplied.removeFirst(count)
+        unappliedChanges.removeFirst(count)
         uncommittedBytes -= byteCount
         if isFlushing {
             host.scheduleNextRound { self.flush(host) }

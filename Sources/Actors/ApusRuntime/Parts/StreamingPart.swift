@@ -25,23 +25,23 @@ final class StreamingPart: ActorPart, ActionOwner {
         var credit: Int
         var hasStarted = false
         /// The parts that wait for credit. Their tasks are suspended.
-        var blocked: Deque<(part: ReplyPart, resume: Resume)> = []
+        var blockedParts: Deque<(part: ReplyPart, resume: Resume)> = []
 
         init(_ action: RunningAction, credit: Int) { (self.action, self.credit) = (action, credit) }
     }
 
     private var streams: [UInt64: Stream] = [:]
     /// The streams whose replies have not started, in deadline order. Started streams are removed lazily.
-    private var opening: Deque<Stream> = []
-    private var byIdentity: [RequestIdentityID: RunningAction] = [:]
+    private var unstartedStreams: Deque<Stream> = []
+    private var actionsByIdentity: [RequestIdentityID: RunningAction] = [:]
     /// The requests whose turn results are stored, oldest first.
-    private var finished: Deque<(identity: RequestIdentityID, time: Timestamp)> = []
+    private var finishedRequests: Deque<(identity: RequestIdentityID, time: Timestamp)> = []
     private let actions: ActionPart
 
     init(_ actions: ActionPart) { self.actions = actions }
 
     /// Whether a handler has yet to start its reply. A handover waits for that, but not for open streams.
-    var hasOpeningReply: Bool { !opening.isEmpty }
+    var hasUnstartedReply: Bool { !unstartedStreams.isEmpty }
 
     // MARK: Starting
 
@@ -51,34 +51,34 @@ final class StreamingPart: ActorPart, ActionOwner {
         guard streams.count < host.settings.waitersMax else { return request.reply(.failure(.overloaded)) }
         expireTurnResults(host)
         let number = actions.takeNumber()
-        let start = reply.attach(host.onShard { self.received($0, for: number, host) })
+        let start = reply.attach(host.onShard { self.handle($0, for: number, host) })
         let action = RunningAction(name, for: request, number: number, stream: start, host)
         guard actions.admit(action, input, host) else { return }
-        if let identity = action.identity, let earlier = byIdentity.updateValue(action, forKey: identity) {
+        if let identity = action.identity, let earlier = actionsByIdentity.updateValue(action, forKey: identity) {
             // A retry cannot join the earlier attempt, because it would miss the parts sent so far.
             fail(earlier, .streamInterrupted, host)
         }
         let stream = Stream(action, credit: start.credit)
         streams[number] = stream
-        opening.append(stream)
+        unstartedStreams.append(stream)
         host.touch()
         host.deadlinesChanged()
         // Confirm ownership explicitly, because no commit would stop a former owner from serving stale state.
         host.confirmOwnership(
             host.onShard { [self] isOwner in
                 guard isOwner else { return fail(action, .moved, host) }
-                guard !action.isOver else { return }
+                guard !action.hasEnded else { return }
                 host.whenCommitted {
-                    if !action.isOver { action.task = host.launch(action, input: input.bytes) }
+                    if !action.hasEnded { action.task = host.launch(action, input: input.bytes) }
                 }
             })
     }
 
     private func expireTurnResults(_ host: any PartHost) {
-        while let first = finished.first,
+        while let first = finishedRequests.first,
             first.time.rawValue &+ DeduplicationCore.retentionMicros < host.now.rawValue
         {
-            finished.removeFirst()
+            finishedRequests.removeFirst()
             host.recordInBatches(actions.deleteTurnResults(of: first.identity))
         }
     }
@@ -91,14 +91,14 @@ final class StreamingPart: ActorPart, ActionOwner {
         guard let stream = streams[action.number] else { return resume(.failure(CancellationError())) }
         if !stream.hasStarted {
             stream.hasStarted = true
-            trimOpening()
+            trimUnstarted()
             host.deadlinesChanged()
         }
-        stream.blocked.append((part, resume))
+        stream.blockedParts.append((part, resume))
         send(stream, host)
     }
 
-    private func received(_ signal: StreamSignal, for number: UInt64, _ host: any PartHost) {
+    private func handle(_ signal: StreamSignal, for number: UInt64, _ host: any PartHost) {
         guard let stream = streams[number] else { return }
         switch signal {
         case .credit(let credit):
@@ -109,8 +109,8 @@ final class StreamingPart: ActorPart, ActionOwner {
     }
 
     private func send(_ stream: Stream, _ host: any PartHost) {
-        while let next = stream.blocked.first, stream.credit > 0 || next.part.cost == 0 {
-            stream.blocked.removeFirst()
+        while let next = stream.blockedParts.first, stream.credit > 0 || next.part.cost == 0 {
+            stream.blockedParts.removeFirst()
             stream.credit -= next.part.cost
             // Hold the part at the output gate (R17), but let the handler continue while it has credit.
             host.whenCommitted { [request = stream.action.requests[0]] in request.yield(next.part) }
@@ -121,7 +121,7 @@ final class StreamingPart: ActorPart, ActionOwner {
     // MARK: Ending
 
     func finish(_ action: RunningAction, _ result: Result<[UInt8], any Error>, _ host: any TurnHost) {
-        guard !action.isOver else { return }
+        guard !action.hasEnded else { return }
         let reply = result.map { ActorReply.output(Payload($0)) }
             .mapError { host.turns.publicError($0, of: action.subject) }
         end(action, reply, cancelling: false, host)
@@ -136,7 +136,7 @@ final class StreamingPart: ActorPart, ActionOwner {
         _ host: any PartHost
     ) {
         guard remove(action, cancelling: cancelling) else { return }
-        if let identity = action.identity, action.hasTurns { finished.append((identity, host.now)) }
+        if let identity = action.identity, action.hasTurns { finishedRequests.append((identity, host.now)) }
         host.touch()
         host.deadlinesChanged()
         host.whenCommitted { action.reply(reply) }
@@ -144,26 +144,26 @@ final class StreamingPart: ActorPart, ActionOwner {
 
     private func remove(_ action: RunningAction, cancelling: Bool) -> Bool {
         guard let stream = streams.removeValue(forKey: action.number) else { return false }
-        if let identity = action.identity, byIdentity[identity] === action { byIdentity[identity] = nil }
+        if let identity = action.identity, actionsByIdentity[identity] === action { actionsByIdentity[identity] = nil }
         action.close(cancelling: cancelling)
-        trimOpening()
-        for blocked in stream.blocked { blocked.resume(.failure(CancellationError())) }
+        trimUnstarted()
+        for blocked in stream.blockedParts { blocked.resume(.failure(CancellationError())) }
         return true
     }
 
-    private func trimOpening() {
-        while let first = opening.first, first.hasStarted || first.action.isOver { opening.removeFirst() }
+    private func trimUnstarted() {
+        while let first = unstartedStreams.first, first.hasStarted || first.action.hasEnded { unstartedStreams.removeFirst() }
     }
 
-    var running: [RunningAction] { streams.values.map(\.action).sorted { $0.number < $1.number } }
+    var runningActions: [RunningAction] { streams.values.map(\.action).sorted { $0.number < $1.number } }
 
-    var deadline: Timestamp? { opening.first?.action.deadline }
+    var deadline: Timestamp? { unstartedStreams.first?.action.deadline }
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {
-        while let action = opening.first?.action, action.deadline <= time {
+        while let action = unstartedStreams.first?.action, action.deadline <= time {
             let task = action.task
             fail(action, .actionTimedOut(action.name, after: "\(host.kind.options.actionTimeout)"), host)
-            task?.giveUp()
+            task?.abandon()
         }
     }
 
@@ -172,8 +172,8 @@ final class StreamingPart: ActorPart, ActionOwner {
     func stop(with error: ActorError, _ host: any PartHost) {
         // Report `moved` so that readers resume at the next owner. `stopping` implies that the request never
         // ran.
-        for action in running { fail(action, error.is(.nodeStopping) ? .moved : error, host) }
+        for action in runningActions { fail(action, error.is(.nodeStopping) ? .moved : error, host) }
     }
 
-    func epochEnded() { for action in running { _ = remove(action, cancelling: true) } }
+    func epochEnded() { for action in runningActions { _ = remove(action, cancelling: true) } }
 }

@@ -43,7 +43,7 @@ final class TracePart: ActorPart {
         let tracer = parent != nil || place.isAction ? host.settings.tracer : nil
         guard tracer != nil || parent != nil else { return try body() }
         let span = TraceSpan.start(place.spanName(in: host.address.kind.name), tracer: tracer, parent: parent)
-        span?.annotate { $0.identify(host.address) }
+        span?.annotate { $0.setActor(host.address) }
         turnSpan = span
         defer { turnSpan = nil }
         var (value, effects) = try span.enclosingTurn(body)

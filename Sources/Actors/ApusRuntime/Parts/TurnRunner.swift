@@ -19,13 +19,13 @@ struct RecordableTurn {
     var hasSchedules = false
     /// Whether the turn has added stream changes to the pending operations.
     var changesStreams = false
-    var destroys = false
+    var destroysActor = false
     /// Whether the turn was read-only.
     var isQuery = false
 
     var isEmpty: Bool {
         operations.isEmpty && broadcasts.isEmpty && posts.isEmpty && connections.isEmpty && !changesStreams
-            && !destroys
+            && !destroysActor
     }
 
     /// Combines two consecutive turns for one record.
@@ -39,7 +39,7 @@ struct RecordableTurn {
         both.hasMessages = hasMessages || next.hasMessages
         both.hasSchedules = hasSchedules || next.hasSchedules
         both.changesStreams = changesStreams || next.changesStreams
-        both.destroys = destroys || next.destroys
+        both.destroysActor = destroysActor || next.destroysActor
         return both
     }
 }
@@ -70,30 +70,30 @@ struct TurnRunner {
         var change: [UInt8]?
         do {
             database.begin(at: host.now)
-            let (value, effects) = try host.enter(place) {
+            let (value, effects) = try host.runUserCode(place) {
                 let result = try parts.traces.perform(place, in: trace, host, body)
-                change = try database.end(isKept: result.1 != nil)
+                change = try database.endTransaction(committing: result.1 != nil)
                 return result
             }
             guard let effects else { return (value, RecordableTurn(isQuery: true)) }
             if change != nil { try host.admission.require(.storage, for: "writing to the actor's database") }
             try checkSize(of: effects, returning: value, others: others + (change?.count ?? 0))
-            try parts.each { try $0.check(effects, host) }
+            try parts.forEach { try $0.check(effects, host) }
             if !effects.posts.isEmpty {
                 try parts.outbox.checkRoom(for: effects.posts, mayExceedLimit: mayExceedOutboxLimit, host)
             }
-            var turn = RecordableTurn(destroys: effects.destroys)
+            var turn = RecordableTurn(destroysActor: effects.destroysActor)
             if let state = effects.state { turn.operations.append(.set(.state, state)) }
-            parts.each { $0.apply(effects, to: &turn, host) }
-            effects.keepMemory?()
+            parts.forEach { $0.apply(effects, to: &turn, host) }
+            effects.commitMemory?()
             parts.refreshTimes()
             if let change { turn.operations.append(.changeDatabase(change)) }
             return (value, turn)
         } catch {
             if change != nil { database.revertCommit() }
-            _ = try? database.end(isKept: false)
+            _ = try? database.endTransaction(committing: false)
             if host.instance.encodedState != before {
-                host.enter(.state) { try? host.instance.restore(state: before) }
+                host.runUserCode(.state) { try? host.instance.restore(state: before) }
             }
             throw error
         }
@@ -122,13 +122,13 @@ struct TurnRunner {
     /// Reads the database in a turn of its own.
     func rows(_ sql: SQL, in place: TurnSite) throws -> [SQLRow] {
         let database = parts.database.connection
-        return try perform(place) { (try database.rows(sql, .read, in: database.turn), nil) }.value
+        return try perform(place) { (try database.rows(sql, .read, in: database.turnNumber), nil) }.value
     }
 
     /// Checks that the turn's record will be admitted, while the turn can still fail without any effect.
     private func checkSize<Value>(of effects: TurnEffects, returning value: Value, others: Int) throws {
         var bytes = (effects.state?.count ?? 0) + host.pendingByteCount + others
-        parts.each { bytes += $0.byteCount(of: effects, host) }
+        parts.forEach { bytes += $0.byteCount(of: effects, host) }
         // Skip the slow casts below unless the return value could push the turn over the limit.
         guard bytes + 2 * RecordedValue.bytesMax > RecordAdmission.turnBytesMax else { return }
         // A recorded value is stored in the history, and again as the response to a message.
@@ -142,7 +142,7 @@ struct TurnRunner {
 
     /// Runs a validation that decodes a user's type, and therefore counts as user code.
     func validate(_ body: () throws -> Void) throws(ActorError) {
-        do { try host.enter(.value, body) } catch { throw error as? ActorError ?? .internalError }
+        do { try host.runUserCode(.value, body) } catch { throw error as? ActorError ?? .internalError }
     }
 
     // MARK: Errors
@@ -152,7 +152,7 @@ struct TurnRunner {
         let isBuiltIn = error is StepFailure || error is ActorError || error is CancellationError
         var failure =
             isBuiltIn
-            ? FailureRecord(describing: error) : host.enter(.value) { FailureRecord(describing: error) }
+            ? FailureRecord(describing: error) : host.runUserCode(.value) { FailureRecord(describing: error) }
         // Format version 1 stores only the type and the message of an error.
         if !host.admission.allows(.runs) { failure.value = nil }
         return failure

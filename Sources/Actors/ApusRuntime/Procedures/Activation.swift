@@ -32,7 +32,7 @@ struct Activation: ActorProcedure {
         let (time, input, trace) = (actor.now, run.input, shard.caller?.trace)
         try requireFormatOfMigrations()
         run.create(parent: caller?.parent, by: caller?.sender)
-        let instance = actor.enter(.state, makeInstance)
+        let instance = actor.runUserCode(.state, makeInstance)
         actor.instance = instance
         var bytes = (input?.count ?? 0) + (tombstone == nil ? 0 : Tombstone.inheritedBytesMax)
         let (_, created) = try actor.turns.perform(.hook("onCreate"), in: trace, others: bytes) {
@@ -45,17 +45,17 @@ struct Activation: ActorProcedure {
         }
         let (posts, events) = (created.posts + woken.posts, created.broadcasts + woken.broadcasts)
         try parts.outbox.check(posts, actor)
-        guard !created.destroys, !woken.destroys else {
+        guard !created.destroysActor, !woken.destroysActor else {
             throw ActorError(.actorDestroyed, "actor \(address) destroyed itself during creation")
         }
         let checksums = try actor.compatibility.reviewMigrations(isNewActor: true)
         try writeFirstRecord(at: time, replacing: tombstone, wake: .interrupted) {
             var operations: [TurnOperation] = input.map { [.set(.input, $0)] } ?? []
             operations += parts.traces.create(in: trace, actor) + checksums
-            operations += created.operations + woken.operations + actor.sending(posts)
+            operations += created.operations + woken.operations + actor.addToOutbox(posts)
             // A client that lost the response must learn from its retry that it created the actor (A13).
             guard let request else { return operations }
-            return operations + parts.deduplication.remember(request, .reply(ReplyRecord.creation), actor)
+            return operations + parts.deduplication.storeOutcome(request, .reply(ReplyRecord.creationReply), actor)
         }
         for (text, person) in created.decisions + woken.decisions {
             actor.whenCommitted { shard.settings.audit?(text, person, address) }
@@ -78,11 +78,11 @@ struct Activation: ActorProcedure {
         var operations: [TurnOperation] = tombstone == nil ? [] : [.destroy]
         operations += [.create(address, time: time.rawValue)] + fitting + content()
         do { try actor.append(operations, of: tombstone?.id, wake: wake) } catch {
-            actor.withdraw()
+            actor.revertMessaging()
             throw error
         }
         actor.id = ActorID(rawValue: actor.lastPosition.rawValue)
-        parts.database.pages.name(actor.id)
+        parts.database.pages.setActorID(actor.id)
         guard fitting.count < inherited.count else { return }
         actor.recordInBatches(Array(inherited[fitting.endIndex...]))
         actor.record([]) {}
@@ -129,15 +129,15 @@ struct Activation: ActorProcedure {
     /// Decodes the state. On failure, the actor is parked in memory only, so a new deployment can retry.
     private func loadInstance(_ stored: StoredActor) {
         if let parking = actor.explicitParking {
-            return block(.parked(address, parking), state: stored.state)
+            return installParkedInstance(.parked(address, parking), state: stored.state)
         }
-        if let rejection = actor.lifecycle.rejection { return block(rejection, state: stored.state) }
+        if let rejection = actor.lifecycle.rejection { return installParkedInstance(rejection, state: stored.state) }
         do { try requireFormatOfMigrations() } catch {
-            actor.awaitUpgrade(after: error)
-            return block(error, state: stored.state)
+            actor.deferUntilUpgrade(after: error)
+            return installParkedInstance(error, state: stored.state)
         }
         do {
-            actor.instance = try actor.enter(.state) {
+            actor.instance = try actor.runUserCode(.state) {
                 let instance = makeInstance()
                 try instance.restore(state: stored.state)
                 return instance
@@ -148,11 +148,11 @@ struct Activation: ActorProcedure {
                 ? PayloadCoding.explain(error) + "; restore the type, or add a state migration"
                 : actor.turns.failureRecord(of: error).message
             actor.replayCheck?.finish("the state cannot be read: \(reason)")
-            if partition.actors.unreadable[actor.id] == nil {
+            if partition.actors.unreadableActors[actor.id] == nil {
                 shard.logger.error("cannot decode the stored state of \(address): \(reason)")
-                noteUnreadable(Parking.unreadableStatePrefix + reason.prefix(bytes: 512))
+                markUnreadable(Parking.unreadableStatePrefix + reason.prefix(bytes: 512))
             }
-            block(.stateUnreadable, state: stored.state)
+            installParkedInstance(.stateUnreadable, state: stored.state)
         }
     }
 
@@ -160,31 +160,31 @@ struct Activation: ActorProcedure {
     func migrate(isInterrupted: Bool, isRetry: Bool = false, done: @escaping (ActorError?) -> Void) {
         parts.database.migrate(isInterrupted: isInterrupted, isRetry: isRetry, actor) { error in
             guard let error else {
-                partition.actors.unreadable[actor.id] = nil
+                partition.actors.unreadableActors[actor.id] = nil
                 return done(nil)
             }
             let known = error as? ActorError
             let reason = "the database migration failed: \(known?.message ?? "\(error)")"
             // A migration that was cancelled at the end of the epoch may succeed in the next one.
-            if !actor.lifecycle.isLost, partition.actors.unreadable[actor.id]?.reason != reason {
+            if !actor.lifecycle.isLost, partition.actors.unreadableActors[actor.id]?.reason != reason {
                 shard.logger.error("\(address): \(reason)")
-                noteUnreadable(reason)
+                markUnreadable(reason)
             }
-            actor.awaitUpgrade(after: error)
+            actor.deferUntilUpgrade(after: error)
             let rejection = known.flatMap { $0.awaitedVersion == nil ? nil : $0 } ?? .databaseUnreadable
-            block(rejection, state: actor.instance.encodedState)
+            installParkedInstance(rejection, state: actor.instance.encodedState)
             done(rejection)
         }
     }
 
-    private func noteUnreadable(_ reason: String) {
-        partition.actors.unreadable[actor.id] = Parking(
+    private func markUnreadable(_ reason: String) {
+        partition.actors.unreadableActors[actor.id] = Parking(
             cause: .byHand, reason: reason, since: actor.now.rawValue)
     }
 
     /// Replaces the actor's code with a `ParkedInstance`, so that messages, descriptions and destruction
     /// still work.
-    private func block(_ rejection: ActorError, state: [UInt8]?) {
+    private func installParkedInstance(_ rejection: ActorError, state: [UInt8]?) {
         actor.instance = ParkedInstance(state: state ?? [], refusal: rejection)
         actor.lifecycle.blockCode(rejection)
     }
@@ -195,9 +195,9 @@ struct Activation: ActorProcedure {
     private func wake() {
         guard !actor.isParked else {
             actor.replayCheck?.finish(actor.parking?.reason ?? actor.lifecycle.rejection?.message)
-            return actor.arm()
+            return actor.armTimer()
         }
-        run.wake(hasStalledHere: partition.actors.stalled.contains(actor.id)) {
+        run.wake(hasStalledHere: partition.actors.stalledRuns.contains(actor.id)) {
             if !actor.isParked { parts.schedules.applyTimeZoneChanges(actor) }
             performWakeHook()
             actor.compatibility.reviewPendingWork()
@@ -206,7 +206,7 @@ struct Activation: ActorProcedure {
     }
 
     private func performWakeHook() {
-        let failed = { (error: any Error) in actor.awaitUpgrade(after: error) { $0.repeatsWakeHook = true } }
+        let failed = { (error: any Error) in actor.deferUntilUpgrade(after: error) { $0.repeatsWakeHook = true } }
         let turn = parts.schedules.keepingDueTimes(actor) {
             actor.turns.performHook("onWake", failed: failed) { try actor.instance.wake(now: actor.now) }
         }

@@ -22,7 +22,7 @@ enum PendingWork {
             self = .creation(input: input)
         case .call(let action, let input):
             guard !message.destroysTarget,
-                !ActorRequest.Operation.isForRuns(action)
+                !ActorRequest.Operation.isCallableByRuns(action)
             else { return nil }
             self =
                 OutgoingCall.queue(requestedBy: action).map { .message(queue: $0, body: input) }
@@ -35,8 +35,8 @@ enum PendingWork {
     func missingDeclaration(in kind: any ActorKindDefinition) -> String? {
         let (noun, name, isDeclared) =
             switch self {
-            case .action(let name, _): ("action", name, kind.actions.contains(kind.names.action(name)))
-            case .message(let name, _): ("queue", name, kind.queues[kind.names.queue(name)] != nil)
+            case .action(let name, _): ("action", name, kind.actions.contains(kind.storedNames.action(name)))
+            case .message(let name, _): ("queue", name, kind.queues[kind.storedNames.queue(name)] != nil)
             case .creation: ("", "", true)
             }
         guard !isDeclared else { return nil }
@@ -50,7 +50,7 @@ enum PendingWork {
         if let missing = missingDeclaration(in: kind) { return missing }
         switch self {
         case .action(let name, let input):
-            do { try kind.validate(input: input, of: kind.names.action(name)) } catch {
+            do { try kind.validate(input: input, of: kind.storedNames.action(name)) } catch {
                 return "the input of action \"\(name)\" cannot be decoded: \(error.message)"
             }
         case .creation(let input):
@@ -59,7 +59,7 @@ enum PendingWork {
                 return "the actor's input cannot be decoded: \(error.message)"
             }
         case .message(let name, let body):
-            do { try kind.queues[kind.names.queue(name)]?.validate(body: body) } catch {
+            do { try kind.queues[kind.storedNames.queue(name)]?.validate(body: body) } catch {
                 return "the body for queue \"\(name)\" cannot be decoded: \(error.message)"
             }
         }
@@ -75,7 +75,7 @@ struct CodeCompatibility: ActorProcedure {
         for path in actor.instance.unreadPaths {
             let problem = "State does not read the stored property \"\(path)\""
             actor.replayCheck?.add("\(problem); \(StateCoding.remedy(forUnread: path))")
-            guard actor.kind.stateCoding.isFirstReport(of: path) else { continue }
+            guard actor.kind.stateCoding.markReported(path: path) else { continue }
             shard.logger.warning(
                 "\(address): \(problem), whose value is kept; \(StateCoding.remedy(forUnread: path))")
         }
@@ -95,7 +95,7 @@ struct CodeCompatibility: ActorProcedure {
         }
         for problem in problems {
             actor.replayCheck?.add(problem)
-            if actor.kind.stateCoding.isFirstReport(of: problem) {
+            if actor.kind.stateCoding.markReported(path: problem) {
                 shard.logger.error("\(address): \(problem)")
             }
         }
@@ -119,10 +119,10 @@ struct CodeCompatibility: ActorProcedure {
                 .map { "a queued message is waiting: \($0)" }
         }
         if run.status == .destroyed { reason = nil }
-        actor.commit.awaitsCode = reason != nil
-        guard reason != partition.actors.undeliverable[actor.id]?.reason else { return }
+        actor.commit.awaitsDeploy = reason != nil
+        guard reason != partition.actors.incompatibleActors[actor.id]?.reason else { return }
         if let reason { shard.logger.error("\(address) is stalled: \(reason)") }
-        partition.actors.undeliverable[actor.id] = reason.map {
+        partition.actors.incompatibleActors[actor.id] = reason.map {
             Parking(undeliverableWork: $0, since: actor.now.rawValue)
         }
     }
@@ -132,7 +132,7 @@ struct CodeCompatibility: ActorProcedure {
         let mailbox = parts.queues.mailbox
         let messages = actor.hasRunEnded ? [] : mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }
         let (invocations, kind) = (parts.schedules.table.pendingInvocations, actor.kind)
-        actor.enter(.value) {
+        actor.runUserCode(.value) {
             for call in invocations {
                 let problem = PendingWork.action(call.action, input: call.input).problem(in: kind)
                 if let problem { check.add("a schedule cannot fire: \(problem)") }

@@ -14,21 +14,21 @@ struct CodeFaults: ActorProcedure {
 
     /// Handles a trap or a hang in a turn or in the run's code. After a trap, the actor gets a strike and is
     /// reloaded from its last record, because its memory may be half updated. A hang quarantines it at once.
-    func lost(_ loss: ThreadLoss, isTurn: Bool) {
+    func handleThreadLoss(_ loss: ThreadLoss, isTurn: Bool) {
         let reason = "\(actor.describe(isTurn: isTurn)) \(loss.description)"
         shard.logger.critical("\(reason)")
         actor.replayCheck?.finish(reason)
         if isTurn {
             parts.database.connection.close()
             parts.traces.turnTrapped()
-            let (caller, isAction) = (actor.turnCaller, actor.turn?.isAction ?? false)
+            let (caller, isAction) = (actor.turnCaller, actor.turnSite?.isAction ?? false)
             // End the turn here, because the thread that started it will never return.
             actor.endTurnWithoutThread { if let caller { notifyCaller(caller, isAction: isAction) } }
         }
         // A running turn must end before the next activation begins.
-        actor.whenFree {
+        actor.whenOutsideTurn {
             guard actor.id != .partition else { return partition.actors.creationTrapped(actor) }
-            if !strike(reason, isLast: !loss.isTrap) { actor.deactivation.reload() }
+            if !addStrike(reason, isLast: !loss.isTrap) { actor.deactivation.reload() }
         }
     }
 
@@ -53,22 +53,22 @@ struct CodeFaults: ActorProcedure {
     }
 
     /// Abandons a step attempt or an asynchronous action, whose code may block its thread permanently.
-    func giveUp(_ userCode: any UserCode) {
-        let count = shard.executor.giveUp(userCode)
+    func abandon(_ userCode: any UserCode) {
+        let count = shard.executor.abandonThreads(userCode)
         guard count >= Self.overdueThreadsMax else { return }
         let reason =
             """
             \(userCode.describe(isTurn: false)) and other code are blocking \
             \(count) threads after timing out
             """
-        actor.whenFree { strike(reason, isLast: true) }
+        actor.whenOutsideTurn { addStrike(reason, isLast: true) }
     }
 
     /// Records a strike for a lost thread, and quarantines the actor at the limit.
     /// - Parameter isLast: whether to quarantine the actor regardless of the count.
     /// - Returns: whether the actor is being unloaded or is already unloaded.
     @discardableResult
-    func strike(_ reason: String, isLast: Bool = false) -> Bool {
+    func addStrike(_ reason: String, isLast: Bool = false) -> Bool {
         guard actor.lifecycle.isInMemory else {
             shard.logger.warning(
                 "\(address) is no longer in memory; this failure does not count toward its quarantine")
@@ -86,9 +86,9 @@ struct CodeFaults: ActorProcedure {
 
     /// Adds a strike, and returns whether the actor has reached the limit.
     private func countStrike(_ reason: String) -> Bool {
-        guard !actor.admission.allows(.runs) else { return run.strike(reason) }
-        shard.upgradeWaitlist.add(actor.timerKey, address, until: .v2) { $0.strikes += 1 }
-        return shard.upgradeWaitlist.actors[actor.timerKey]?.strikes ?? 0 >= RunCore.strikesMax
+        guard !actor.admission.allows(.runs) else { return run.addStrike(reason) }
+        shard.upgradeWaitlist.add(actor.timerKey, address, until: .v2) { $0.crashCount += 1 }
+        return shard.upgradeWaitlist.actors[actor.timerKey]?.crashCount ?? 0 >= RunCore.strikesMax
     }
 
     func quarantine(_ reason: String) {

@@ -10,8 +10,8 @@ extension CommandCondition {
     /// Call it in the shard job that applies the command, before that job wakes the actor. A request that
     /// has to wait starts again from routing, and is therefore checked again.
     func violation(by actor: DescribedActor) throws -> SteeringOutcome? {
-        if skipsKept, try actor.isKept() { return .kept }
-        if let run, try run != actor.run()?.identifier(of: actor.id) {
+        if skipsKept, try actor.isRetentionExempt() { return .kept }
+        if let runID, try runID != actor.runRecord()?.identifier(of: actor.id) {
             return .skipped("the run was restarted or the actor was replaced")
         }
         guard let filter else { return nil }
@@ -43,7 +43,7 @@ extension DescribedActor {
     fileprivate func indexEntry() throws -> IndexEntry {
         switch self {
         case .live(let actor):
-            if actor.lifecycle.isActive, !actor.isParked { actor.run.describe() }
+            if actor.lifecycle.isActive, !actor.isParked { actor.run.updateStatus() }
             return IndexEntry(
                 id: id, address: address, createdAt: actor.createdAt,
                 run: RunFacts(actor.run.record, parking: actor.parking),
@@ -53,8 +53,8 @@ extension DescribedActor {
             guard var entry = IndexEntry(actor, attributes: attributes) else {
                 throw ActorError.internalError
             }
-            if let run = try run() {
-                entry.run = RunFacts(run, parking: run.parking ?? partition.actors.problem(of: id))
+            if let run = try runRecord() {
+                entry.run = RunFacts(run, parking: run.parking ?? partition.actors.statusOverride(of: id))
             }
             return entry
         }
@@ -65,7 +65,7 @@ extension RunRecord {
     /// Returns the public `run.id`, which is stable across hibernation, failover and rewinds.
     func identifier(of actor: ActorID) -> String {
         var writer = ByteWriter(capacity: 32)
-        for number in [lineage.origin ?? actor.rawValue, startedAt, lineage.restarts] {
+        for number in [lineage.origin ?? actor.rawValue, startedAt, lineage.restartCount] {
             writer.varint(number)
         }
         return XXH64.hash(writer.bytes).hexadecimal(digits: 16)

@@ -21,7 +21,7 @@ struct Deactivation: ActorProcedure {
     /// If the outbox has no room for the messages that its hooks send, the actor stays in memory, unless
     /// `mustLeave` is true or memory is low.
     func hibernate(mustLeave: Bool = false) {
-        let mayStay = !mustLeave && !shard.live.capacity.isShortOfMemory
+        let mayStay = !mustLeave && !shard.liveActors.capacity.isShortOfMemory
         var stays = mayStay && parts.outbox.hasSentOnWake && actor.overflowTarget != nil
         var turn: RecordableTurn?
         if !stays {
@@ -33,29 +33,29 @@ struct Deactivation: ActorProcedure {
         guard !stays else {
             // The extra delay keeps a short idle timeout from repeating the hook constantly.
             actor.lastActivity = (shard.reading.wall + .milliseconds(250)).rawValue
-            return actor.arm()
+            return actor.armTimer()
         }
         if let turn, !turn.isEmpty { actor.record(turn) {} }
         // The hook may have destroyed the actor.
         guard actor.lifecycle.isActive else { return }
         actor.lifecycle.leave()
-        settle()
-        leave()
+        recordWaits()
+        beginUnload()
     }
 
     /// Records the run's current waits, so that a restart does not wake the run early or treat it as crashed.
-    func settle() {
-        parts.retention.settle(lastActivity: Timestamp(rawValue: actor.lastActivity), actor)
+    func recordWaits() {
+        parts.retention.storeLastUse(lastActivity: Timestamp(rawValue: actor.lastActivity), actor)
         guard !actor.isParked else { return actor.record([]) {} }
         if !actor.hasRunEnded {
-            actor.describeRun()
+            actor.updateRunStatus()
             run.interruptSteps()
         }
         actor.recordWake(isLeaving: true)
     }
 
     /// Closes the run, and unloads the actor when its tasks have ended or timed out.
-    private func leave() {
+    private func beginUnload() {
         run.close(isCancelled: !run.isWaiting)
         let tasks = run.tasks
         actor.whenCommitted {
@@ -79,16 +79,16 @@ struct Deactivation: ActorProcedure {
 
     /// Hibernates the actor for a partition handover. An actor that is in a turn stays loaded, and the turn
     /// takes effect if it is committed before the epoch ends.
-    func leaveForHandover() {
-        guard actor.lifecycle.isActive, actor.turn == nil else { return }
+    func unloadForHandover() {
+        guard actor.lifecycle.isActive, actor.turnSite == nil else { return }
         parts.stop(with: .moved, actor)
-        if actor.slot.queue.senderCount > 0 { moveSenders() }
+        if actor.slot.queue.senderCount > 0 { redirectSenders() }
         hibernate(mustLeave: true)
     }
 
     /// Redirects senders that await a reply to the partition's next owner. A request without an identity is
     /// assigned an idempotency key, under which the next owner stores the reply.
-    private func moveSenders() {
+    private func redirectSenders() {
         let taken = run.history.uncompletedMessages
         var moved: [(request: ShardRequest, error: ActorError)] = []
         var operations: [TurnOperation] = []
@@ -108,7 +108,7 @@ struct Deactivation: ActorProcedure {
                 actor.slot.queue.add(sender)
                 continue
             }
-            operations += parts.deduplication.remember(identity, .message(sender.message), actor)
+            operations += parts.deduplication.storeOutcome(identity, .message(sender.message), actor)
             if operations.byteCount > ActorCommit.pendingBytesMax {
                 actor.record(exchange(&operations, with: [])) {}
             }
@@ -133,7 +133,7 @@ struct Deactivation: ActorProcedure {
 
     /// Records that none of the actor's code may run until an operator releases it, and unloads the actor.
     func park(_ parking: Parking, recording change: RunChange = RunChange()) {
-        if !run.tasks.isEmpty { run.describe() }
+        if !run.tasks.isEmpty { run.updateStatus() }
         run.interruptSteps()
         let (rejection, isByHand) = (ActorError.parked(address, parking), parking.cause == .byHand)
         if actor.admission.allows(.runs) {
@@ -166,11 +166,11 @@ struct Deactivation: ActorProcedure {
     }
 
     /// Cleans up after the epoch has ended. The next owner continues from the last committed record.
-    func lose() {
+    func handleEpochEnd() {
         run.close()
-        parts.each { $0.epochEnded() }
+        parts.forEach { $0.epochEnded() }
         actor.commit.removeAll()
-        for call in actor.calls.all { call.lose() }
+        for call in actor.calls.all { call.failAtEpochEnd() }
         for work in exchange(&actor.slot.queue.afterTurn, with: []) { shard.post(work) }
     }
 
@@ -183,7 +183,7 @@ struct Deactivation: ActorProcedure {
     /// so this method checks for pending work again.
     func expireWhileInUse() {
         guard let end = actor.kind.retention.fixedExpiry(of: run.record), end <= actor.now,
-            !parts.isBusy(at: actor.now), parts.schedules.table.wake == nil,
+            !parts.isBusy(at: actor.now), parts.schedules.table.wakeTime == nil,
             parts.connections?.table.hasRecords != true
         else { return }
         let mailbox = parts.queues.mailbox
@@ -193,7 +193,7 @@ struct Deactivation: ActorProcedure {
 
     private func destroyExpired() {
         guard actor.lifecycle.isActive, !actor.isParked, !actor.slot.queue.isInUse,
-            (try? parts.retention.isKept(actor)) == false
+            (try? parts.retention.isExempt(actor)) == false
         else { return }
         let policy = actor.kind.retention
         let approvals =
@@ -202,12 +202,12 @@ struct Deactivation: ActorProcedure {
             if try approvals?.awaitsApproval() == true { return TurnEffects() }
             return try actor.instance.destroy(now: actor.now, caller: nil)
         }
-        if let turn, turn.destroys { return actor.record(turn) { shard.counters.expirations += 1 } }
+        if let turn, turn.destroysActor { return actor.record(turn) { shard.counters.expirations += 1 } }
         // The hook has failed or an approval is pending, so the next attempt follows after another period.
         if let end = policy.fixedExpiry(of: run.record) {
-            partition.sweeper.expiry.postpone(actor.id, by: end.since(Timestamp(rawValue: run.record.since)))
+            partition.sweeper.expirySweep.postpone(actor.id, by: end.since(Timestamp(rawValue: run.record.statusChangedAt)))
         }
-        parts.retention.noteUse(actor)
+        parts.retention.markUsed(actor)
     }
 
     /// Replaces the actor with a tombstone, or deletes it if it has no stored responses.
@@ -216,9 +216,9 @@ struct Deactivation: ActorProcedure {
         actor.commit.removeAll()
         var extra = extra + run.cancelChildren()
         // Running requests fail now, and must get the same response when they are repeated.
-        for action in parts.actions.running + parts.streaming.running {
+        for action in parts.actions.runningActions + parts.streaming.runningActions {
             if let identity = action.identity {
-                extra += parts.deduplication.remember(identity, .destroyed, actor)
+                extra += parts.deduplication.storeOutcome(identity, .destroyed, actor)
             }
         }
         let ended = RunRecord(status: .destroyed, since: actor.now.rawValue, startedAt: run.record.startedAt)
@@ -229,15 +229,15 @@ struct Deactivation: ActorProcedure {
                 ? [.destroy] + extra.filter(\.isPartitionLevel)
                 : Tombstone.operations(hasInput: run.input != nil, keeping: extra), then)
         actor.lifecycle.leave(actor.isParked ? .release : nil)
-        partition.actors.stalled.remove(actor.id)
-        partition.actors.unreadable[actor.id] = nil
-        partition.actors.undeliverable[actor.id] = nil
+        partition.actors.stalledRuns.remove(actor.id)
+        partition.actors.unreadableActors[actor.id] = nil
+        partition.actors.incompatibleActors[actor.id] = nil
         parts.stop(with: .destroyed(address), actor)
         actor.whenCommitted {
             actor.slot.queue.failSenders(.destroyed(address))
             partition.actors.runEnded(ended, at: address)
         }
-        leave()
+        beginUnload()
     }
 
     // MARK: Rejected records
@@ -249,7 +249,7 @@ struct Deactivation: ActorProcedure {
     func discard(because error: ActorError) {
         guard !actor.commit.isDiscarded, !actor.lifecycle.isLost else { return }
         shard.logger.warning("a change to \(address) was not stored: \(error.message)")
-        actor.withdraw()
+        actor.revertMessaging()
         actor.lifecycle.leave()
         parts.stop(with: .moved, actor)
         actor.commit.isDiscarded = true
@@ -272,7 +272,7 @@ struct Deactivation: ActorProcedure {
             guard !actor.lifecycle.isLost else { return }
             actor.lifecycle.unblockCode()
             run.replaceRecord(by: stored)
-            for call in actor.calls.all { call.lose() }
+            for call in actor.calls.all { call.failAtEpochEnd() }
             shard.whenCommitted(partition, .call { partition.actors.unload(actor) })
         }
     }
@@ -286,11 +286,11 @@ struct Deactivation: ActorProcedure {
         stalled.begin()
         stalled.stall(error.stallReason, isQuarantined: false, at: actor.now)
         let operations: [TurnOperation] = [
-            .set(.run, stalled.record.encoded()), .wake(at: WakeTime.atOnce.stored),
+            .set(.run, stalled.record.encoded()), .wake(at: WakeTime.atOnce.storedValue),
         ]
         actor.lastPosition = shard.append(ActorCommit.record(of: actor.id, nil, operations), to: partition)
-        partition.actors.stalled.insert(actor.id)
-        actor.awaitUpgrade(after: error) { $0.resumesRun = true }
+        partition.actors.stalledRuns.insert(actor.id)
+        actor.deferUntilUpgrade(after: error) { $0.resumesRun = true }
         return stalled.record
     }
 
@@ -301,14 +301,14 @@ struct Deactivation: ActorProcedure {
         if actor.commit.isDiscarded, !lifecycle.isCommandOnly {
             return (shard.reading.wall + .seconds(1)).rawValue
         }
-        if lifecycle.departure?.reloads == true { return WakeTime.atOnce.stored }
-        guard run.record.status != .destroyed else { return wake.stored }
+        if lifecycle.departure?.reloads == true { return WakeTime.atOnce.storedValue }
+        guard run.record.status != .destroyed else { return wake.storedValue }
         guard !actor.isParked else { return nil }
-        let hasStalledHere = partition.actors.stalled.contains(actor.id)
+        let hasStalledHere = partition.actors.stalledRuns.contains(actor.id)
         if run.record.status == .stalled, !parts.schedules.table.isEmpty, hasStalledHere {
-            return actor.scheduleTimer?.rawValue
+            return actor.nextScheduleTime?.rawValue
         }
-        guard wake == .nextStart else { return wake.stored }
-        return hasStalledHere ? nil : WakeTime.atOnce.stored
+        guard wake == .nextStart else { return wake.storedValue }
+        return hasStalledHere ? nil : WakeTime.atOnce.storedValue
     }
 }

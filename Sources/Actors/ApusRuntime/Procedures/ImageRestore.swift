@@ -11,11 +11,11 @@ struct ImageRestore: ActorProcedure {
     let actor: LiveActor
 
     private func parking(restoring source: String) -> Parking {
-        Parking(cause: .byHand, reason: Steering.halfRestored + source.prefix(100), since: actor.now.rawValue)
+        Parking(cause: .byHand, reason: Steering.restoringPrefix + source.prefix(100), since: actor.now.rawValue)
     }
 
     func rejectIfPartlyRestored() throws(ActorError) {
-        guard run.record.parking?.reason.hasPrefix(Steering.halfRestored) == true else { return }
+        guard run.record.parking?.reason.hasPrefix(Steering.restoringPrefix) == true else { return }
         throw ActorError(
             .halfRestored, "\(address) is only partly restored; run `apus actors restore` again")
     }
@@ -37,7 +37,7 @@ struct ImageRestore: ActorProcedure {
         let image = try ActorImage(stored, at: position) { (space) throws(StoreError) in
             space == .page ? [] : try shard.store.items(of: actor.id, in: actor.partition.id, space: space)
         }
-        let piece = image.pieces.dropFirst(Int(clamping: number)).first ?? ActorImage()
+        let piece = image.chunks.dropFirst(Int(clamping: number)).first ?? ActorImage()
         return Data(piece.encoded()).base64EncodedString()
     }
 
@@ -61,7 +61,7 @@ struct ImageRestore: ActorProcedure {
         var operations = try piece.head.map(replace) ?? []
         operations += piece.items.map { .put($0.space, id: $0.id, $0.body) }
         let whole = Parking(
-            cause: .byHand, reason: Steering.restored + source.prefix(100), since: actor.now.rawValue)
+            cause: .byHand, reason: Steering.restoredPrefix + source.prefix(100), since: actor.now.rawValue)
         run.park(piece.isLast ? whole : parking)
         actor.lifecycle.blockCode(.parked(address, parking))
         if piece.isLast {
@@ -74,7 +74,7 @@ struct ImageRestore: ActorProcedure {
             actor.record(operations) { request.reply(.success(.output(outcome.document))) }
         }
         // Memory still holds the old data, so the next request must load the actor again.
-        partition.actors.unreadable[actor.id] = nil
+        partition.actors.unreadableActors[actor.id] = nil
         actor.lifecycle.leave()
         unloadWhenCommitted()
     }
@@ -85,9 +85,9 @@ struct ImageRestore: ActorProcedure {
         var restored = try head.runRecord(at: actor.createdAt)
         let origin = restored.lineage.origin ?? head.id.rawValue
         restored.lineage.origin = origin == actor.id.rawValue ? nil : origin
-        (restored.steering, restored.crashWakes) = (run.record.steering, 0)
+        (restored.recentCommands, restored.crashWakeCount) = (run.record.recentCommands, 0)
         if !restored.status.hasEnded { restored.expectChildren(of: run.record) }
-        let returned = run.record.status.hasEnded ? [] : run.returnTakenMessages()
+        let returned = run.record.status.hasEnded ? [] : run.requeueUncompletedMessages()
         let (last, mailbox) = (QueuedMessage.lastNumber(at: head.position), parts.queues.mailbox)
         let queued = mailbox.numbers.union(mailbox.movedMessages.map(\.origin))
         actor.recordInBatches(parts.deduplication.forgetRestoredWork { $0 > last && !queued.contains($0) })
@@ -136,11 +136,11 @@ extension ActorImage.Item {
         switch space {
         case .history: fits = try id == TurnOperation.itemID(HistoryEntry.decode(body).sequence)
         case .message: fits = try id == TurnOperation.itemID(QueuedMessage.decode(body).number)
-        case .page where id == PageItems.countID: fits = try PageItems.count(body) < .max
+        case .page where id == PageItems.countID: fits = try PageItems.decodePageCount(body) < .max
         case .page: fits = try TurnOperation.itemNumber(id) < UInt32.max && body.count == PageDelta.pageBytes
         case .attention:
-            fits = body == AttentionReason.itemValue && AttentionReason.stored.contains { $0.itemID == id }
-        case .retention: fits = id == ActorImage.keptID
+            fits = body == AttentionReason.itemValue && AttentionReason.storedReasons.contains { $0.itemID == id }
+        case .retention: fits = id == ActorImage.retentionExemptionID
         case .actionTurn:
             _ = try ActionTurn.decode(body)
             return

@@ -20,8 +20,8 @@ struct ManagementCommand {
     private var parking: Parking? { actor.lifecycle.isCommandOnly ? nil : actor.run.record.parking }
 
     /// The error to report if the deployed code cannot read the actor's state or database.
-    private var unreadable: ActorError? {
-        actor.partition.actors.unreadable[actor.id].map {
+    private var unreadableError: ActorError? {
+        actor.partition.actors.unreadableActors[actor.id].map {
             $0.hasUnreadableState ? .stateUnreadable : .databaseUnreadable
         }
     }
@@ -41,7 +41,7 @@ struct ManagementCommand {
         if let violation { return actor.replyToRead(request, with: .success(.output(violation.document))) }
         do {
             try actor.admission.require(.runs, for: "the \(steering.name) command")
-            actor.parts.retention.noteUse(actor)
+            actor.parts.retention.markUsed(actor)
             guard let detail = try dispatch() else { return }
             let outcome = SteeringOutcome(changed: false, detail: detail)
             actor.replyToRead(request, with: .success(.output(outcome.document)))
@@ -56,12 +56,12 @@ struct ManagementCommand {
         let status = parking?.statusName ?? actor.run.record.status.name
         guard
             steering.ifStatus.isEmpty || steering.ifStatus.contains(status)
-                || unreadable != nil && steering.ifStatus.contains("parked")
+                || unreadableError != nil && steering.ifStatus.contains("parked")
         else { return "skipped: the run is now \(status)" }
         let commands = actor.run.commands(
             RunCommands.Request(
                 steering: steering, parent: request.parent, isFromRun: request.isStoredCall,
-                hasCode: !actor.lifecycle.isCommandOnly, claimActor: claimActor, confirm: confirm))
+                hasCode: !actor.lifecycle.isCommandOnly, claimActor: claimActor, recordCommand: recordCommand))
         switch steering.command {
         case .pause: return try commands.pause()
         case .resume: return try commands.resume()
@@ -70,12 +70,12 @@ struct ManagementCommand {
         case .recover: return try recover(commands)
         case .retryNow: return try commands.retryNow()
         case .cancelMessage(let number, let queue):
-            return MessageCommands(actor: actor, confirm: confirm).cancel(number, in: queue)
+            return MessageCommands(actor: actor, recordCommand: recordCommand).cancel(number, in: queue)
         case .redeliver(let queue, let number, let target):
-            return try MessageCommands(actor: actor, confirm: confirm).redeliver(
+            return try MessageCommands(actor: actor, recordCommand: recordCommand).redeliver(
                 number, from: queue, to: target)
         case .cancel(let rollback):
-            if let parent = request.parent, parent.actor != actor.run.record.parent?.actor {
+            if let parent = request.parent, parent.actorHash != actor.run.record.parent?.actorHash {
                 return "the run was not started by \(steering.by)"
             }
             // An ended run may still need cancelling if a suspended call is about to restart it.
@@ -83,17 +83,17 @@ struct ManagementCommand {
             if isMoot || !deferIfParked() { return try commands.cancel(rollback: rollback) }
         case .park: return park()
         case .release: return try release()
-        case .keep: return try setKept(true)
-        case .unkeep: return try setKept(false)
+        case .keep: return try setRetentionExempt(true)
+        case .unkeep: return try setRetentionExempt(false)
         case .readImage(let piece):
             if !deferUntilApplied() { return try ImageRestore(actor: actor).readImage(piece) }
         case .restore(let piece, let source):
-            try ImageRestore(actor: actor).restore(piece, from: source, request, confirm: confirm)
+            try ImageRestore(actor: actor).restore(piece, from: source, request, confirm: recordCommand)
         case .unschedule(let name):
             let operations = actor.parts.schedules.cancel(name)
             guard !operations.isEmpty else { return "schedule \"\(name)\" does not exist" }
-            actor.record(RunChange(operations: operations) + confirm("schedule \"\(name)\" was cancelled"))
-            actor.arm()
+            actor.record(RunChange(operations: operations) + recordCommand("schedule \"\(name)\" was cancelled"))
+            actor.armTimer()
         }
         return nil
     }
@@ -118,12 +118,12 @@ struct ManagementCommand {
     }
 
     /// Adds the command to the run's record, and prepares the response.
-    private func confirm(_ detail: String) -> RunChange {
-        actor.run.note(
+    private func recordCommand(_ detail: String) -> RunChange {
+        actor.run.addCommand(
             CommandRecord(time: actor.now.rawValue, by: steering.by, command: steering.name, outcome: detail)
         )
         let reply = ActorReply.output(SteeringOutcome(changed: true, detail: detail).document)
-        let memory = actor.parts.deduplication.remember(request.request, .result(.success(reply)), actor)
+        let memory = actor.parts.deduplication.storeOutcome(request.request, .result(.success(reply)), actor)
         return RunChange(operations: memory) { request.reply(.success(reply)) }
     }
 
@@ -138,26 +138,26 @@ struct ManagementCommand {
         if let parking, parking.cause == .byHand {
             throw ActorError(.actorParked, "\(parking.reason); release it first")
         }
-        if let unreadable, parking == nil { throw unreadable }
+        if let unreadableError, parking == nil { throw unreadableError }
         let recovery = try commands.recover()
         let details = [parking.map { _ in "the actor was released" }, recovery?.detail].compactMap { $0 }
         guard !details.isEmpty else {
             return "the run is \(actor.run.record.status.name) and does not need recovery"
         }
         let change =
-            confirm(details.joined(separator: "; ")) + RunChange(operations: recovery?.operations ?? [])
+            recordCommand(details.joined(separator: "; ")) + RunChange(operations: recovery?.operations ?? [])
         if actor.isParked { unpark(with: change) } else { actor.run.recordAndReplay(change) }
         return nil
     }
 
-    private func setKept(_ isKept: Bool) throws -> String? {
+    private func setRetentionExempt(_ isKept: Bool) throws -> String? {
         let retention = actor.parts.retention
         try retention.requireFormat(actor)
-        guard try retention.isKept(actor) != isKept else {
+        guard try retention.isExempt(actor) != isKept else {
             return isKept ? "the actor is already kept" : "the actor is not kept"
         }
         let detail = isKept ? "the actor is kept indefinitely" : "the retention policy applies again"
-        actor.record(RunChange(operations: [retention.setKept(isKept, actor)]) + confirm(detail))
+        actor.record(RunChange(operations: [retention.setExempt(isKept, actor)]) + recordCommand(detail))
         return nil
     }
 
@@ -168,7 +168,7 @@ struct ManagementCommand {
             return "the actor is already \(parking.statusName): \(parking.reason)"
         }
         let parking = steering.parking(at: actor.now)
-        let confirmation = confirm(parking.reason)
+        let confirmation = recordCommand(parking.reason)
         if actor.lifecycle.isCommandOnly {
             actor.lifecycle.endCommandOnlyMode()
             actor.run.park(parking)
@@ -183,9 +183,9 @@ struct ManagementCommand {
     private func release() throws -> String? {
         if actor.run.record.parking != nil {
             try ImageRestore(actor: actor).rejectIfPartlyRestored()
-            unpark(with: confirm("the actor was released"))
-        } else if let unreadable {
-            guard unreadable == .databaseUnreadable else { throw unreadable }
+            unpark(with: recordCommand("the actor was released"))
+        } else if let unreadableError {
+            guard unreadableError == .databaseUnreadable else { throw unreadableError }
             try retryMigration()
         } else {
             return "the actor is not parked"
@@ -203,7 +203,7 @@ struct ManagementCommand {
         }
         actor.activation.migrate(isInterrupted: isInterrupted, isRetry: true) { failure in
             guard let failure else {
-                return unpark(with: confirm("the migrations succeeded and the actor was released"))
+                return unpark(with: recordCommand("the migrations succeeded and the actor was released"))
             }
             let error = ActorError(
                 failure.code, actor.parking?.reason ?? failure.message, group: failure.group)
@@ -215,7 +215,7 @@ struct ManagementCommand {
     private func unpark(with change: RunChange) {
         actor.run.unpark()
         actor.lifecycle.unblockCode()
-        actor.partition.actors.stalled.remove(actor.id)
+        actor.partition.actors.stalledRuns.remove(actor.id)
         actor.record(change)
         actor.lifecycle.leave(actor.lifecycle.isCommandOnly ? nil : .release)
         actor.lifecycle.endCommandOnlyMode()

@@ -14,20 +14,20 @@ struct MessageCommands {
 
     let actor: LiveActor
     /// Adds the command to the run's record, and prepares the response with this detail.
-    let confirm: (_ detail: String) -> RunChange
+    let recordCommand: (_ detail: String) -> RunChange
 
     private var queues: QueuePart { actor.parts.queues }
 
     /// Deletes a message, and fails the request of a sender that waits for its reply.
     func cancel(_ number: UInt64, in queue: String) -> String? {
         guard let message = queues.mailbox.messages(in: queue).first(where: { $0.number == number }) else {
-            return Self.missing(number, queue)
+            return Self.notFoundMessage(number, queue)
         }
         let error = ActorError(.messageCancelled, "an operator cancelled the message in queue \"\(queue)\"")
         queues.remove(message)
-        let operations = [.deleteMessage(number)] + queues.answer(message.requester, .failure(error), actor)
+        let operations = [.deleteMessage(number)] + queues.storeReply(message.requester, .failure(error), actor)
         let change = RunChange(operations: operations) { actor.notifyWaiters(of: number, .failure(error)) }
-        actor.record(change + confirm("message \(number) in queue \"\(queue)\" was cancelled"))
+        actor.record(change + recordCommand("message \(number) in queue \"\(queue)\" was cancelled"))
         return nil
     }
 
@@ -37,7 +37,7 @@ struct MessageCommands {
         let (target, rules) = try source(of: queue, named: named)
         let letters = queues.mailbox.messages(in: queue).filter { number ?? $0.number == $0.number }
         guard !letters.isEmpty else {
-            return number.map { Self.missing($0, queue) } ?? "queue \"\(queue)\" is empty"
+            return number.map { Self.notFoundMessage($0, queue) } ?? "queue \"\(queue)\" is empty"
         }
         guard try !actor.rejectsMessages else {
             throw ActorError(
@@ -54,7 +54,7 @@ struct MessageCommands {
         let subject = count == 1 ? "message \(letters[0].number) was" : "\(count) messages were"
         let rest = count < letters.count ? "; repeat the command for the other \(letters.count - count)" : ""
         let detail = "\(subject) moved from queue \"\(queue)\" to queue \"\(target)\"" + rest
-        actor.record(RunChange(operations: operations) + confirm(detail))
+        actor.record(RunChange(operations: operations) + recordCommand(detail))
         actor.messagesArrived()
         return nil
     }
@@ -65,7 +65,7 @@ struct MessageCommands {
         guard declared[queue] != nil else {
             throw .queueUnknown(queue, kind: actor.address.kind, known: Array(declared.keys))
         }
-        let sources = declared.mapValues(\.rules).filter { $0.value.deadLetter == queue }
+        let sources = declared.mapValues(\.rules).filter { $0.value.deadLetterQueue == queue }
         guard !sources.isEmpty else {
             throw .validation("queue \"\(queue)\" is not the dead-letter queue of any queue", field: "queue")
         }
@@ -78,7 +78,7 @@ struct MessageCommands {
         return (match.key, match.value)
     }
 
-    private static func missing(_ number: UInt64, _ queue: String) -> String {
+    private static func notFoundMessage(_ number: UInt64, _ queue: String) -> String {
         "message \(number) is not in queue \"\(queue)\""
     }
 }

@@ -12,7 +12,7 @@ struct RunEventHandler {
     /// happens because a replay that ends at a wait writes no record.
     private var isStoredAsResumed: Bool {
         actor.commit.wake == .atOnce && actor.commit.run.status == .running
-            && !actor.commit.run.steering.isEmpty
+            && !actor.commit.run.recentCommands.isEmpty
     }
 
     func handle(_ event: RunEvent) {
@@ -26,34 +26,34 @@ struct RunEventHandler {
             shard.counters.stepDurations[kind, default: LatencyHistogram()].observe(micros: micros)
             shard.settings.latencyObserver?(.steps, kind, micros)
         case .attemptFailed: shard.counters.stepFailures += 1
-        case .descriptionChanged: partition.observers.noteChange(of: actor.address)
+        case .descriptionChanged: partition.observers.markChanged(of: actor.address)
         case .retrying(let message, let metadata):
-            shard.retries.note(shard.reading.monotonic) { others in
+            shard.retryLogThrottle.logIfDue(shard.reading.monotonic) { others in
                 let suffix = others > 0 ? " (\(others) similar messages suppressed)" : ""
                 shard.logger.warning("\(message)\(suffix)", metadata: metadata)
             }
-        case .attemptAbandoned(let step): actor.faults.giveUp(step)
-        case .threadLost(let reason): actor.whenFree { actor.faults.strike(reason) }
+        case .attemptAbandoned(let step): actor.faults.abandon(step)
+        case .threadLost(let reason): actor.whenOutsideTurn { actor.faults.addStrike(reason) }
         case .waitBegan:
             actor.run.permits.removeUnreached()
-            partition.observers.noteChange(of: actor.address)
+            partition.observers.markChanged(of: actor.address)
             actor.touch()
-            actor.run.noteWait(at: actor.lastActivity)
-            actor.arm()
+            actor.run.markWaiting(at: actor.lastActivity)
+            actor.armTimer()
             // The run has reached a wait after a crash or a command. Record that, so that the next restart
             // neither counts a crash nor wakes the run.
-            if actor.run.record.crashWakes > 0 || isStoredAsResumed, actor.run.isWaiting, actor.isAwake {
-                actor.deactivation.settle()
+            if actor.run.record.crashWakeCount > 0 || isStoredAsResumed, actor.run.isWaiting, actor.isAwake {
+                actor.deactivation.recordWaits()
             }
         case .catchUpReady: actor.timerFired()
         case .commandsReady: partition.dispatcher.unblock(actor.slot)
         case .stalled(let cause):
-            partition.actors.stalled.insert(actor.id)
-            if let cause { actor.awaitUpgrade(after: cause) { $0.resumesRun = true } }
+            partition.actors.stalledRuns.insert(actor.id)
+            if let cause { actor.deferUntilUpgrade(after: cause) { $0.resumesRun = true } }
         case .restarted:
             actor.hasRunHistory = nil
             fallthrough
-        case .unstalled: partition.actors.stalled.remove(actor.id)
+        case .unstalled: partition.actors.stalledRuns.remove(actor.id)
         case .ended(let record):
             partition.actors.runEnded(record, at: actor.address)
             shard.counters.runsEnded += 1
@@ -63,7 +63,7 @@ struct RunEventHandler {
             actor.slot.queue.failSenders(.runEnded, isPending: actor.parts.queues.mailbox.numbers.contains)
         case .hookAwaitsUpgrade(let error): actor.deactivation.discard(because: error)
         case .codeAbandoned(let isFirstCall):
-            if isFirstCall, shard.live.nonHibernatingKinds.insert(actor.address.kind.name).inserted {
+            if isFirstCall, shard.liveActors.nonHibernatingKinds.insert(actor.address.kind.name).inserted {
                 shard.logger.warning(
                     """
                     the run of \(actor.address) caught the error that suspends it, so actors of this kind \

@@ -15,8 +15,8 @@ extension DeployCheck {
         guard let cluster = ClusterID(cluster) else {
             throw StoreError.damaged(what: "the deploy check", detail: "its cluster ID is invalid")
         }
-        let selected = Set(kinds.map { name in definitions.first { $0.names.label == name }?.name ?? name })
-        ignoredDeclarations = NearMisses.all(in: registry, kinds: definitions)
+        let selected = Set(kinds.map { name in definitions.first { $0.storedNames.label == name }?.name ?? name })
+        ignoredDeclarations = NearMisses.warnings(in: registry, kinds: definitions)
         let checker = try ReplayChecker(definitions, cluster: cluster)
         for path in files {
             let file = try StateStoreCopy(path: path)
@@ -45,13 +45,13 @@ extension DeployCheck {
     private static func messagesInTransit(in file: StateStoreCopy) throws -> [ActorMessage] {
         // The outbox also contains watermarks, which do not decode as messages.
         try [ItemSpace.outbox, .call].flatMap { try file.items(of: .partition, space: $0) }
-            .compactMap { try? ActorMessage.decode($0.body) }.filter { !$0.isAnswer }
+            .compactMap { try? ActorMessage.decode($0.body) }.filter { !$0.isResponse }
     }
 
     private static func problem(of message: ActorMessage, _ kinds: [any ActorKindDefinition]) -> String? {
         let name = message.target.kind.name
         guard let kind = kinds.first(where: { $0.name == name }) else {
-            return ReplayChecker.missing(kind: name)
+            return ReplayChecker.missingKindMessage(kind: name)
         }
         return PendingWork(message)?.problem(in: kind).map {
             "a message in transit cannot be delivered: \($0)"

@@ -6,10 +6,10 @@ import Synchronization
 /// A read-only store that contains one actor at a time, and discards all records.
 final class ReplayCheckStore: HostStore {
     /// Reads the actor's items in an inclusive range of identifiers, which may have no end.
-    typealias Items = @Sendable (ItemSpace, [UInt8], [UInt8]?) throws(StoreError) -> [StoredItem]
+    typealias ItemReader = @Sendable (ItemSpace, [UInt8], [UInt8]?) throws(StoreError) -> [StoredItem]
 
     let identity: StoreIdentity
-    private let current: Mutex<(actor: StoredActor, items: Items)?> = Mutex(nil)
+    private let current: Mutex<(actor: StoredActor, items: ItemReader)?> = Mutex(nil)
     private let onEvents: Mutex<(@Sendable ([PartitionEvent]) -> Void)?> = Mutex(nil)
 
     init(cluster: ClusterID) throws {
@@ -22,7 +22,7 @@ final class ReplayCheckStore: HostStore {
     }
 
     /// Starts a new epoch, which discards the previous actor and wakes this actor.
-    func serve(_ actor: StoredActor, _ items: @escaping Items, in epoch: Epoch) {
+    func serve(_ actor: StoredActor, _ items: @escaping ItemReader, in epoch: Epoch) {
         current.withLock { $0 = (actor, items) }
         let partition = PartitionID(0)
         onEvents.withLock { $0 }?([.lead(partition, epoch, after: .empty), .serve(partition, epoch)])
@@ -56,7 +56,7 @@ final class ReplayCheckStore: HostStore {
         []
     }
 
-    private func reader(of actor: ActorID) -> Items? {
+    private func reader(of actor: ActorID) -> ItemReader? {
         current.withLock { $0?.actor.id == actor ? $0?.items : nil }
     }
 
@@ -77,14 +77,14 @@ final class ReplayCheckStore: HostStore {
 
 extension StoredActor {
     /// A copy of the actor that is due immediately and is not parked, paused or stalled.
-    var readyToWake: StoredActor {
+    var wakeableCopy: StoredActor {
         get throws {
             var record =
                 try runRecord() ?? RunRecord(status: .pending, since: createdAt, startedAt: createdAt)
-            (record.parking, record.crashWakes) = (nil, 0)
+            (record.parking, record.crashWakeCount) = (nil, 0)
             if record.status.isSuspended { record.status = .running }
             var actor = self
-            (actor.run, actor.wakeAt) = (record.encoded(), WakeTime.atOnce.stored)
+            (actor.run, actor.wakeAt) = (record.encoded(), WakeTime.atOnce.storedValue)
             return actor
         }
     }

@@ -58,10 +58,10 @@ package final class ReplayChecker {
         }
     }
 
-    func problems(of stored: StoredActor, items: @escaping ReplayCheckStore.Items) async throws -> [String] {
+    func problems(of stored: StoredActor, items: @escaping ReplayCheckStore.ItemReader) async throws -> [String] {
         let name = stored.address.kind.name
-        guard let kind = kinds.first(where: { $0.name == name }) else { return [Self.missing(kind: name)] }
-        let actor = try stored.readyToWake
+        guard let kind = kinds.first(where: { $0.name == name }) else { return [Self.missingKindMessage(kind: name)] }
+        let actor = try stored.wakeableCopy
         let timeout = kind.migrations.isEmpty ? Self.timeout : Self.migrationTimeout
         return await withCheckedContinuation { continuation in
             let epoch = findings.begin(within: timeout, continuation)
@@ -69,7 +69,7 @@ package final class ReplayChecker {
         }
     }
 
-    package static func missing(kind: String) -> String {
+    package static func missingKindMessage(kind: String) -> String {
         """
         the program has no kind "\(kind)"; if you renamed it, add `.kind("…", formerly: "\(kind)")` to its \
         `formerNames`

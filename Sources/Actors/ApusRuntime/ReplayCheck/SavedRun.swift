@@ -56,7 +56,7 @@ package struct SavedRun: Codable, Sendable {
         _ = (try actor, try items)
     }
 
-    func line() throws -> [UInt8] {
+    func jsonLine() throws -> [UInt8] {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         return [UInt8](try encoder.encode(self))

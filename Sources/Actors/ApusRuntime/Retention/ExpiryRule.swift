@@ -8,7 +8,7 @@ import ApusWorkflowCore
 struct ExpiryRule {
     let kind: any ActorKindDefinition
     /// When usage tracking began. Every actor is assumed to have been in use until then.
-    let start: UInt64
+    let trackingStart: UInt64
     let partition: PartitionID
     let store: any HostStore
 
@@ -25,7 +25,7 @@ struct ExpiryRule {
         guard let run = try actor.runRecord(), let period = period(for: run, WakeTime(stored: actor.wakeAt))
         else { return nil }
         func end(after time: UInt64) -> UInt64 { (Timestamp(rawValue: time) + period).rawValue }
-        var expiry = end(after: max(start, actor.createdAt, run.since))
+        var expiry = end(after: max(trackingStart, actor.createdAt, run.statusChangedAt))
         guard expiry <= horizon else { return expiry }
         for item in try store.items(of: actor.id, in: partition, space: .retention) {
             guard item.id == RetentionItem.lastUseID else { return nil }
@@ -68,7 +68,7 @@ struct ExpiryRule {
         }
         // The wake time may be a stream's expiry, which does not prevent the actor from expiring.
         guard actor.wakeAt != nil else { return false }
-        return try store.schedules(of: actor.id, in: partition).wake != nil
+        return try store.schedules(of: actor.id, in: partition).wakeTime != nil
     }
 }
 
@@ -84,7 +84,7 @@ extension RetentionPolicy {
 
     /// Returns the end of a run's period if requests do not extend it, and nil otherwise.
     func fixedExpiry(of run: RunRecord) -> Timestamp? {
-        start == .endOfRun ? period(after: run.status).map { Timestamp(rawValue: run.since) + $0 } : nil
+        start == .endOfRun ? period(after: run.status).map { Timestamp(rawValue: run.statusChangedAt) + $0 } : nil
     }
 }
 
@@ -93,10 +93,10 @@ extension ActorKindDefinition {
     ///
     /// The provider was told that these events are stored, and does not send them again.
     func expiryOfWebhookEvents(in messages: [QueuedMessage]) -> UInt64? {
-        let deadLetters = Set(queues.values.compactMap(\.rules.deadLetter))
+        let deadLetters = Set(queues.values.compactMap(\.rules.deadLetterQueue))
         var expiry: UInt64 = 0
         for message in messages where message.isWebhookEvent {
-            let queue = names.queue(message.queue)
+            let queue = storedNames.queue(message.queue)
             guard !deadLetters.contains(queue) else { continue }
             guard let period = queues[queue]?.rules.retention else { return nil }
             expiry = max(expiry, (Timestamp(rawValue: message.enqueuedAt) + period).rawValue)

@@ -13,7 +13,7 @@ import Logging
 final class ExpirySweep {
     private static let horizon = Duration.hours(1)
     /// The maximum delay before the first scan, which lets clients reconnect after a failover. It is also the
-    /// minimum delay before a rescan when `upcoming` is full.
+    /// minimum delay before a rescan when `upcomingExpiries` is full.
     private static let delayMax = Duration.seconds(60)
     private static let upcomingMax = 4_096
     private static let actorsPerStep = 64
@@ -24,19 +24,19 @@ final class ExpirySweep {
     private var rules: [String: ExpiryRule]?
     /// Rule changes that are deferred until the first actor exists, so that an empty partition needs no file.
     private var pendingRuleChanges: [TurnOperation] = []
-    private var upcoming = TimerCore<ActorID>()
+    private var upcomingExpiries = TimerCore<ActorID>()
     /// The kinds that remain to be scanned. The last element is being scanned now.
     private var kindsToScan: [String] = []
     private var cursor: ActorAddress?
     private var nextScan: UInt64?
     /// The earliest next attempt for each actor whose `onDestroy` has failed after a fixed period.
-    private var retries: [ActorID: UInt64] = [:]
+    private var retryTimes: [ActorID: UInt64] = [:]
     private var eventWarnings: LogThrottle = LogThrottle(every: .seconds(60))
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
     /// When `step` next has work, in microseconds since 1970.
-    var due: UInt64? { kindsToScan.isEmpty ? [nextScan, upcoming.next()].compactMap { $0 }.min() : 0 }
+    var nextDueTime: UInt64? { kindsToScan.isEmpty ? [nextScan, upcomingExpiries.nextDeadline()].compactMap { $0 }.min() : 0 }
 
     private var now: Timestamp { partition.now(shard.reading) }
 
@@ -50,9 +50,9 @@ final class ExpirySweep {
             if shard.store.formatVersion >= .v3 { rules = try loadRules(for: periods.keys.sorted()) }
         } catch {
             report(error)
-            return scan(by: (now + delay).rawValue)
+            return scheduleScan(by: (now + delay).rawValue)
         }
-        if !periods.isEmpty { scan(by: (now + delay).rawValue) }
+        if !periods.isEmpty { scheduleScan(by: (now + delay).rawValue) }
     }
 
     private func loadRules(for kinds: [String]) throws -> [String: ExpiryRule] {
@@ -72,7 +72,7 @@ final class ExpirySweep {
                 changes.append(.put(.retention, id: Array(kind.utf8), RetentionItem.encode(start)))
             }
             rules[kind] = shard.kinds[kind].map {
-                ExpiryRule(kind: $0, start: start, partition: partition.id, store: shard.store)
+                ExpiryRule(kind: $0, trackingStart: start, partition: partition.id, store: shard.store)
             }
         }
         pendingRuleChanges = changes
@@ -90,13 +90,13 @@ final class ExpirySweep {
     /// Returns when a hibernated actor expires if it stays unused, or nil if it cannot expire.
     func expiry(of actor: StoredActor, exactUntil horizon: UInt64 = .max) throws -> UInt64? {
         // A run whose step is queued looks like one that waits for a message, but is not idle.
-        guard partition.actors.problem(of: actor.id) == nil, partition.claims[actor.id].isEmpty else {
+        guard partition.actors.statusOverride(of: actor.id) == nil, partition.claims[actor.id].isEmpty else {
             return nil
         }
         let time = try rules?[actor.address.kind.name]?.expiry(of: actor, exactUntil: horizon) {
             // A description has no horizon, and its actor may be far from expiring.
             guard horizon != .max else { return }
-            eventWarnings.note(shard.reading.monotonic) { [shard] _ in
+            eventWarnings.logIfDue(shard.reading.monotonic) { [shard] _ in
                 shard.logger.warning(
                     """
                     retention keeps \(actor.address), because it has unread webhook events; restart its run, \
@@ -104,17 +104,17 @@ final class ExpirySweep {
                     """)
             }
         }
-        return time.map { max($0, retries[actor.id] ?? 0) }
+        return time.map { max($0, retryTimes[actor.id] ?? 0) }
     }
 
     /// Delays the next attempt to destroy an actor whose use does not restart its period.
     func postpone(_ id: ActorID, by period: Duration) {
-        retries[id] = (now + min(period, Self.horizon)).rawValue
+        retryTimes[id] = (now + min(period, Self.horizon)).rawValue
     }
 
     /// Schedules the expiry of an actor from its stored data.
-    func review(_ id: ActorID) {
-        upcoming.cancel(id)
+    func scheduleExpiry(_ id: ActorID) {
+        upcomingExpiries.cancel(id)
         do {
             guard let actor = try shard.store.actor(id, in: partition.id),
                 let time = try expiry(of: actor, exactUntil: (now + Self.horizon).rawValue)
@@ -124,25 +124,25 @@ final class ExpirySweep {
     }
 
     private func schedule(_ id: ActorID, at time: UInt64) {
-        if time <= (now + Self.horizon).rawValue, upcoming.count < Self.upcomingMax {
-            upcoming.schedule(id, at: time)
+        if time <= (now + Self.horizon).rawValue, upcomingExpiries.count < Self.upcomingMax {
+            upcomingExpiries.schedule(id, at: time)
         } else {
-            scan(by: max(time, (now + Self.delayMax).rawValue))
+            scheduleScan(by: max(time, (now + Self.delayMax).rawValue))
         }
     }
 
-    private func scan(by time: UInt64) { nextScan = min(nextScan ?? time, time) }
+    private func scheduleScan(by time: UInt64) { nextScan = min(nextScan ?? time, time) }
 
     /// Does a bounded part of the work that is due.
     /// - Returns: the actors to pass to `expire`.
     func step() -> [ActorID] {
         var due: [ActorID] = []
-        while due.count < Self.actorsPerStep, let id = upcoming.popDue(now.rawValue) { due.append(id) }
+        while due.count < Self.actorsPerStep, let id = upcomingExpiries.popDue(now.rawValue) { due.append(id) }
         guard due.isEmpty else { return due }
         if kindsToScan.isEmpty {
             guard let time = nextScan, time <= now.rawValue else { return [] }
             nextScan = nil
-            retries = retries.filter { $0.value > time }
+            retryTimes = retryTimes.filter { $0.value > time }
             guard let rules else {
                 start()
                 return []
@@ -152,7 +152,7 @@ final class ExpirySweep {
         guard let kind = kindsToScan.last else { return [] }
         var actors: [StoredActor] = []
         do {
-            actors = try shard.store.heads(
+            actors = try shard.store.actorHeaders(
                 in: partition.id, kind: kind, limit: Self.actorsPerStep, after: cursor)
         } catch { retryLater(after: error) }
         cursor = actors.count < Self.actorsPerStep ? nil : actors.last?.address
@@ -182,9 +182,9 @@ final class ExpirySweep {
                 let time = try expiry(of: stored)
             else { return }
             guard time <= now.rawValue else { return schedule(id, at: time) }
-            retries[id] = nil
+            retryTimes[id] = nil
             if let actor = partition.actors[stored.address] {
-                if actor.id == id { actor.whenFree { actor.deactivation.expireWhileInUse() } }
+                if actor.id == id { actor.whenOutsideTurn { actor.deactivation.expireWhileInUse() } }
                 return
             }
             // Postpone the expiry while any request waits for the actor or its run.
@@ -192,17 +192,17 @@ final class ExpirySweep {
                 return schedule(id, at: (now + Self.delayMax).rawValue)
             }
             let actor = try partition.actors.activate(stored)
-            actor.whenFree { actor.deactivation.expire() }
+            actor.whenOutsideTurn { actor.deactivation.expire() }
         } catch { retryLater(after: error) }
     }
 
     private func retryLater(after error: any Error) {
         report(error)
-        scan(by: (now + Self.horizon).rawValue)
+        scheduleScan(by: (now + Self.horizon).rawValue)
     }
 
     private func report(_ error: any Error) {
-        shard.partitions.failedReads.note(shard.reading.monotonic) { _ in
+        shard.partitions.readFailureThrottle.logIfDue(shard.reading.monotonic) { _ in
             shard.logger.error(
                 "cannot apply retention in partition \(partition.id.rawValue); retrying: \(error)")
         }

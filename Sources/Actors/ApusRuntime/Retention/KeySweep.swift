@@ -16,14 +16,14 @@ final class KeySweep {
     private unowned let partition: OwnedPartition
     private let shard: Shard
     /// When `step` next has work, in microseconds since 1970.
-    private(set) var due: UInt64
+    private(set) var nextDueTime: UInt64
     private var cursor: ActorAddress?
     /// A stack of the current page's remaining actors, each with the ID of its first unread item.
     private var pendingSweep: [(id: ActorID, from: [UInt8])] = []
 
     init(_ partition: OwnedPartition) {
         (self.partition, shard) = (partition, partition.shard)
-        due = (shard.reading.wall + Self.firstDelay).rawValue
+        nextDueTime = (shard.reading.wall + Self.firstDelay).rawValue
     }
 
     /// Sweeps the next batch of deduplication entries.
@@ -37,13 +37,13 @@ final class KeySweep {
         } catch {
             shard.logger.error("cannot delete expired keys in partition \(partition.id.rawValue): \(error)")
         }
-        if cursor == nil, pendingSweep.isEmpty { due = (shard.reading.wall + Self.interval).rawValue }
+        if cursor == nil, pendingSweep.isEmpty { nextDueTime = (shard.reading.wall + Self.interval).rawValue }
     }
 
     private func readActors() throws(StoreError) {
         let last = exchange(&cursor, with: nil)
         guard partition.position > .zero else { return }
-        let actors = try shard.store.heads(
+        let actors = try shard.store.actorHeaders(
             in: partition.id, kind: nil, limit: Self.actorsPerStep, after: last)
         if actors.count == Self.actorsPerStep { cursor = actors.last?.address }
         // Skip tombstones, which have their own expiry timer.
@@ -55,17 +55,17 @@ final class KeySweep {
     private func sweep(_ id: ActorID, from first: [UInt8]) throws -> Int {
         guard partition.actors[id] == nil else { return 0 }
         var (core, count) = (DeduplicationCore(), 0)
-        core.unreadFrom = first
+        core.firstUnloadedID = first
         // Load all sessions before sweeping, because one session's entries can span pages and must expire
         // together.
-        while let from = core.unreadFrom, count == 0 || !core.hasSessions {
-            let page = try shard.store.requests(
+        while let from = core.firstUnloadedID, count == 0 || !core.areSessionsLoaded {
+            let page = try shard.store.deduplicationItems(
                 from: from, limit: Self.itemsPerStep, of: id, in: partition.id)
             for item in page { try core.restore(id: item.id, value: item.body) }
             count += page.count
-            core.unreadFrom = page.count < Self.itemsPerStep ? nil : page.last.map { $0.id + [0] }
+            core.firstUnloadedID = page.count < Self.itemsPerStep ? nil : page.last.map { $0.id + [0] }
         }
-        if let next = exchange(&core.unreadFrom, with: nil) { pendingSweep.append((id, next)) }
+        if let next = exchange(&core.firstUnloadedID, with: nil) { pendingSweep.append((id, next)) }
         repeat {
             let deletions = core.sweep(partition.now(shard.reading).rawValue).map(TurnOperation.init)
             if !deletions.isEmpty {

@@ -3,7 +3,7 @@ import ApusStorage
 
 /// The item IDs and encoding of the `.retention` item space. Every value is a timestamp.
 ///
-/// An actor stores up to two items, under `lastUseID` and `keptID`. A partition stores one item for each kind
+/// An actor stores up to two items, under `lastUseID` and `retentionExemptionID`. A partition stores one item for each kind
 /// that has a retention policy, keyed by kind name, with the time at which usage tracking began.
 package enum RetentionItem {
     private static let version: UInt8 = 1
@@ -12,7 +12,7 @@ package enum RetentionItem {
     static let lastUseID: [UInt8] = [1]
     /// The ID of the item that exempts the actor from its retention policy. Its value is the time of the
     /// exemption.
-    static let keptID: [UInt8] = ActorImage.keptID
+    static let exemptionID: [UInt8] = ActorImage.retentionExemptionID
 
     /// Encodes a time in microseconds since 1970.
     package static func encode(_ time: UInt64) -> [UInt8] {

@@ -4,49 +4,49 @@ import ApusBase
 /// Runs the background deletions of one partition in small steps, each after the previous one is committed.
 final class Sweeper {
     private unowned let partition: OwnedPartition
-    let expiry: ExpirySweep
-    private let keys: KeySweep
+    let expirySweep: ExpirySweep
+    private let keySweep: KeySweep
     /// Whether a step waits for its records to be committed.
     private(set) var isStepping = false
 
     init(_ partition: OwnedPartition) {
-        (self.partition, expiry, keys) = (partition, ExpirySweep(partition), KeySweep(partition))
+        (self.partition, expirySweep, keySweep) = (partition, ExpirySweep(partition), KeySweep(partition))
     }
 
     /// Schedules the sweeps. Call this whenever the partition starts or resumes serving.
     func start() {
-        expiry.start()
-        arm()
+        expirySweep.start()
+        armTimer()
     }
 
     /// Call this when an actor has left memory, or is in use although its period may end.
-    func review(_ actor: LiveActor) {
+    func scheduleExpiry(_ actor: LiveActor) {
         guard actor.kind.shortestRetention != nil else { return }
-        expiry.review(actor.id)
-        arm()
+        expirySweep.scheduleExpiry(actor.id)
+        armTimer()
     }
 
-    private func arm() {
+    private func armTimer() {
         guard !isStepping, partition.isServing else { return }
         partition.shard.partitions.sweeps.schedule(
-            partition.id, at: min(expiry.due ?? .max, keys.due), on: partition.shard)
+            partition.id, at: min(expirySweep.nextDueTime ?? .max, keySweep.nextDueTime), on: partition.shard)
     }
 
     fileprivate func step() {
         let (partition, shard, position) = (partition, partition.shard, partition.position)
         guard !isStepping, partition.isServing, !shard.isStopping else { return }
-        let expired = expiry.step()
-        if keys.due <= shard.reading.wall.rawValue { keys.step() }
-        guard !expired.isEmpty || partition.position > position else { return arm() }
+        let expired = expirySweep.step()
+        if keySweep.nextDueTime <= shard.reading.wall.rawValue { keySweep.step() }
+        guard !expired.isEmpty || partition.position > position else { return armTimer() }
         isStepping = true
         // Use a separate job for each actor, so that a trap in one does not skip the others.
-        for id in expired { shard.post { partition.sweeper.expiry.expire(id) } }
+        for id in expired { shard.post { partition.sweeper.expirySweep.expire(id) } }
         shard.post { shard.whenCommitted(partition, .call { partition.sweeper.endStep() }) }
     }
 
     private func endStep() {
         isStepping = false
-        arm()
+        armTimer()
     }
 }
 
@@ -61,7 +61,7 @@ final class SweepTimers {
     private var timers = TimerCore<PartitionID>()
     private var pausedUntil: UInt64 = 0
     /// When `fire` must next be called, in microseconds since 1970.
-    private(set) var due = UInt64.max
+    private(set) var nextDueTime = UInt64.max
 
     func schedule(_ partition: PartitionID, at time: UInt64, on shard: Shard) {
         timers.schedule(partition, at: time)
@@ -72,13 +72,13 @@ final class SweepTimers {
     func fire(on shard: Shard) {
         let now = shard.reading.wall.rawValue
         let partition = timers.popDue(now)
-        if shard.time.clock.isReal { pausedUntil = now + Self.pauseMicros }
+        if shard.time.clock.isRealTime { pausedUntil = now + Self.pauseMicros }
         refresh(shard)
         if let partition { shard.partitions[partition]?.sweeper.step() }
     }
 
     private func refresh(_ shard: Shard) {
-        due = max(timers.next() ?? .max, pausedUntil)
-        if due <= shard.reading.wall.rawValue { shard.checkTimersSoon() }
+        nextDueTime = max(timers.nextDeadline() ?? .max, pausedUntil)
+        if nextDueTime <= shard.reading.wall.rawValue { shard.checkTimersSoon() }
     }
 }

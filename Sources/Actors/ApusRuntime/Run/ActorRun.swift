@@ -30,8 +30,8 @@ struct ActorRun {
     /// Whether every branch is waiting or running a step attempt.
     var isQuiescent: Bool { run.state.core.isQuiescent }
     /// The number of running step attempts.
-    var attempts: Int { run.state.core.attempts }
-    var runningSteps: [StepExecution] { run.steps.running }
+    var runningAttemptCount: Int { run.state.core.runningAttemptCount }
+    var runningSteps: [StepExecution] { run.steps.runningSteps }
     /// The longest time that a running attempt has requested to finish before a handover.
     var handoverDelay: Duration { runningSteps.map(\.handoverDelay).max() ?? .zero }
     var tasks: [Task<Void, Never>] { run.execution.tasks }
@@ -42,7 +42,7 @@ struct ActorRun {
     /// - Parameter sender: the actor whose call creates this one.
     func create(parent: ParentLink?, by sender: ActorAddress? = nil) {
         if let parent { run.state.core.link(to: parent, isNew: true) }
-        if let sender, parent != nil { run.state.core.note(parent: sender.description) }
+        if let sender, parent != nil { run.state.core.addLink(parent: sender.description) }
         run.execution.digestInput()
     }
 
@@ -83,19 +83,19 @@ struct ActorRun {
     // MARK: The stored record
 
     /// Updates the status and the detail of `record`.
-    func describe() { run.state.core.describe() }
+    func updateStatus() { run.state.core.updateStatus() }
     func markChanged(_ isChanged: Bool = true) { run.state.core.isChanged = isChanged }
     func replaceRecord(by record: RunRecord) { run.state.core.replaceRecord(by: record) }
-    func note(_ steering: CommandRecord) { run.state.core.note(steering) }
+    func addCommand(_ steering: CommandRecord) { run.state.core.addCommand(steering) }
     /// Adds an actor to the run's list of callers. The change is written with the next record.
-    func note(caller: ActorAddress) {
+    func add(caller: ActorAddress) {
         guard caller != run.host.address, run.host.formatVersion >= .v3 else { return }
-        run.state.core.note(caller: caller.description)
+        run.state.core.addLink(caller: caller.description)
     }
     func park(_ parking: Parking) { run.state.core.park(parking) }
     func unpark() { run.state.core.unpark() }
     /// Records a trap or a hang, and returns whether the actor has reached the quarantine limit.
-    func strike(_ reason: String) -> Bool { run.state.core.strike(reason, at: run.now) }
+    func addStrike(_ reason: String) -> Bool { run.state.core.addStrike(reason, at: run.now) }
     /// Returns the operations that cancel the child runs which end with this run.
     func cancelChildren() -> [TurnOperation] { ChildRuns(run: run).cancelAll() }
 
@@ -103,7 +103,7 @@ struct ActorRun {
     func wakeTime(after stored: WakeTime, isLeaving: Bool = false) -> WakeTime {
         // A ready message makes the run due, because the record that takes it may never be committed.
         let isDue = run.state.core.isWaiting && run.messages.firstArrival != nil
-        return run.state.core.wake(after: stored, isLeaving: isLeaving) {
+        return run.state.core.wakeTime(after: stored, isLeaving: isLeaving) {
             isDue ? 0 : run.messages.nextVisibility(for: $0)
         }
     }
@@ -111,12 +111,12 @@ struct ActorRun {
     // MARK: Events
 
     /// When a wait next ends, or a delayed message becomes available to it.
-    var nextEvent: UInt64? { run.waits.nextEvent }
+    var nextEventTime: UInt64? { run.waits.nextEventTime }
     /// When the run or a schedule next needs the actor's timer.
     func nextDeadline() -> UInt64 { run.waits.nextDeadline() }
     /// The wall-clock time, in microseconds, by which a waiting run's pending operations must be recorded.
     var progressDeadline: UInt64 { run.state.waits.progressDeadline }
-    func noteWait(at wallTime: UInt64) { run.state.waits.noteWait(at: wallTime) }
+    func markWaiting(at wallTime: UInt64) { run.state.waits.markWaiting(at: wallTime) }
     func timeOutSteps(at time: Timestamp) { run.steps.timeOut(at: time) }
     /// Ends the waits that are due.
     /// - Returns: the time up to which schedules may fire; nil while the code is catching up.
@@ -125,13 +125,13 @@ struct ActorRun {
     func offerMessages() { run.messages.offer() }
     func isWaiting(on queue: String) -> Bool { run.messages.firstWait(on: queue) != nil }
     /// Gives the waiting code a message that was never stored, and calls `then` after the commit.
-    func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) {
-        run.messages.handOver(message, then)
+    func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {
+        run.messages.deliverDirectly(message, then)
     }
 
     /// Requeues the messages that the run has received but not completed.
-    func returnTakenMessages() -> [TurnOperation] {
-        HeldMessages(in: run.state.core.history).all.map(run.messages.putBack)
+    func requeueUncompletedMessages() -> [TurnOperation] {
+        HeldMessages(in: run.state.core.history).all.map(run.messages.reinsert)
     }
 
     /// Sets the request identity under which the reply to a taken message is stored.
@@ -154,12 +154,12 @@ struct ActorRun {
 /// A group of operations to write in one record, and a callback to run after the commit.
 struct RunChange {
     var operations: [TurnOperation] = []
-    var committed: () -> Void = {}
+    var onCommit: () -> Void = {}
 
     static func + (first: Self, second: Self) -> Self {
         RunChange(operations: first.operations + second.operations) {
-            first.committed()
-            second.committed()
+            first.onCommit()
+            second.onCommit()
         }
     }
 }

@@ -18,7 +18,7 @@ struct AttemptRecorder {
     var deadline: UInt64 { run.state.core.steps.isEmpty ? .max : run.state.attempts.deadline }
 
     /// Sets the recording deadline when a step's body suspends. The caller must arm the actor's timer.
-    func noteSuspension() {
+    func stepDidSuspend() {
         guard run.state.core.steps.count == 1 || deadline == .max else { return }
         run.state.attempts.deadline = (run.now + Self.delay).rawValue
     }
@@ -35,7 +35,7 @@ extension ActorHost {
     package func recordRunningAttempts() {
         for shard in shards {
             shard.executor.post {
-                for actor in shard.live.values where actor.isAwake && !actor.isInTurn {
+                for actor in shard.liveActors.values where actor.isAwake && !actor.isInTurn {
                     actor.run.recordAttempts()
                 }
             }

@@ -22,7 +22,7 @@ struct BatchWindow {
 
     /// Returns when the batch became full or its window ends; nil while no message is available.
     func dueTime(in mailbox: MailboxCore) -> UInt64? {
-        let arrivals = mailbox.ready(in: queue).prefix(size).map(\.availableAt)
+        let arrivals = mailbox.readyMessages(in: queue).prefix(size).map(\.availableAt)
         guard let first = arrivals.min(), let last = arrivals.max() else { return nil }
         return min(first + windowMicros, arrivals.count == size ? last : .max)
     }

@@ -19,31 +19,31 @@ struct CatchUp {
     }
 
     /// The wake-up delay, in microseconds, above which a catch-up begins.
-    private static let lateness: UInt64 = 20_000
+    private static let thresholdMicros: UInt64 = 20_000
     /// The interval, in microseconds, within which due events are handled together.
-    private static let window: UInt64 = 1_000
+    private static let windowMicros: UInt64 = 1_000
     /// How long the workflow may take to reach its next step or wait, in microseconds. After that, the
     /// catch-up ends.
-    private static let timeout: UInt64 = 1_000_000
+    private static let timeoutMicros: UInt64 = 1_000_000
 
     let run: RunContext
 
     func begin() {
-        run.state.catchUp = State(startedAt: run.now.rawValue, deadline: run.now.rawValue + Self.timeout)
+        run.state.catchUp = State(startedAt: run.now.rawValue, deadline: run.now.rawValue + Self.timeoutMicros)
     }
 
     /// Begins a catch-up if the actor wakes later than its stored wake time.
     func beginIfLate() {
         switch run.host.durability.wake {
         case .never: break
-        case .at(let time): if time < run.now.rawValue - min(run.now.rawValue, Self.lateness) { begin() }
+        case .at(let time): if time < run.now.rawValue - min(run.now.rawValue, Self.thresholdMicros) { begin() }
         case .interrupted, .atOnce, .nextStart: begin()
         }
     }
 
     /// Whether a sleep or a `next` may end without checking for earlier events.
     var isAheadOfOtherEvents: Bool {
-        run.state.catchUp == nil || run.forks.isEmpty && run.host.scheduleTimer.map { $0 > run.now } ?? true
+        run.state.catchUp == nil || run.forks.isEmpty && run.host.nextScheduleTime.map { $0 > run.now } ?? true
     }
 
     /// Whether the replay has yet to reach, and record, a step that a crash may have interrupted.
@@ -54,7 +54,7 @@ struct CatchUp {
     func delayCommand() -> Bool {
         guard hasUnrecordedSteps else { return false }
         run.state.catchUp?.hasWaitingCommands = true
-        run.host.arm()
+        run.host.armTimer()
         return true
     }
 
@@ -62,10 +62,10 @@ struct CatchUp {
     /// race.
     func delayEnd(of branch: WorkflowCore.Node, _ end: @escaping () -> Void) {
         guard let catchUp = run.state.catchUp, run.isOpen(branch) else { return end() }
-        run.state.core.history.noteEnd(of: branch)
+        run.state.core.history.recordEnd(of: branch)
         guard hasUnrecordedSteps || !catchUp.branchEnds.isEmpty else { return end() }
         run.state.catchUp?.branchEnds.append(end)
-        run.host.arm()
+        run.host.armTimer()
     }
 
     /// Queues the next part of the catch-up if the code is ready for it.
@@ -78,7 +78,7 @@ struct CatchUp {
         }
         run.state.catchUp?.isCheckQueued = true
         run.host.executor.performNext {
-            run.host.whenFree {
+            run.host.whenOutsideTurn {
                 run.state.catchUp?.isCheckQueued = false
                 if run.host.isAwake, run.state.catchUp != nil { run.host.report(.catchUpReady) }
             }
@@ -87,7 +87,7 @@ struct CatchUp {
 
     /// Advances the catch-up.
     /// - Returns: the time up to which due events may be handled now; nil if the code is not ready for any.
-    func horizon(at time: Timestamp) -> Timestamp? {
+    func advanceHorizon(at time: Timestamp) -> Timestamp? {
         guard let catchUp = run.state.catchUp else { return time }
         let isOver = run.state.core.isClosed || time.rawValue >= catchUp.deadline
         if isOver { run.state.catchUp = nil }
@@ -99,13 +99,13 @@ struct CatchUp {
         }
         if isOver { return time }
         guard run.state.core.isQuiescent else { return nil }
-        let due = min(run.waits.nextEvent ?? .max, run.messages.firstArrival ?? .max)
+        let due = min(run.waits.nextEventTime ?? .max, run.messages.firstArrival ?? .max)
         guard due <= time.rawValue, due <= catchUp.startedAt else {
             run.state.catchUp = nil
             return time
         }
-        run.state.catchUp?.deadline = time.rawValue + Self.timeout
-        let first = min(due, run.host.scheduleTimer?.rawValue ?? .max)
-        return Timestamp(rawValue: min(time.rawValue, first + Self.window))
+        run.state.catchUp?.deadline = time.rawValue + Self.timeoutMicros
+        let first = min(due, run.host.nextScheduleTime?.rawValue ?? .max)
+        return Timestamp(rawValue: min(time.rawValue, first + Self.windowMicros))
     }
 }

@@ -5,32 +5,32 @@ import Synchronization
 /// Collects the descriptions of several child actors and reports which of their runs have ended.
 final class ChildProbe: Sendable {
     private let progress: Mutex<(waiting: Int, ended: [String])>
-    private let done: @Sendable ([String]) -> Void
+    private let completion: @Sendable ([String]) -> Void
 
     init(count: Int, done: @escaping @Sendable ([String]) -> Void) {
         progress = Mutex((count, []))
-        self.done = done
+        self.completion = done
     }
 
     /// Records one child's response. A child that cannot be reached counts as running.
     /// - Parameter wasCreated: whether a missing actor has been destroyed, rather than not created yet.
-    func note(_ child: String, _ result: Result<ActorReply, ActorError>, wasCreated: Bool) {
+    func record(_ child: String, _ result: Result<ActorReply, ActorError>, wasCreated: Bool) {
         switch result {
         case .success(.document(let document)):
             let status = document["run"]?["status"]?.string
-            note(child, hasEnded: StoredRunStatus.allCases.contains { $0.hasEnded && $0.name == status })
+            record(child, hasEnded: StoredRunStatus.allCases.contains { $0.hasEnded && $0.name == status })
         case .failure(let error):
-            note(child, hasEnded: wasCreated && error.is(.actorNotFound))
-        case .success: note(child, hasEnded: false)
+            record(child, hasEnded: wasCreated && error.is(.actorNotFound))
+        case .success: record(child, hasEnded: false)
         }
     }
 
-    func note(_ child: String, hasEnded: Bool) {
+    func record(_ child: String, hasEnded: Bool) {
         let ended: [String]? = progress.withLock { progress in
             if hasEnded { progress.ended.append(child) }
             progress.waiting -= 1
             return progress.waiting == 0 ? progress.ended : nil
         }
-        if let ended { done(ended) }
+        if let ended { completion(ended) }
     }
 }

@@ -18,8 +18,8 @@ struct ChildRuns {
         let child = start.target.description
         var prepared: Start?
         while prepared == nil {
-            prepared = try await inOpenRun(scope) { prepare(start, name, in: scope, endsWithParent) }
-            if prepared == nil { try await makeRoom(in: scope) }
+            prepared = try await performIfOpen(scope) { prepare(start, name, in: scope, endsWithParent) }
+            if prepared == nil { try await pruneEndedChildren(in: scope) }
         }
         guard let (call, progress) = prepared else { return }
         let isOwn: Bool
@@ -27,12 +27,12 @@ struct ChildRuns {
             isOwn =
                 try await RunCalls(run: run).call(name, in: scope, call, within: nil) == Array("true".utf8)
         } catch let error as ActorError {
-            try await inOpenRun(scope) { run.state.core.stopExpecting(child: child) }
+            try await performIfOpen(scope) { run.state.core.stopExpecting(child: child) }
             throw error
         }
         guard endsWithParent else { return }
         // The next record stores the adoption. Until then, a replay or `startingChildren` finds the child.
-        try await inOpenRun(scope) {
+        try await performIfOpen(scope) {
             // An actor that already existed is not this run's child.
             guard isOwn else { return run.state.core.stopExpecting(child: child) }
             // A replay also reaches ended children that were already removed from the run record.
@@ -48,7 +48,7 @@ struct ChildRuns {
         _ start: OutgoingCall, _ name: String, in scope: WorkflowCore.Node, _ endsWithParent: Bool
     ) -> Start? {
         if let node = run.state.core.history.node(named: name, in: scope) {
-            guard case .call(_, _, .answered)? = run.state.core.history.recorded(at: node) else {
+            guard case .call(_, _, .answered)? = run.state.core.history.recordedOperation(at: node) else {
                 return (start, .sent)
             }
             return (start, .answered)
@@ -90,10 +90,10 @@ struct ChildRuns {
     }
 
     /// Performs synchronous work on the shard, unless the code of the scope has been closed.
-    @concurrent private func inOpenRun<Value: Sendable>(
+    @concurrent private func performIfOpen<Value: Sendable>(
         _ scope: WorkflowCore.Node, _ body: @escaping @Sendable () -> Value
     ) async throws -> Value {
-        try await run.immediately {
+        try await run.performImmediately {
             try run.requireOpen(scope)
             return body()
         }
@@ -106,8 +106,8 @@ struct ChildRuns {
     private static let tooManyChildren = "the run has more than \(RunCore.childrenMax) child runs"
 
     /// At the limit, forgets children whose runs have ended. Stalls the run if all of them are still running.
-    @concurrent private func makeRoom(in scope: WorkflowCore.Node) async throws {
-        var candidates: [String] = try await inOpenRun(scope) {
+    @concurrent private func pruneEndedChildren(in scope: WorkflowCore.Node) async throws {
+        var candidates: [String] = try await performIfOpen(scope) {
             run.state.core.record.startingChildren + run.state.core.record.children
         }
         var hasFreed = false
@@ -115,12 +115,12 @@ struct ChildRuns {
             // Probe the newest children first. Those that outlived earlier probes are probably still running.
             let batch = Array(candidates.suffix(Self.probesMax))
             candidates.removeLast(batch.count)
-            let ended: [String] = try await run.operation { findEnded(batch, $0) }
-            try await inOpenRun(scope) { for child in ended { run.state.core.forget(child: child) } }
+            let ended: [String] = try await run.performOperation { findEnded(batch, $0) }
+            try await performIfOpen(scope) { for child in ended { run.state.core.remove(child: child) } }
             hasFreed = hasFreed || !ended.isEmpty
             if hasFreed, ended.count < batch.count / 2 { break }
         }
-        if !hasFreed { throw try await inOpenRun(scope) { run.stall(Self.tooManyChildren) } }
+        if !hasFreed { throw try await performIfOpen(scope) { run.stall(Self.tooManyChildren) } }
     }
 
     private func findEnded(_ children: [String], _ call: OpenOperation<[String]>) {
@@ -129,12 +129,12 @@ struct ChildRuns {
         }
         for child in children {
             guard let target = ActorAddress(path: child) else {
-                probe.note(child, hasEnded: true)
+                probe.record(child, hasEnded: true)
                 continue
             }
             let wasCreated = run.state.core.record.children.contains(child)
             let request = ActorRequest(target: target, operation: .describe, timeLeftMillis: 30_000)
-            run.host.ask(request) { probe.note(child, $0, wasCreated: wasCreated) }
+            run.host.sendRequest(request) { probe.record(child, $0, wasCreated: wasCreated) }
         }
     }
 }

@@ -9,11 +9,11 @@ import Logging
 /// The history stores which compensations are due. Their code is known only after an execution has reached
 /// their steps.
 struct Compensations {
-    fileprivate typealias Code = (step: String, limit: StepLimit?, body: @Sendable () async throws -> Void)
+    fileprivate typealias Handler = (step: String, limit: StepLimit?, body: @Sendable () async throws -> Void)
 
     struct State {
         /// The code of each compensation, by its node in the history.
-        fileprivate var code: [WorkflowCore.Node: Code] = [:]
+        fileprivate var handlers: [WorkflowCore.Node: Handler] = [:]
         /// Whether some compensation code is missing, because a race ended before a losing branch had
         /// replayed.
         fileprivate var isIncomplete = false
@@ -32,7 +32,7 @@ struct Compensations {
         let node = run.state.core.history.addRollback(to: step.node)
         register(step.request, at: step.node, result)
         let due = HistoryOperation.rollback(.retrying(at: 0), attempts: 0, failures: [], startedAt: 0)
-        return operations + [run.entry(due, at: node)]
+        return operations + [run.addEntry(due, at: node)]
     }
 
     /// Adds the compensation of a `rollbackOnFailure` step before an attempt starts, so that it survives any
@@ -50,15 +50,15 @@ struct Compensations {
             return
         }
         guard result == nil, !request.rollsBackFailure,
-            case .step(.failed(let failure, _), let attempts, _, _)? = run.state.core.history.recorded(
+            case .step(.failed(let failure, _), let attempts, _, _)? = run.state.core.history.recordedOperation(
                 at: step),
             failure.type == FailureRecord.unstorableResult
         else {
-            run.state.compensations.code[node] = (request.name, request.limit, { try await body(result) })
+            run.state.compensations.handlers[node] = (request.name, request.limit, { try await body(result) })
             return
         }
         let attempt = run.steps.attempt(attempts + 1, at: step)
-        run.state.compensations.code[node] = (
+        run.state.compensations.handlers[node] = (
             request.name, request.limit,
             { try await body(.fresh(try await request.fetchUnstoredResult(as: attempt))) }
         )
@@ -68,7 +68,7 @@ struct Compensations {
     func register(interrupted request: StepRequest) {
         guard run.isOpen(request.scope),
             let node = run.state.core.history.node(named: run.steps.name(of: request), in: request.scope),
-            let recorded = run.state.core.history.recorded(at: node), recorded.isOpen
+            let recorded = run.state.core.history.recordedOperation(at: node), recorded.isOpen
         else { return }
         var result: OperationResult?
         if case .step(.uncommitted(let value, _), _, _, _) = recorded { result = .recorded(value) }
@@ -76,9 +76,9 @@ struct Compensations {
     }
 
     /// Sets `isIncomplete` if a fork is ending before all of its compensation closures have been registered.
-    func noteEnd(ofFork node: WorkflowCore.Node) {
+    func markIfIncomplete(fork node: WorkflowCore.Node) {
         if run.state.core.history.rollbacks(under: node).contains(where: {
-            run.state.compensations.code[$0] == nil
+            run.state.compensations.handlers[$0] == nil
         }
         ) {
             run.state.compensations.isIncomplete = true
@@ -89,21 +89,21 @@ struct Compensations {
     func checkpoint(_ name: String, in scope: WorkflowCore.Node, _ call: OpenOperation<Void>) throws {
         let (node, recorded) = try run.visit(name, .checkpoint, in: scope)
         guard recorded == nil else { return call.succeed() }
-        let entry = run.entry(.checkpoint, at: node)
+        let entry = run.addEntry(.checkpoint, at: node)
         run.host.record(
             [entry] + run.state.core.history.rollbacks(before: node).flatMap(remove), then: call.succeed)
     }
 
     private func remove(_ node: WorkflowCore.Node) -> [TurnOperation] {
-        run.state.compensations.code[node] = nil
+        run.state.compensations.handlers[node] = nil
         return run.state.core.history.removeRollback(node).map(TurnOperation.deleteEntry)
     }
 
     /// Drops the code of compensations whose entries were pruned.
     func removePruned() {
-        guard !run.state.compensations.code.isEmpty else { return }
-        run.state.compensations.code = run.state.compensations.code.filter {
-            run.state.core.history.holds($0.key)
+        guard !run.state.compensations.handlers.isEmpty else { return }
+        run.state.compensations.handlers = run.state.compensations.handlers.filter {
+            run.state.core.history.isValid($0.key)
         }
     }
 
@@ -117,10 +117,10 @@ struct Compensations {
     /// - Parameters:
     ///   - selection: the sequence numbers of the compensations to run; nil for all.
     ///   - inCode: whether the run's code is the caller, which may be replaying only.
-    @concurrent func undo(
+    @concurrent func compensate(
         _ scope: WorkflowCore.Node, among selection: Set<UInt64>? = nil, inCode: Bool
     ) async throws {
-        while try await run.immediately({ try hasNext(under: scope, among: selection, inCode: inCode) }) {
+        while try await run.performImmediately({ try hasNext(under: scope, among: selection, inCode: inCode) }) {
             do {
                 _ = try await withUnsafeThrowingContinuation { continuation in
                     run.host.onShard {
@@ -152,7 +152,7 @@ struct Compensations {
         else {
             throw RunClosed()
         }
-        guard let (step, limit, body) = run.state.compensations.code[node] else {
+        guard let (step, limit, body) = run.state.compensations.handlers[node] else {
             guard run.state.compensations.isIncomplete else {
                 let path = run.state.core.history.path(of: node)
                 throw run.stall("the history has a rollback at \"\(path)\", but the code has none there")
@@ -164,7 +164,7 @@ struct Compensations {
         var urgent = limit
         urgent?.group.isCompensation = true
         let request = StepRequest(compensating: step, in: scope, limit: urgent, body)
-        run.steps.start(request, at: node, run.state.core.history.recorded(at: node), continuation)
+        run.steps.start(request, at: node, run.state.core.history.recordedOperation(at: node), continuation)
     }
 }
 

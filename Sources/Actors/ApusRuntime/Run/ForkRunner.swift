@@ -7,10 +7,10 @@ import ApusWorkflowCore
 struct ForkRunner {
     typealias Node = WorkflowCore.Node
     /// The outcome of a fork, and the compensations of the steps that it interrupted.
-    typealias End = (results: [BranchResult], node: Node, interrupted: Set<UInt64>)
+    typealias ForkResult = (results: [BranchResult], node: Node, interrupted: Set<UInt64>)
 
     struct State {
-        fileprivate var open: [Node: Execution] = [:]
+        fileprivate var activeForks: [Node: Execution] = [:]
         /// The branches whose code has not returned. A cancelled branch may take a while to do so.
         fileprivate var branches: [RunCore.Ticket: (scope: Node, task: Task<Void, Never>)] = [:]
     }
@@ -22,8 +22,8 @@ struct ForkRunner {
         /// The ticket that orders this fork deterministically relative to others.
         let ticket: RunCore.Ticket
         /// The recorded outcomes, if the branches are replayed only to register their compensations.
-        let recorded: [BranchResult]?
-        let call: OpenOperation<End>
+        let recordedResults: [BranchResult]?
+        let call: OpenOperation<ForkResult>
         /// The scopes of the branches that have begun, by index.
         var scopes: [Int: Node] = [:]
         var results: [Int: RecordedValue] = [:]
@@ -31,9 +31,9 @@ struct ForkRunner {
 
         init(
             _ request: ForkRequest, at node: Node, ticket: RunCore.Ticket, recorded: [BranchResult]?,
-            _ call: OpenOperation<End>
+            _ call: OpenOperation<ForkResult>
         ) {
-            (self.request, self.node, self.ticket, self.recorded, self.call) = (
+            (self.request, self.node, self.ticket, self.recordedResults, self.call) = (
                 request, node, ticket, recorded, call
             )
         }
@@ -48,12 +48,12 @@ struct ForkRunner {
 
     var tasks: [Task<Void, Never>] { run.state.forks.branches.values.map(\.task) }
     var taskCount: Int { run.state.forks.branches.count }
-    var isEmpty: Bool { run.state.forks.open.isEmpty }
+    var isEmpty: Bool { run.state.forks.activeForks.isEmpty }
 
     /// The scopes that the workflow is currently executing, excluding those in finished branches.
     var activeScopes: [Node] {
         let ended = Set(
-            run.state.forks.open.values.flatMap { scopes(of: $0, ended: true) }.flatMap {
+            run.state.forks.activeForks.values.flatMap { scopes(of: $0, ended: true) }.flatMap {
                 run.state.core.history.openScopes(in: $0)
             })
         return run.state.core.history.openScopes(in: .root).filter { !ended.contains($0) }
@@ -61,7 +61,7 @@ struct ForkRunner {
 
     /// Returns the running fork whose first branch, which waits for the stop message, has the given scope.
     func fork(stoppedBy scope: Node) -> Node? {
-        run.state.forks.open.values.first { $0.scopes[0] == scope }?.node
+        run.state.forks.activeForks.values.first { $0.scopes[0] == scope }?.node
     }
 
     private func scopes(of fork: Execution, ended: Bool) -> [Node] {
@@ -69,7 +69,7 @@ struct ForkRunner {
         return outcomes.indices.filter { (outcomes[$0] != nil) == ended }.compactMap { fork.scopes[$0] }
     }
 
-    func start(_ request: ForkRequest, _ call: OpenOperation<End>) throws {
+    func start(_ request: ForkRequest, _ call: OpenOperation<ForkResult>) throws {
         let (node, recorded) = try run.visit(
             request.name, request.rule.isRace ? .race : .join, in: request.scope)
         let asked = request.branches.map(\.name)
@@ -104,8 +104,8 @@ struct ForkRunner {
         }
         let execution = Execution(
             request, at: node, ticket: run.state.core.newTicket(), recorded: results, call)
-        run.state.forks.open[node] = execution
-        if request.isStoppable, results == nil { run.stops.block(node) }
+        run.state.forks.activeForks[node] = execution
+        if request.isStoppable, results == nil { run.stopGate.block(node) }
         let fork = Fork(branches: request.branches.count, rule: request.rule, limit: request.limit)
         perform(run.state.core.begin(fork, at: node), of: execution)
     }
@@ -124,7 +124,7 @@ struct ForkRunner {
         let scope: Node
         do throws(Divergence) {
             scope = try run.state.core.history.enter(
-                branch: branch.name, of: node, isReplayOnly: fork.recorded != nil)
+                branch: branch.name, of: node, isReplayOnly: fork.recordedResults != nil)
         } catch { return run.execution.stall(error.description) }
         fork.scopes[index] = scope
         run.publishPosition(at: scope)
@@ -150,11 +150,11 @@ struct ForkRunner {
     private func branchReturned(
         _ index: Int, of node: Node, at scope: Node, _ result: Result<RecordedValue, any Error>
     ) {
-        guard run.isOpen(scope), let fork = run.state.forks.open[node] else { return }
+        guard run.isOpen(scope), let fork = run.state.forks.activeForks[node] else { return }
         run.host.touch()
         do { try run.leave(scope) } catch { return }
         guard !run.state.core.history.isReplayOnly(scope) else {
-            return perform(run.state.core.settle(index, of: node, .cancelled), of: fork)
+            return perform(run.state.core.finishBranch(index, of: node, .cancelled), of: fork)
         }
         let outcome: BranchOutcome
         do {
@@ -170,19 +170,19 @@ struct ForkRunner {
             run.messages.release(takenIn: scope, error)
             outcome = .failed(run.host.turns.failureRecord(of: error))
         }
-        perform(run.state.core.settle(index, of: node, outcome), of: fork)
+        perform(run.state.core.finishBranch(index, of: node, outcome), of: fork)
         run.host.report(.descriptionChanged)
-        run.host.arm()
+        run.host.armTimer()
     }
 
     /// Records the outcome of each branch, and cancels the branches that are still running.
     private func end(_ fork: Execution) {
         let (node, outcomes) = (fork.node, run.state.core.forks[fork.node]?.outcomes ?? [])
-        run.state.forks.open[node] = nil
-        guard fork.recorded == nil, !run.state.core.history.isReplayOnly(node) else {
+        run.state.forks.activeForks[node] = nil
+        guard fork.recordedResults == nil, !run.state.core.history.isReplayOnly(node) else {
             closeBranches(of: node)
-            run.pass(node)
-            return fork.recorded.map { resume(fork, with: $0) } ?? fork.call.lose()
+            run.leaveRecordedScope(node)
+            return fork.recordedResults.map { resume(fork, with: $0) } ?? fork.call.failAtEpochEnd()
         }
         let unfinished = scopes(of: fork, ended: false).flatMap { run.state.core.history.openScopes(in: $0) }
         var operations = run.messages.requeue(from: unfinished)
@@ -190,14 +190,14 @@ struct ForkRunner {
             TurnOperation.init)
         operations += run.state.core.removeUnusedRollbacks(under: node).map(TurnOperation.deleteEntry)
         let ended = scopes(of: fork, ended: true)
-        run.state.core.history.digest(branches: ended, at: node)
+        run.state.core.history.addToDigest(branches: ended, at: node)
         let messageBytes = max(64, Self.failureBytesMax / max(1, outcomes.count))
         let records = zip(fork.request.branches, outcomes).map { branch, outcome in
             BranchRecord(name: branch.name, outcome: (outcome ?? .cancelled).truncated(to: messageBytes))
         }
-        run.compensations.noteEnd(ofFork: node)
+        run.compensations.markIfIncomplete(fork: node)
         closeBranches(of: node)
-        operations.append(run.entry(fork.request.rule.isRace ? .race(records) : .join(records), at: node))
+        operations.append(run.addEntry(fork.request.rule.isRace ? .race(records) : .join(records), at: node))
         let results = records.enumerated().map { index, record in
             fork.results[index].map { .completed(.fresh($0.value)) } ?? BranchResult(record)
         }
@@ -208,7 +208,7 @@ struct ForkRunner {
     private func resume(_ fork: Execution, with results: [BranchResult]) {
         // A command may have replaced the history while the record was being committed.
         guard let node = run.state.core.history.node(named: fork.request.name, in: fork.request.scope) else {
-            return fork.call.lose()
+            return fork.call.failAtEpochEnd()
         }
         fork.call.resume(.success((results, node, run.state.core.history.rollbacksOfOpenSteps(under: node))))
     }
@@ -222,15 +222,15 @@ struct ForkRunner {
         }
         run.state.positions.keepBranches { run.state.core.history.isOpen($0) }
         run.execution.abort(run.state.core.closeBranches())
-        run.stops.forget(node)
+        run.stopGate.remove(node)
     }
 
     /// Fails the given forks with `RunClosed`.
     func abort(_ nodes: [Node]) {
-        let forks = nodes.compactMap { run.state.forks.open.removeValue(forKey: $0) }
+        let forks = nodes.compactMap { run.state.forks.activeForks.removeValue(forKey: $0) }
         for fork in forks.sorted(by: { $0.ticket < $1.ticket }) {
-            run.stops.forget(fork.node)
-            fork.call.lose()
+            run.stopGate.remove(fork.node)
+            fork.call.failAtEpochEnd()
         }
     }
 }

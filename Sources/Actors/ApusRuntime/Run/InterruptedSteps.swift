@@ -6,11 +6,11 @@ struct InterruptedSteps {
     private(set) var entries: [HistoryEntry]
 
     init(in history: [HistoryEntry]) {
-        let ended = ActorDescription.cancelledBranches(history)
+        let ended = BranchCancellation.cancelledBranches(history)
         entries = history.filter { entry in
             switch entry.operation {
             case .step(_, let attempts, _, _):
-                attempts > 0 && entry.operation.isOpen && !ActorDescription.isInside(entry, of: ended)
+                attempts > 0 && entry.operation.isOpen && !BranchCancellation.isInside(entry, of: ended)
             // The compensation of a step in an ended branch can still run.
             case .rollback(_, let attempts, _, _): attempts > 0 && entry.operation.isOpen
             default: false
@@ -19,19 +19,19 @@ struct InterruptedSteps {
     }
 
     /// Keeps only the steps with these sequence numbers.
-    mutating func keep(_ sequences: Set<UInt64>) { entries.removeAll { !sequences.contains($0.sequence) } }
+    mutating func keepOnly(_ sequences: Set<UInt64>) { entries.removeAll { !sequences.contains($0.sequence) } }
 
     /// Returns text that lists the steps in a command's response, or an empty string if there are none.
     /// - Parameter run: The run's name before the command, from which the idempotency keys are derived.
-    func clause(run: [UInt8], _ lineage: RunLineage) -> String {
+    func summary(run: [UInt8], _ lineage: RunLineage) -> String {
         guard !entries.isEmpty else { return "" }
-        let steps = entries.prefix(Self.listedMax).map { entry in
-            let key = entry.idempotencyKey(run: lineage.stepName(run, entry.sequence))
+        let steps = entries.prefix(Self.listedStepsMax).map { entry in
+            let key = entry.idempotencyKey(run: lineage.stepKeySeed(run, entry.sequence))
             return "\"\(entry.path)\" (idempotency key \(key))"
         }
-        let more = entries.count > Self.listedMax ? " and \(entries.count - Self.listedMax) more" : ""
+        let more = entries.count > Self.listedStepsMax ? " and \(entries.count - Self.listedStepsMax) more" : ""
         return "; interrupted steps, outcome unknown: " + steps.joined(separator: ", ") + more
     }
 
-    private static let listedMax = 200
+    private static let listedStepsMax = 200
 }

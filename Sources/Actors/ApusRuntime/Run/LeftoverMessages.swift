@@ -12,12 +12,12 @@ struct LeftoverMessages {
     /// The queues that contain messages. Dead-letter queues are excluded, because they need no consumer.
     private var counts: [(queue: String, count: Int)] {
         run.host.queues.mailbox.counts.filter { queue, count in
-            count > 0 && !run.host.kind.queues.values.contains { $0.rules.deadLetter == queue }
+            count > 0 && !run.host.kind.queues.values.contains { $0.rules.deadLetterQueue == queue }
         }
     }
 
     /// Completes the run unless a message is queued. No message can arrive between the check and the end.
-    func endIfNone(
+    func endRunIfEmpty(
         _ name: String, in scope: WorkflowCore.Node, output: [UInt8], _ call: OpenOperation<Void>
     ) throws {
         let (node, recorded) = try run.visit(name, .turn, in: scope)
@@ -26,14 +26,14 @@ struct LeftoverMessages {
             throw run.stall("\"\(name)\" cannot end the run inside a branch; move it after the join or race")
         }
         run.host.queues.expire(in: counts.map(\.queue), run.host)
-        guard counts.isEmpty else { return run.host.record([entry(at: node)], then: call.succeed) }
+        guard counts.isEmpty else { return run.host.record([addEntry(at: node)], then: call.succeed) }
         run.execution.complete(with: output, at: node)
         throw RunClosed()
     }
 
     /// Adds a history entry that stores whether the queues were empty.
-    func entry(at node: WorkflowCore.Node) -> TurnOperation {
-        run.entry(.turn(.completed(value: Array("\(counts.isEmpty)".utf8))), at: node)
+    func addEntry(at node: WorkflowCore.Node) -> TurnOperation {
+        run.addEntry(.turn(.completed(value: Array("\(counts.isEmpty)".utf8))), at: node)
     }
 
     /// Offers the messages to `onUnreadMessages`, and logs those that remain.
@@ -41,7 +41,7 @@ struct LeftoverMessages {
     func handle(runsHook: Bool) -> RecordableTurn? {
         let queues = run.host.queues
         guard queues.mailbox.count > 0, !counts.isEmpty else { return nil }
-        defer { report() }
+        defer { logRemaining() }
         return runsHook ? offer(counts.flatMap { queues.mailbox.messages(in: $0.queue) }) : nil
     }
 
@@ -51,7 +51,7 @@ struct LeftoverMessages {
         guard let hooks = host.instance as? any UnreadMessageHook else { return nil }
         var taken: Set<UInt64> = []
         var turn = host.turns.performHook("onUnreadMessages", in: run.traces.trace(at: .root)) {
-            let result = try hooks.offer(messages, status: run.state.core.record.status, now: run.now)
+            let result = try hooks.handleUnread(messages, status: run.state.core.record.status, now: run.now)
             taken = result.taken
             return result.effects
         }
@@ -59,12 +59,12 @@ struct LeftoverMessages {
         if !taken.isEmpty { queues.remove(numbers: taken) }
         for message in messages where taken.contains(message.number) {
             turn?.operations +=
-                [.deleteMessage(message.number)] + queues.answer(message.requester, .failure(.runEnded), host)
+                [.deleteMessage(message.number)] + queues.storeReply(message.requester, .failure(.runEnded), host)
         }
         return turn
     }
 
-    private func report() {
+    private func logRemaining() {
         let list = counts.map { "\($0.count) in \"\($0.queue)\"" }.joined(separator: ", ")
         guard !list.isEmpty else { return }
         run.host.logger.warning(

@@ -12,18 +12,18 @@ struct OutboxGate {
     final class State {
         /// Whether new operations must check the outbox. Workflow code reads this from any thread.
         fileprivate let isClosed = Atomic<Bool>(false)
-        fileprivate let hooksSend: Atomic<Bool> = Atomic(false)
+        fileprivate let hasHookMessages: Atomic<Bool> = Atomic(false)
     }
 
     let run: RunContext
 
     var isClosed: Bool { run.state.outbox.isClosed.load(ordering: .relaxed) }
 
-    var holdsAllSteps: Bool { run.state.outbox.hooksSend.load(ordering: .relaxed) }
+    var gatesAllSteps: Bool { run.state.outbox.hasHookMessages.load(ordering: .relaxed) }
 
     /// Makes the next step check the outbox, because `onFailure` can send messages after each step.
-    func noteHookMessages() {
-        run.state.outbox.hooksSend.store(true, ordering: .relaxed)
+    func markHookMessages() {
+        run.state.outbox.hasHookMessages.store(true, ordering: .relaxed)
         run.state.outbox.isClosed.store(true, ordering: .relaxed)
     }
 
@@ -31,8 +31,8 @@ struct OutboxGate {
     /// messages.
     func refresh() { run.state.outbox.isClosed.store(run.host.overflowTarget != nil, ordering: .relaxed) }
 
-    @concurrent func pass(_ name: String, in scope: WorkflowCore.Node) async throws {
-        try await run.operation { call in
+    @concurrent func waitUntilOpen(_ name: String, in scope: WorkflowCore.Node) async throws {
+        try await run.performOperation { call in
             try run.requireOpen(scope)
             guard !run.state.core.history.isReplayOnly(scope),
                 run.state.core.history.node(named: name, in: scope) == nil

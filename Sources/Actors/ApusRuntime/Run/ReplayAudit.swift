@@ -10,8 +10,8 @@ struct ReplayAudit {
 
     final class State {
         /// The operation at which the previous execution stopped, by scope.
-        fileprivate var expected: [HistoryPath: (name: String, probe: Probe)] = [:]
-        fileprivate var checked: Set<HistoryPath> = []
+        fileprivate var expectedOperations: [HistoryPath: (name: String, probe: Probe)] = [:]
+        fileprivate var checkedPaths: Set<HistoryPath> = []
         /// Whether a difference was found. The audit then stops, because another replay could stall the run
         /// and hang the test.
         fileprivate var hasFinding: Bool = false
@@ -28,7 +28,7 @@ struct ReplayAudit {
     @concurrent func check(
         _ name: String, in scope: WorkflowCore.Node, _ probe: @escaping Probe = { [] }
     ) async throws {
-        try await run.immediately { try compareOrReplay(name, in: scope, probe) }
+        try await run.performImmediately { try compareOrReplay(name, in: scope, probe) }
     }
 
     private func compareOrReplay(_ name: String, in scope: WorkflowCore.Node, _ probe: @escaping Probe) throws
@@ -41,16 +41,16 @@ struct ReplayAudit {
         run.state.audit = state
         let parent = run.state.core.history.path(of: scope)
         let path = HistoryPath(parent.components + [.name(name)])
-        guard !state.hasFinding, !state.checked.contains(path) else { return }
-        if let first = state.expected.removeValue(forKey: parent) {
-            state.checked.insert(path)
+        guard !state.hasFinding, !state.checkedPaths.contains(path) else { return }
+        if let first = state.expectedOperations.removeValue(forKey: parent) {
+            state.checkedPaths.insert(path)
             let found = first.name == name ? difference(first.probe, probe) : "was \"\(first.name)\""
             guard let found else { return }
             state.hasFinding = true
             run.host.settings.replayAudit?(
                 "\(run.host.address): \"\(path)\" \(found) before a replay; \(Divergence.determinismAdvice)")
         } else if run.state.core.hasOneBusyBranch {
-            state.expected[parent] = (name, probe)
+            state.expectedOperations[parent] = (name, probe)
             run.execution.replay()
             throw RunClosed()
         }

@@ -16,7 +16,7 @@ struct RunCalls {
         var post = post
         post.trace = run.traces.trace(at: node)
         self.post(run.host.message(post), at: node, call) { sent, operation in
-            run.host.record([operation, run.entry(.send(sent), at: node)], then: call.succeed)
+            run.host.record([operation, run.addEntry(.send(sent), at: node)], then: call.succeed)
         }
     }
 
@@ -24,7 +24,7 @@ struct RunCalls {
     @concurrent func call(
         _ name: String, in scope: Node, _ outgoing: OutgoingCall, within: Duration?
     ) async throws -> [UInt8]? {
-        let reply = try await run.work(name, in: scope) { try start(name, in: scope, outgoing, within, $0) }
+        let reply = try await run.performUnlessStopped(name, in: scope) { try start(name, in: scope, outgoing, within, $0) }
         guard let reply else { return nil }
         guard case .output(let output) = try ReplyRecord.decode(reply).get() else {
             throw ActorError.internalError
@@ -66,7 +66,7 @@ struct RunCalls {
             }
             post(message, at: node, call) { sent, operation in
                 let deadline = within.map { (run.now + $0).rawValue }
-                run.host.record([operation, run.entry(.call(sent, deadline: deadline, .waiting), at: node)])
+                run.host.record([operation, run.addEntry(.call(sent, deadline: deadline, .waiting), at: node)])
                 awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
             }
         }
@@ -91,13 +91,13 @@ struct RunCalls {
         _ call: OpenOperation<[UInt8]?>
     ) {
         let timeOut = {
-            let entry = run.entry(.call(sent, deadline: deadline, .timedOut), at: node)
+            let entry = run.addEntry(.call(sent, deadline: deadline, .timedOut), at: node)
             run.host.record([entry]) { call.resume(.success(nil)) }
         }
         if let deadline, deadline <= run.now.rawValue, run.catchUp.isAheadOfOtherEvents { return timeOut() }
         run.waits.begin(
             .answer(target: sent.target, needsRun: needsRun), at: node, until: deadline,
-            RunWaits.Wait(call: call, due: timeOut, answered: { call.resume(.success($0)) }))
+            RunWaits.Wait(call: call, onDeadline: timeOut, onResponse: { call.resume(.success($0)) }))
     }
 
     /// Records the response to a call, even if the replay has not reached the call yet, or the run has ended.
@@ -115,9 +115,9 @@ struct RunCalls {
         }?.key
         let wait = ticket.flatMap(run.waits.end)
         run.host.touch()
-        let entry = run.entry(.call(sent, deadline: deadline, .answered(reply)), at: call.node)
-        run.host.record([entry, note()]) { wait?.answered?(reply) }
-        run.host.arm()
+        let entry = run.addEntry(.call(sent, deadline: deadline, .answered(reply)), at: call.node)
+        run.host.record([entry, note()]) { wait?.onResponse?(reply) }
+        run.host.armTimer()
         return true
     }
 }

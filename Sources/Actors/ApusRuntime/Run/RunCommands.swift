@@ -26,7 +26,7 @@ struct RunCommands {
         /// true and the actor's code cannot run.
         var claimActor: (_ needsCode: Bool) throws -> Void
         /// Adds the command to the run's record, and prepares the response with this detail.
-        var confirm: (_ detail: String) -> RunChange
+        var recordCommand: (_ detail: String) -> RunChange
     }
 
     let run: RunContext
@@ -36,7 +36,7 @@ struct RunCommands {
     /// Checks whether the run's status allows a command. Returns nil to proceed, or the reason that the
     /// command has no effect.
     private func admit(_ command: RunCore.Command) throws(ActorError) -> String? {
-        switch run.state.core.verdict(on: command) {
+        switch run.state.core.decision(for: command) {
         case .perform, .compensateFirst: return nil
         case .noChange(let reason): return reason
         case .stepInProgress(let step):
@@ -54,7 +54,7 @@ struct RunCommands {
     private func replay(
         _ detail: String, with operations: [TurnOperation] = [], _ change: RunChange = RunChange()
     ) {
-        let change = RunChange(operations: operations) + change + request.confirm(detail)
+        let change = RunChange(operations: operations) + change + request.recordCommand(detail)
         run.execution.recordAndReplay(change, hasCode: request.hasCode)
     }
 
@@ -63,10 +63,10 @@ struct RunCommands {
         try request.claimActor(false)
         run.steps.interrupt()
         run.state.core.pause(request.steering.describe("paused"), at: run.now)
-        run.host.record(request.confirm("the run was paused"))
+        run.host.record(request.recordCommand("the run was paused"))
         run.execution.close()
         run.host.touch()
-        run.host.arm()
+        run.host.armTimer()
         return nil
     }
 
@@ -82,17 +82,17 @@ struct RunCommands {
         let command: RunCore.Command =
             request.isFromRun ? .cancelByRun(rollback: rollback) : .cancel(rollback: rollback)
         if let reason = try admit(command) { return reason }
-        let compensates = run.state.core.verdict(on: command) == .compensateFirst
+        let compensates = run.state.core.decision(for: command) == .compensateFirst
         try request.claimActor(compensates && !request.isFromRun)
         run.steps.interrupt(isFinal: true)
-        let interrupted = clause(for: InterruptedSteps(in: run.state.core.history.entries))
+        let interrupted = summary(for: InterruptedSteps(in: run.state.core.history.entries))
         let released = run.messages.releaseAll(ActorError.runEnded)
         if compensates {
             run.state.core.cancelWithRollback(request.steering.describe("cancelled"), at: run.now)
             run.host.report(.unstalled)
             replay("the run will be rolled back and then cancelled" + interrupted, released)
         } else {
-            let confirmation = request.confirm("the run was cancelled" + interrupted)
+            let confirmation = request.recordCommand("the run was cancelled" + interrupted)
             run.execution.close()
             run.state.core.end(.cancelled, nil, at: run.now)
             run.execution.recordEnd(released + confirmation)
@@ -115,8 +115,8 @@ struct RunCommands {
             return nil
         }
         // Do not replay, because that would interrupt running attempts in other branches.
-        run.host.record(RunChange(operations: operations) + request.confirm(detail))
-        run.host.arm()
+        run.host.record(RunChange(operations: operations) + request.recordCommand(detail))
+        run.host.armTimer()
         return nil
     }
 
@@ -126,7 +126,7 @@ struct RunCommands {
     /// - Returns: nil if the run needs no recovery.
     func recover() throws -> (operations: [TurnOperation], detail: String)? {
         guard var recovery = try recovery() else { return nil }
-        let places = recovery.reopened.prefix(5).map { "\"\($0)\"" }.joined(separator: ", ")
+        let places = recovery.reopenedPaths.prefix(5).map { "\"\($0)\"" }.joined(separator: ", ")
         let detail =
             if recovery.isRollback {
                 "the rollback of \(places) will be retried"
@@ -150,13 +150,13 @@ struct RunCommands {
             let person = request.steering.by.isEmpty ? "an operator" : request.steering.by
             let resetRecord = FailureRecord(type: "Recovered", message: "\(person) reset the step's attempts")
             return run.state.core.history.resettingCrashes(
-                at: time, type: RunCore.processDied, by: resetRecord)
+                at: time, type: RunCore.crashFailureType, by: resetRecord)
         }
         do throws(RecoveryRejection) {
             return try run.state.core.history.recovery(
                 at: time,
                 isFailure: { if case .failure? = try? ReplyRecord.decode($0) { true } else { false } },
-                isQueued: run.host.queues.mailbox.holds)
+                isQueued: run.host.queues.mailbox.containsMessage)
         } catch { throw ActorError.notRecoverable(error.description) }
     }
 
@@ -171,10 +171,10 @@ struct RunCommands {
         let entries = run.state.core.entriesIfInterrupted(at: run.now)
         let plan = try reset.plan(rewindTo: step, in: entries)
         var interrupted = InterruptedSteps(in: entries)
-        interrupted.keep(plan.recovery.deleted)
+        interrupted.keepOnly(plan.recovery.deletedSequences)
         let outcome =
-            "\"\(plan.target)\"" + clause(discarding: interrupted) + Self.describe(plan)
-            + childRunClause(for: entries.filter { plan.recovery.deleted.contains($0.sequence) })
+            "\"\(plan.target)\"" + summary(discarding: interrupted) + Self.describe(plan)
+            + childRunSummary(for: entries.filter { plan.recovery.deletedSequences.contains($0.sequence) })
         if isPreview { return "the run would be rewound to \(outcome)" }
         let command = PendingCommand(.rewind(to: "\(plan.target)"), after: try rollbacks(of: interrupted))
         try request.claimActor(true)
@@ -192,8 +192,8 @@ struct RunCommands {
         )
         let interrupted = InterruptedSteps(in: hasEnded ? [] : entries)
         let outcome =
-            (input == nil ? "" : " with new input") + clause(discarding: interrupted)
-            + childRunClause(for: entries)
+            (input == nil ? "" : " with new input") + summary(discarding: interrupted)
+            + childRunSummary(for: entries)
         let command = PendingCommand(.restart(input: input), after: try rollbacks(of: interrupted))
         try request.claimActor(true)
         if let parent = request.parent { run.state.core.link(to: parent, isNew: false) }
@@ -235,18 +235,18 @@ struct RunCommands {
 
     // MARK: Describing the outcome
 
-    private func clause(for steps: InterruptedSteps) -> String {
-        steps.clause(run: run.host.runName(run.state.core.record.lineage), run.state.core.record.lineage)
+    private func summary(for steps: InterruptedSteps) -> String {
+        steps.summary(run: run.host.runName(run.state.core.record.lineage), run.state.core.record.lineage)
     }
 
     /// Describes the interrupted steps that a rewind or restart discards, for the command's response.
-    private func clause(discarding steps: InterruptedSteps) -> String {
+    private func summary(discarding steps: InterruptedSteps) -> String {
         let skipsRollbacks = run.state.core.record.status == .stalled && !declaredRollbacks(of: steps).isEmpty
-        return clause(for: steps) + (skipsRollbacks ? "; a stalled run cannot compensate these steps" : "")
+        return summary(for: steps) + (skipsRollbacks ? "; a stalled run cannot compensate these steps" : "")
     }
 
     /// Tells the operator what happens to child runs if a `start` among these entries is executed again.
-    private func childRunClause(for discarded: [HistoryEntry]) -> String {
+    private func childRunSummary(for discarded: [HistoryEntry]) -> String {
         guard discarded.contains(where: { $0.operation.kind == .call }) else { return "" }
         return run.host.formatVersion >= .v3
             ? "; a child run is restarted when this run starts it again, unless it predates release 0.3"
@@ -259,14 +259,14 @@ struct RunCommands {
             paths.prefix(10).map { "\"\($0)\"" }.joined(separator: ", ") + (paths.count > 10 ? ", …" : "")
         }
         var parts: [String] = []
-        if !rewind.repeated.isEmpty {
-            parts.append("these external effects will be repeated: \(list(rewind.repeated))")
+        if !rewind.repeatedEffects.isEmpty {
+            parts.append("these external effects will be repeated: \(list(rewind.repeatedEffects))")
         }
-        if !rewind.turns.isEmpty {
-            parts.append("these turns keep their changes and will run again: \(list(rewind.turns))")
+        if !rewind.repeatedTurns.isEmpty {
+            parts.append("these turns keep their changes and will run again: \(list(rewind.repeatedTurns))")
         }
-        if !rewind.returned.isEmpty {
-            let count = rewind.returned.count
+        if !rewind.messagesToRequeue.isEmpty {
+            let count = rewind.messagesToRequeue.count
             parts.append(
                 count == 1 ? "1 message will be redelivered" : "\(count) messages will be redelivered")
         }
@@ -291,7 +291,7 @@ struct RunReset {
         var history = run.state.core.record.emptyHistory
         history.restore(all: entries)
         do throws(RewindRejection) {
-            return try history.rewind(to: step, at: run.now.rawValue, isQueued: run.host.queues.mailbox.holds)
+            return try history.planRewind(to: step, at: run.now.rawValue, isQueued: run.host.queues.mailbox.containsMessage)
         } catch { throw ActorError.notRecoverable(error.description) }
     }
 
@@ -303,8 +303,8 @@ struct RunReset {
             let recovery = recallingDeadLetters(for: rewind.recovery)
             try resumeStreams(for: recovery)
             run.execution.close()
-            run.state.core.noteRewind()
-            return apply(recovery) + rewind.returned.map { run.messages.putBack($0) }
+            run.state.core.recordRewind()
+            return apply(recovery) + rewind.messagesToRequeue.map { run.messages.reinsert($0) }
         case .restart(let input):
             run.execution.close()
             var operations: [TurnOperation] = []
@@ -336,8 +336,8 @@ struct RunReset {
         var extended = recovery
         let reopened = ReopenedMessages(in: run.state.core.history, by: recovery)
         for (message, completion) in reopened.all(where: { letter(of: $0) != nil }) {
-            if let number = letter(of: message) { extended.retaken.insert(number) }
-            extended.deleted.insert(completion.sequence)
+            if let number = letter(of: message) { extended.reclaimedMessages.insert(number) }
+            extended.deletedSequences.insert(completion.sequence)
         }
         return extended
     }
@@ -352,10 +352,10 @@ struct RunReset {
     fileprivate func apply(_ recovery: RunRecovery) -> [TurnOperation] {
         run.state.core.apply(recovery, at: run.now)
         run.host.report(.unstalled)
-        run.host.queues.remove(numbers: recovery.retaken)
-        return recovery.changed.map(TurnOperation.init)
-            + recovery.deleted.sorted().map(TurnOperation.deleteEntry)
-            + recovery.retaken.sorted().map(TurnOperation.deleteMessage)
+        run.host.queues.remove(numbers: recovery.reclaimedMessages)
+        return recovery.changedEntries.map(TurnOperation.init)
+            + recovery.deletedSequences.sorted().map(TurnOperation.deleteEntry)
+            + recovery.reclaimedMessages.sorted().map(TurnOperation.deleteMessage)
     }
 }
 

@@ -23,7 +23,7 @@ final class RunState: @unchecked Sendable {
     var audit: ReplayAudit.State?
     var compensations = Compensations.State()
     var forks = ForkRunner.State()
-    var stops = StopGate.State()
+    var stopGate = StopGate.State()
     let outbox = OutboxGate.State()
     var permits = StepPermits.State()
     var waits = RunWaits.State()
@@ -54,7 +54,7 @@ struct RunContext: Sendable {
     var compensations: Compensations { Compensations(run: self) }
     var attempts: AttemptRecorder { AttemptRecorder(run: self) }
     var forks: ForkRunner { ForkRunner(run: self) }
-    var stops: StopGate { StopGate(run: self) }
+    var stopGate: StopGate { StopGate(run: self) }
     var outbox: OutboxGate { OutboxGate(run: self) }
     var permits: StepPermits { StepPermits(run: self) }
     var waits: RunWaits { RunWaits(run: self) }
@@ -66,14 +66,14 @@ struct RunContext: Sendable {
     // MARK: Operations
 
     /// Starts an operation on the shard's thread, and waits until it resumes the call or throws.
-    @concurrent func operation<Value: Sendable>(
+    @concurrent func performOperation<Value: Sendable>(
         _ start: @escaping @Sendable (OpenOperation<Value>) throws -> Void
     ) async throws -> Value {
         try await withUnsafeThrowingContinuation { continuation in
             host.executor.perform {
                 if execution.shouldAbandonCall() { return }
                 let call = OpenOperation(continuation, of: host)
-                host.whenFree {
+                host.whenOutsideTurn {
                     do { try start(call) } catch { call.resume(.failure(error)) }
                     host.recordPendingIfUnsafe()
                 }
@@ -82,21 +82,21 @@ struct RunContext: Sendable {
     }
 
     /// Starts an operation with a lasting effect, unless a stop message is about to cancel its scope.
-    @concurrent func work<Value: Sendable>(
+    @concurrent func performUnlessStopped<Value: Sendable>(
         _ name: String, in scope: Node, _ start: @escaping @Sendable (OpenOperation<Value>) throws -> Void
     ) async throws -> Value {
-        try await operation { call in
-            stops.whenAllowed(name, in: scope, call) {
+        try await performOperation { call in
+            stopGate.whenAllowed(name, in: scope, call) {
                 do { try start(call) } catch { call.resume(.failure(error)) }
             }
         }
     }
 
     /// Performs an operation that does not wait for a commit.
-    @concurrent func immediately<Value: Sendable>(
+    @concurrent func performImmediately<Value: Sendable>(
         _ body: @escaping @Sendable () throws -> Value
     ) async throws -> Value {
-        try await operation { $0.resume(.success(try body())) }
+        try await performOperation { $0.resume(.success(try body())) }
     }
 
     func isOpen(_ scope: Node) -> Bool { !state.core.isClosed && state.core.history.isOpen(scope) }
@@ -125,15 +125,15 @@ struct RunContext: Sendable {
         _ name: String, _ kind: OperationKind, in scope: Node
     ) throws(RunClosed) -> (node: Node, recorded: HistoryOperation?) {
         try requireOpen(scope)
-        if state.core.history.entryCount >= host.options.historyMax, state.core.history.unvisitedEntries == 0
+        if state.core.history.entryCount >= host.options.historyMax, state.core.history.unvisitedEntryCount == 0
         {
-            try ScopeRunner(run: self).makeRoom(in: scope)
+            try ScopeRunner(run: self).trimFullHistory(in: scope)
         }
         let place: (node: Node, recorded: HistoryOperation?)
         do { place = try state.core.history.visit(.name(name), kind: kind, in: scope) } catch {
             // During a replay-only execution, code that catches `RunClosed` and retries reuses the name.
             let isRepeat = error.reason == .nameReused && state.core.history.isReplayOnly(scope)
-            throw isRepeat && execution.toleratesCallAfterEnd() ? RunClosed() : stall(error)
+            throw isRepeat && execution.countCallAfterEnd() ? RunClosed() : stall(error)
         }
         guard state.core.history.mayVisit(place.node, place.recorded) else { throw RunClosed() }
         publishPosition(at: place.node)
@@ -147,15 +147,15 @@ struct RunContext: Sendable {
     }
 
     /// Adds the outcome of an operation to the history, and returns the operation that stores it.
-    func entry(_ operation: HistoryOperation, at node: Node) -> TurnOperation {
-        put(state.core.note(operation, at: node, now), at: node)
+    func addEntry(_ operation: HistoryOperation, at node: Node) -> TurnOperation {
+        put(state.core.recordOperation(operation, at: node, now), at: node)
     }
 
     /// Returns the bytes that, together with its path, determine the idempotency key of a new operation in
     /// `scope`.
     func executionName(in scope: Node) -> [UInt8] {
         let digest = state.core.history.inputDigest(in: state.core.history.branch(of: scope))
-        return digest.qualifying(state.core.record.lineage.stepName(state.execution.name, nil))
+        return digest.qualifying(state.core.record.lineage.stepKeySeed(state.execution.name, nil))
     }
 
     /// Returns the operation that stores an entry which the core has added.
@@ -165,8 +165,8 @@ struct RunContext: Sendable {
     }
 
     /// Notes that the code has left a scope whose end is already recorded.
-    func pass(_ scope: Node) {
-        state.core.history.pass(scope)
+    func leaveRecordedScope(_ scope: Node) {
+        state.core.history.advancePast(scope)
         publishPosition(at: scope)
     }
 

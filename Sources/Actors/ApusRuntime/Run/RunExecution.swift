@@ -12,9 +12,9 @@ struct RunExecution {
         /// The run's globally unique name, which is set when the workflow starts.
         fileprivate(set) var name: [UInt8] = []
         /// Counts the replays that were requested in this activation.
-        fileprivate var replays = 0
+        fileprivate var replayCount = 0
         /// Whether a replay is waiting for the current execution to return.
-        fileprivate var isReplayAwaited = false
+        fileprivate var isReplayPending = false
         /// How many operations the code has called after it was closed.
         fileprivate var callsAfterEnd = 0
         /// Whether a call after closing was left suspended, so that the code never returns.
@@ -35,7 +35,7 @@ struct RunExecution {
 
     /// Makes the idempotency keys of a run that is about to start depend on its input.
     func digestInput() {
-        if let input = run.state.input, host.formatVersion >= .v3 { run.state.core.digest(input: input) }
+        if let input = run.state.input, host.formatVersion >= .v3 { run.state.core.setDigest(input: input) }
     }
 
     /// Loads the history if it is not in memory. Activation does not load the history of an ended run.
@@ -48,17 +48,17 @@ struct RunExecution {
     func wake(hasStalledHere: Bool, _ wakeHook: () -> Void) {
         let status = run.state.core.record.status
         let hasCrashed = host.durability.wake == .interrupted && !status.hasEnded
-        if status == .stalled && hasStalledHere || status == .paused { run.state.core.stay() }
+        if status == .stalled && hasStalledHere || status == .paused { run.state.core.deferExecution() }
         if !run.state.core.isClosed, !status.hasEnded { run.catchUp.beginIfLate() }
         // Write pending migration changes separately, to stay within the record size limit.
         if !host.commit.isEmpty { host.record([]) }
         if hasCrashed {
             // The crash is counted durably before the code runs, because it may end the process again (W13).
             run.state.core.isChanged = true
-            host.record([]) { host.whenFree { if run.state.execution.task == nil { start() } } }
+            host.record([]) { host.whenOutsideTurn { if run.state.execution.task == nil { start() } } }
         }
         wakeHook()
-        if run.state.core.record.status.hasEnded || run.state.core.isClosed { return host.arm() }
+        if run.state.core.record.status.hasEnded || run.state.core.isClosed { return host.armTimer() }
         if !hasCrashed { start() }
     }
 
@@ -69,7 +69,7 @@ struct RunExecution {
         run.state.core.begin()
         run.state.traces = RunTraces.State()
         run.outbox.refresh()
-        if host.settings.replayCheck != nil { run.state.core.history.replayOnly() }
+        if host.settings.replayCheck != nil { run.state.core.history.restrictToReplay() }
         run.state.execution.name = host.runName(run.state.core.record.lineage)
         run.publishPosition(at: .root)
         let (instance, driver) = (host.instance, WorkflowDriver(run, runName: run.state.execution.name))
@@ -82,23 +82,23 @@ struct RunExecution {
             } catch { result = .failure(error) }
             host.onShard { codeReturned(result) }
         }
-        host.arm()
+        host.armTimer()
     }
 
     /// Whether the node was started with `--pause` for this kind, and no command has overridden that since.
     private var isPausedByNode: Bool {
         guard let since = host.pausedSince else { return false }
-        return run.state.core.record.steering.last.map { $0.command == "pause" || $0.time < since.rawValue }
+        return run.state.core.record.recentCommands.last.map { $0.command == "pause" || $0.time < since.rawValue }
             ?? true
     }
 
     private func pauseAtStart() {
         let reason = "the node was started with --pause"
         run.state.core.pause(reason, at: run.now)
-        run.state.core.note(CommandRecord(time: run.now.rawValue, by: "", command: "pause", outcome: reason))
+        run.state.core.addCommand(CommandRecord(time: run.now.rawValue, by: "", command: "pause", outcome: reason))
         host.record([])
         close()
-        host.arm()
+        host.armTimer()
     }
 
     /// Records a change of the run's history or status, and executes the code again.
@@ -108,7 +108,7 @@ struct RunExecution {
         host.record(change)
         guard hasCode else { return }
         replay()
-        host.arm()
+        host.armTimer()
     }
 
     /// Closes the current execution, waits for its tasks to finish, and then replays the workflow.
@@ -116,16 +116,16 @@ struct RunExecution {
         close()
         guard !run.state.execution.isAbandoned else { return host.report(.needsReactivation) }
         run.state.core.scheduleReplay()
-        run.state.execution.replays += 1
-        run.state.execution.isReplayAwaited = true
+        run.state.execution.replayCount += 1
+        run.state.execution.isReplayPending = true
         run.state.execution.callsAfterEnd = 0
-        let (number, tasks) = (run.state.execution.replays, tasks)
+        let (number, tasks) = (run.state.execution.replayCount, tasks)
         run.state.execution.task = Task(executorPreference: host) {
             for task in tasks { await task.value }
             host.executor.perform {
                 // A command may have ended, paused or replayed the run in the meantime.
-                guard host.isAwake, number == run.state.execution.replays, !isStopped else { return }
-                run.state.execution.isReplayAwaited = false
+                guard host.isAwake, number == run.state.execution.replayCount, !isStopped else { return }
+                run.state.execution.isReplayPending = false
                 run.compensations.removeAll()
                 run.state.positions.keepBranches { _ in false }
                 run.state.core.reopen()
@@ -140,7 +140,7 @@ struct RunExecution {
     private func codeReturned(_ result: Result<[UInt8], any Error>) {
         if let check = host.replayCheck { return check.finish(incompatibility(of: result)) }
         guard !run.state.core.isClosed else { return }
-        if let failure = run.state.core.unwinding { return unwind(because: failure) }
+        if let failure = run.state.core.rollbackCause { return unwind(because: failure) }
         switch result {
         case .success(let output): complete(with: output)
         case .failure(let error):
@@ -174,7 +174,7 @@ struct RunExecution {
                 \(RunRecord.outputBytesMax)
                 """)
         }
-        let entry = last.map(run.leftovers.entry(at:))
+        let entry = last.map(run.leftovers.addEntry(at:))
         run.state.core.complete(with: output == Payload.null.bytes ? nil : output, at: run.now)
         // Release the task, because a finished task keeps its stack while it is referenced.
         if last == nil { run.state.execution.task = nil }
@@ -185,7 +185,7 @@ struct RunExecution {
     /// The result of a replay check: why the code is incompatible with the history, or nil.
     private func incompatibility(of result: Result<[UInt8], any Error>) -> String? {
         // This replay only registers compensations, and ends where the run failed.
-        if run.state.core.unwinding != nil { return nil }
+        if run.state.core.rollbackCause != nil { return nil }
         do throws(Divergence) { try run.state.core.history.leaveRun() } catch { return error.description }
         // An error at the end of the history is expected: the code may have wrapped `RunClosed`.
         guard case .failure(let error) = result, !run.state.core.history.isAtEnd else { return nil }
@@ -195,16 +195,16 @@ struct RunExecution {
 
     /// Runs the compensations, and then ends the run or performs the command that waited for them.
     private func unwind(because failure: FailureRecord) {
-        run.state.core.unwind(because: failure)
+        run.state.core.beginRollback(because: failure)
         let selection = run.state.core.record.pendingCommand?.rollbacks
         run.state.execution.task = Task(executorPreference: host) {
-            do { try await run.compensations.undo(.root, among: selection, inCode: false) } catch { return }
+            do { try await run.compensations.compensate(.root, among: selection, inCode: false) } catch { return }
             host.onShard {
                 guard !run.state.core.isClosed else { return }
                 if let command = run.state.core.record.pendingCommand {
                     return RunReset(run: run).perform(command)
                 }
-                run.state.core.endUnwinding(at: run.now)
+                run.state.core.endRollback(at: run.now)
                 recordEnd()
             }
         }
@@ -214,43 +214,43 @@ struct RunExecution {
     func recordEnd(_ change: RunChange = RunChange()) {
         let failure = run.state.core.record.status == .failed ? run.state.core.record.failure : nil
         var hook =
-            run.state.core.record.status == .cancelled ? onCancel() : failure.map { onFailure(.run, $0) }
+            run.state.core.record.status == .cancelled ? runCancelHook() : failure.map { runFailureHook(.run, $0) }
         let ended = run.state.core.record
         // A kind without a workflow completes at once, and its streams stay open.
         if ended.status != .completed || run.state.core.history.entryCount > 0 {
-            if let turn = run.leftovers.handle(runsHook: hook?.destroys != true) {
+            if let turn = run.leftovers.handle(runsHook: hook?.destroysActor != true) {
                 hook = (hook ?? RecordableTurn()).followed(by: turn)
             }
             host.streams.runEnded(StreamEnd(ended.status), host)
         }
         run.compensations.removeAll()
         host.record(hook ?? RecordableTurn(), also: change.operations + ChildRuns(run: run).cancelAll()) {
-            change.committed()
+            change.onCommit()
             host.report(.ended(ended))
         }
         if let failure {
             host.logger.warning("the run of \(host.address) failed: \(failure.type): \(failure.message)")
         }
         host.touch()
-        host.arm()
+        host.armTimer()
     }
 
-    /// Calls `onFailure`, whose turn commits with the failure.
-    func onFailure(_ subject: RunFailure.Subject, _ failure: FailureRecord) -> RecordableTurn {
+    /// Calls `runFailureHook`, whose turn commits with the failure.
+    func runFailureHook(_ subject: RunFailure.Subject, _ failure: FailureRecord) -> RecordableTurn {
         let failure = RunFailure(subject, type: failure.type, message: failure.message)
-        return performHook("onFailure") { try host.instance.fail(failure, now: run.now) }
+        return performHook("onFailure") { try host.instance.handleFailure(failure, now: run.now) }
     }
 
-    /// Calls `onCancel`, whose turn commits with the end of the run.
-    private func onCancel() -> RecordableTurn? {
+    /// Calls `runCancelHook`, whose turn commits with the end of the run.
+    private func runCancelHook() -> RecordableTurn? {
         guard host.kind.handlesCancellation else { return nil }
         let cancellation = RunCancellation(
-            requestedBy: run.state.core.record.steering.last { $0.command == "cancel" }?.by ?? "",
+            requestedBy: run.state.core.record.recentCommands.last { $0.command == "cancel" }?.requester ?? "",
             isRolledBack: run.state.core.record.failure != nil,
             interruptedSteps: InterruptedSteps(in: run.state.core.history.entries).entries.map {
                 "\($0.path)"
             })
-        return performHook("onCancel") { try host.instance.cancel(cancellation, now: run.now) }
+        return performHook("onCancel") { try host.instance.handleCancellation(cancellation, now: run.now) }
     }
 
     private func performHook(_ name: String, _ hook: () throws -> TurnEffects) -> RecordableTurn {
@@ -261,7 +261,7 @@ struct RunExecution {
             }
         }
         let turn = host.turns.performHook(name, in: run.traces.trace(at: .root), failed: failed, hook)
-        if turn?.posts.isEmpty == false { run.outbox.noteHookMessages() }
+        if turn?.posts.isEmpty == false { run.outbox.markHookMessages() }
         return turn ?? RecordableTurn()
     }
 
@@ -280,7 +280,7 @@ struct RunExecution {
         host.record([])
         close()
         host.touch()
-        host.arm()
+        host.armTimer()
     }
 
     // MARK: Closing
@@ -293,7 +293,7 @@ struct RunExecution {
     }
 
     /// Fails the pending operations. The order is fixed, because workflow code can observe it.
-    func abort(_ waiting: RunCore.Waiting, cancelsEffects: Bool = true) {
+    func abort(_ waiting: RunCore.PendingOperations, cancelsEffects: Bool = true) {
         run.steps.abort(waiting.steps, cancelsEffects: cancelsEffects)
         run.permits.abort(waiting)
         run.waits.abort(waiting.waits)
@@ -301,7 +301,7 @@ struct RunExecution {
     }
 
     func abandonWithoutCancelling() {
-        for call in host.calls.all { _ = call.end() }
+        for call in host.calls.all { _ = call.unregister() }
         // The calls have ended, so this does not resume them.
         abort(run.state.core.close(), cancelsEffects: false)
     }
@@ -310,7 +310,7 @@ struct RunExecution {
 
     /// Counts an operation that was called after the execution closed. Returns false once the limit is
     /// reached.
-    func toleratesCallAfterEnd() -> Bool {
+    func countCallAfterEnd() -> Bool {
         guard run.state.execution.callsAfterEnd < Self.callsAfterEndMax else { return false }
         run.state.execution.callsAfterEnd += 1
         return true
@@ -326,10 +326,10 @@ struct RunExecution {
         guard excess > 0 else { return false }
         run.state.execution.isAbandoned = true
         host.report(.codeAbandoned(isFirstCall: excess == 1))
-        guard run.state.execution.isReplayAwaited else { return true }
+        guard run.state.execution.isReplayPending else { return true }
         // The pending replay would wait forever for the abandoned code, so reload the actor instead.
-        host.whenFree {
-            if run.state.execution.isReplayAwaited, !isStopped { host.report(.needsReactivation) }
+        host.whenOutsideTurn {
+            if run.state.execution.isReplayPending, !isStopped { host.report(.needsReactivation) }
         }
         return true
     }

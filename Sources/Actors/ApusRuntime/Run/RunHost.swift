@@ -23,11 +23,11 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     /// Whether the running program is known to have recorded the whole history.
     var isCodeUnchanged: Bool { get }
     /// Whether new attempts must wait, because the partition is being handed over or the node is stopping.
-    var holdsSteps: Bool { get }
+    var defersSteps: Bool { get }
     /// When the node started, if it was started with `--pause` for this kind.
     var pausedSince: Timestamp? { get }
     /// When the actor's next schedule is due.
-    var scheduleTimer: Timestamp? { get }
+    var nextScheduleTime: Timestamp? { get }
     /// The stored wake time, and whether all of the actor's records are committed.
     var durability: (wake: WakeTime, isCommitted: Bool) { get }
     var commit: ActorCommit { get set }
@@ -35,9 +35,9 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     func runName(_ lineage: RunLineage) -> [UInt8]
     func storedHistory() throws -> [HistoryEntry]
     func random() -> Double
-    func whenFree(_ body: @escaping () -> Void)
+    func whenOutsideTurn(_ body: @escaping () -> Void)
     /// Sets the actor's timer to its next deadline.
-    func arm()
+    func armTimer()
     func report(_ event: RunEvent)
 
     func record(_ operations: [TurnOperation], noting entry: HistoryEntry?, _ release: Release)
@@ -46,7 +46,7 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     /// Adds a message to the partition's outbox. The operation belongs in the next record.
     func post(_ message: ActorMessage) -> (message: SentMessage, operation: TurnOperation)
     /// Sends a request that is not recorded.
-    func ask(_ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void)
+    func sendRequest(_ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void)
 }
 
 /// An event that a run reports to its host.
@@ -88,10 +88,10 @@ extension RunHost {
 
     func record(_ operations: [TurnOperation], then: @escaping () -> Void = {}) { record(operations, then) }
 
-    func record(_ change: RunChange) { record(change.operations, change.committed) }
+    func record(_ change: RunChange) { record(change.operations, change.onCommit) }
 
     /// Runs `body` on the shard's thread, outside of the actor's turns. Callable from any thread.
-    func onShard(_ body: @escaping @Sendable () -> Void) { executor.perform { self.whenFree(body) } }
+    func onShard(_ body: @escaping @Sendable () -> Void) { executor.perform { self.whenOutsideTurn(body) } }
 
     /// Cancels a task without letting its cancellation handlers block the shard.
     func cancel(_ task: Task<Void, Never>?) {

@@ -8,22 +8,22 @@ import ApusWorkflowCore
 struct RunMessages {
     typealias Node = WorkflowCore.Node
     /// A message, the `next` operation that took it, and its index in that operation's batch.
-    typealias Taken = (message: TakenMessage, node: Node, index: Int)
+    typealias TakenEntry = (message: TakenMessage, node: Node, index: Int)
 
     let run: RunContext
     private var queues: QueuePart { run.host.queues }
 
     // MARK: Taking
 
-    func next(_ request: NextRequest, _ call: OpenOperation<(node: Node, taken: [TakenMessage])>) throws {
+    func next(_ request: MessageWaitRequest, _ call: OpenOperation<(node: Node, taken: [TakenMessage])>) throws {
         let (node, recorded) = try run.visit(request.name, .next, in: request.scope)
-        var deadline = request.within.map { (run.now + $0).rawValue }
+        var deadline = request.timeout.map { (run.now + $0).rawValue }
         if case .next(let recordedDeadline, let taken) = recorded {
             if var taken {
                 for index in taken.indices {
-                    taken[index].queue = run.host.kind.names.queue(taken[index].queue)
+                    taken[index].queue = run.host.kind.storedNames.queue(taken[index].queue)
                 }
-                if taken.isEmpty, request.within == nil { throw run.waits.stallForMissingTimeout(at: node) }
+                if taken.isEmpty, request.timeout == nil { throw run.waits.stallForMissingTimeout(at: node) }
                 run.traces.didTake(taken, in: request.scope)
                 return call.resume(.success((node, taken)))
             }
@@ -31,22 +31,22 @@ struct RunMessages {
             if deadline != nil { deadline = recordedDeadline }
         }
         let selector = request.filter.map { MessageSelector($0, in: request.queues[0]) }
-        let batch = request.window.map {
+        let batch = request.batchWindow.map {
             BatchWindow($0, size: request.limit, in: request.queues[0], of: run.host)
         }
-        let stoppable = selector?.isStop == true ? run.forks.fork(stoppedBy: request.scope) : nil
+        let stoppable = selector?.awaitsStopMessage == true ? run.forks.fork(stoppedBy: request.scope) : nil
         // Removing the messages from their queues and recording them is one commit (W31).
         let didTake = { (messages: [TakenMessage]) in
-            stoppable.map(run.stops.block)
+            stoppable.map(run.stopGate.block)
             run.traces.didTake(messages, in: request.scope)
-            let removed = run.host.settings.rules.contains(.takenWithRecord) ? messages : []
-            if run.host.formatVersion >= .v3 { run.state.core.history.digest(messages, at: node) }
-            let entry = run.entry(.next(deadline: deadline, taken: messages), at: node)
+            let removed = run.host.settings.rules.contains(.atomicDequeue) ? messages : []
+            if run.host.formatVersion >= .v3 { run.state.core.history.addToDigest(messages, at: node) }
+            let entry = run.addEntry(.next(deadline: deadline, taken: messages), at: node)
             run.host.record([entry] + removed.map { .deleteMessage($0.number) })
             run.waits.afterRecord { call.resume(.success((node, messages))) }
         }
         let timeOut = {
-            let entry = run.entry(.next(deadline: deadline, taken: []), at: node)
+            let entry = run.addEntry(.next(deadline: deadline, taken: []), at: node)
             run.host.record([entry]) { call.resume(.success((node, []))) }
         }
         queues.expire(in: request.queues, run.host)
@@ -62,18 +62,18 @@ struct RunMessages {
             if isOverdue { return timeOut() }
         }
         if recorded == nil, deadline != nil {
-            run.host.record([run.entry(.next(deadline: deadline, taken: nil), at: node)])
+            run.host.record([run.addEntry(.next(deadline: deadline, taken: nil), at: node)])
         }
         run.waits.add(
             .message(queues: request.queues, limit: request.limit), at: node, until: deadline,
-            RunWaits.Wait(call: call, due: timeOut, taken: didTake, selector: selector, batch: batch))
-        stoppable.map(run.stops.unblock)
+            RunWaits.Wait(call: call, onDeadline: timeOut, onMessages: didTake, selector: selector, batch: batch))
+        stoppable.map(run.stopGate.unblock)
         run.host.report(.waitBegan)
     }
 
     private func isCollecting(_ batch: BatchWindow?, at time: Timestamp) -> Bool {
         guard let batch else { return false }
-        queues.reveal(in: batch.queue, at: time.rawValue)
+        queues.promoteDue(in: batch.queue, at: time.rawValue)
         return batch.dueTime(in: queues.mailbox) ?? .max > time.rawValue
     }
 
@@ -109,7 +109,7 @@ struct RunMessages {
     /// `horizon` are delivered.
     func offer(availableAt horizon: Timestamp? = nil) {
         let isDelayed = run.state.catchUp != nil && horizon == nil
-        let waits = waits.filter { !isDelayed || $0.selector?.isStop == true }
+        let waits = waits.filter { !isDelayed || $0.selector?.awaitsStopMessage == true }
         if isDelayed { run.catchUp.continueIfReady() }
         // Conditions are user code. They run in a job of their own, so that a trap fails no other request.
         if horizon == nil, let selector = waits.lazy.compactMap(\.selector).first {
@@ -123,12 +123,12 @@ struct RunMessages {
         // `unsafe` is acceptable because the selector is used only on the shard.
         nonisolated(unsafe) let first = first
         run.host.executor.performNext {
-            run.host.whenFree {
+            run.host.whenOutsideTurn {
                 first.isScheduled = false
                 offer(
-                    to: waits.filter { run.state.catchUp == nil || $0.selector?.isStop == true }, horizon: nil
+                    to: waits.filter { run.state.catchUp == nil || $0.selector?.awaitsStopMessage == true }, horizon: nil
                 )
-                if run.host.isAwake { run.host.arm() }
+                if run.host.isAwake { run.host.armTimer() }
             }
         }
     }
@@ -142,7 +142,7 @@ struct RunMessages {
             if isCollecting(run.state.waits.batches[ticket], at: horizon ?? run.now) { continue }
             let messages = take(
                 from: names, upTo: limit, selector, at: horizon ?? run.now, horizon: horizon, for: node)
-            if !messages.isEmpty { run.waits.end(ticket)?.taken?(messages) }
+            if !messages.isEmpty { run.waits.end(ticket)?.onMessages?(messages) }
         }
     }
 
@@ -154,9 +154,9 @@ struct RunMessages {
         }
     }
 
-    func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) {
+    func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {
         run.waits.setRunsAhead(true)
-        firstWait(on: message.queue).flatMap(run.waits.end)?.taken?([TakenMessage(message)])
+        firstWait(on: message.queue).flatMap(run.waits.end)?.onMessages?([TakenMessage(message)])
         run.host.whenCommitted {
             run.waits.setRunsAhead(false)
             then()
@@ -165,7 +165,7 @@ struct RunMessages {
 
     /// When the next delayed message of these queues becomes available, or a batch of their messages is due.
     func nextVisibility(for names: [String]) -> UInt64? {
-        var next = queues.mailbox.nextVisible(in: names)
+        var next = queues.mailbox.nextVisibleTime(in: names)
         for batch in run.state.waits.batches.values where names.contains(batch.queue) {
             if let due = batch.dueTime(in: queues.mailbox) { next = min(due, next ?? .max) }
         }
@@ -182,18 +182,18 @@ struct RunMessages {
             if let selector = run.waits.selector(of: ticket) {
                 return selector.firstArrival(in: mailbox).map { [$0] } ?? []
             }
-            return names.compactMap { mailbox.ready(in: $0).first?.enqueuedAt }
+            return names.compactMap { mailbox.readyMessages(in: $0).first?.enqueuedAt }
         }.min()
     }
 
     // MARK: Completing
 
-    func complete(_ taken: Taken, with reply: [UInt8], in branch: Node, _ call: OpenOperation<Void>) throws {
+    func complete(_ taken: TakenEntry, with reply: [UInt8], in branch: Node, _ call: OpenOperation<Void>) throws {
         try run.requireOpen(taken.node)
         try requireTaken(taken.message, at: taken.node, by: branch)
-        let change = try completion(of: taken, reply)
+        let change = try markCompleted(of: taken, reply)
         if change.operations.isEmpty { return call.succeed() }
-        run.host.record(change + RunChange(committed: call.succeed))
+        run.host.record(change + RunChange(onCommit: call.succeed))
     }
 
     func requireTaken(_ message: TakenMessage, at node: Node, by branch: Node) throws {
@@ -203,14 +203,14 @@ struct RunMessages {
     }
 
     /// Completes a message. The change is empty during a replay.
-    func completion(of taken: Taken, _ reply: [UInt8]) throws -> RunChange {
+    func markCompleted(of taken: TakenEntry, _ reply: [UInt8]) throws -> RunChange {
         guard let place = visitCompletion(taken.node, taken.index) else {
             throw MessageAlreadyCompleted(number: taken.message.number)
         }
         if place.recorded != nil { return RunChange() }
         let (message, result) = (taken.message, ActorReply.completed(Payload(reply)))
-        let entry = run.entry(.completion(message: message.number), at: place.node)
-        return RunChange(operations: [entry] + queues.answer(message.requester, .success(result), run.host)) {
+        let entry = run.addEntry(.completion(message: message.number), at: place.node)
+        return RunChange(operations: [entry] + queues.storeReply(message.requester, .success(result), run.host)) {
             run.host.notifyWaiters(of: message.number, .success(result))
         }
     }
@@ -224,27 +224,27 @@ struct RunMessages {
     // MARK: Releasing
 
     /// Records that the run no longer holds a message; nil if that is recorded already.
-    private func settle(_ message: TakenMessage, _ node: Node, _ index: Int) -> TurnOperation? {
+    private func markReleased(_ message: TakenMessage, _ node: Node, _ index: Int) -> TurnOperation? {
         guard let place = visitCompletion(node, index), place.recorded == nil else { return nil }
-        return run.entry(.completion(message: message.number), at: place.node)
+        return run.addEntry(.completion(message: message.number), at: place.node)
     }
 
     /// Returns the messages of cancelled scopes to their queues, without counting a delivery (W42).
     func requeue(from scopes: [Node]) -> [TurnOperation] {
         scopes.flatMap { run.state.core.history.takenMessages(in: $0) }.flatMap { node, index, message in
-            settle(message, node, index).map { [$0, putBack(message)] } ?? []
+            markReleased(message, node, index).map { [$0, reinsert(message)] } ?? []
         }
     }
 
     /// Puts a message back into its queue, in its old position.
-    func putBack(_ message: TakenMessage) -> TurnOperation {
-        queues.putBack(message, after: .zero, delivery: message.delivery, run.host)
+    func reinsert(_ message: TakenMessage) -> TurnOperation {
+        queues.reinsert(message, after: .zero, delivery: message.deliveryCount, run.host)
     }
 
     /// Redelivers or discards the messages that a failed scope has taken and not completed (W34).
     /// - Parameter then: called when that is committed.
     func release(takenIn scope: Node, _ error: any Error, then: @escaping () -> Void = {}) {
-        let change = release(scope, error, mayRedeliver: true) + RunChange(committed: then)
+        let change = release(scope, error, mayRedeliver: true) + RunChange(onCommit: then)
         guard !change.operations.isEmpty else { return then() }
         run.host.record(change)
         // Another branch may be waiting for the redelivered messages.
@@ -257,7 +257,7 @@ struct RunMessages {
         let held = run.forks.activeScopes.map { release($0, error, mayRedeliver: false) }
         let returned = queues.removeRedelivered().map(TakenMessage.init)
         let operations = held.flatMap(\.operations) + returned.map { .deleteMessage($0.number) }
-        return RunChange(operations: operations) { for change in held { change.committed() } }
+        return RunChange(operations: operations) { for change in held { change.onCommit() } }
             + discard(returned, error)
     }
 
@@ -265,16 +265,16 @@ struct RunMessages {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
         for (node, index, message) in run.state.core.history.takenMessages(in: scope) {
-            guard queues.requiresCompletion(message, run.host), let settled = settle(message, node, index)
+            guard queues.requiresCompletion(message, run.host), let settled = markReleased(message, node, index)
             else {
                 continue
             }
             operations.append(settled)
             if mayRedeliver, let rules = run.host.kind.queues[message.queue]?.rules,
-                message.delivery < UInt64(rules.attempts)
+                message.deliveryCount < UInt64(rules.attemptsMax)
             {
                 operations.append(
-                    queues.putBack(message, after: rules.visibility, delivery: message.delivery + 1, run.host)
+                    queues.reinsert(message, after: rules.visibilityTimeout, delivery: message.deliveryCount + 1, run.host)
                 )
             } else {
                 lost.append(message)
@@ -286,7 +286,7 @@ struct RunMessages {
     /// Moves messages to their dead-letter queues, and fails their senders.
     private func discard(_ messages: [TakenMessage], _ error: any Error) -> RunChange {
         let (operations, notify) = queues.fail(messages, error, run.host)
-        return RunChange(operations: operations, committed: notify)
+        return RunChange(operations: operations, onCommit: notify)
     }
 }
 
@@ -294,8 +294,8 @@ extension TakenMessage {
     init(_ message: QueuedMessage) {
         self.init(
             number: message.number, queue: message.queue, body: message.body, requester: message.requester,
-            priority: message.priority, delivery: message.delivery, keyHash: message.keyHash,
-            sender: message.sender, origin: message.origin)
+            priority: message.priority, delivery: message.deliveryCount, keyHash: message.keyHash,
+            sender: message.sender, origin: message.originalNumber)
     }
 }
 

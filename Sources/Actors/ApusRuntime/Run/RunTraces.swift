@@ -12,9 +12,9 @@ import ApusWorkflowCore
 struct RunTraces {
     struct State {
         /// The trace of the last traced message in each scope.
-        fileprivate var byScope: [WorkflowCore.Node: TraceContext] = [:]
-        /// The size of `byScope` at which the entries of finished scopes are removed.
-        fileprivate var pruneAt = 16
+        fileprivate var tracesByScope: [WorkflowCore.Node: TraceContext] = [:]
+        /// The size of `tracesByScope` at which the entries of finished scopes are removed.
+        fileprivate var pruneThreshold = 16
     }
 
     let run: RunContext
@@ -24,10 +24,10 @@ struct RunTraces {
     }
 
     private func messageTrace(at node: WorkflowCore.Node) -> TraceContext? {
-        guard !run.state.traces.byScope.isEmpty else { return nil }
+        guard !run.state.traces.tracesByScope.isEmpty else { return nil }
         var scope = Optional(node)
         while let current = scope {
-            if let trace = run.state.traces.byScope[current] { return trace }
+            if let trace = run.state.traces.tracesByScope[current] { return trace }
             scope = run.state.core.history.parent(of: current)
         }
         return nil
@@ -37,17 +37,17 @@ struct RunTraces {
     func didTake(_ messages: [TakenMessage], in scope: WorkflowCore.Node) {
         let traces = messages.lazy.compactMap { $0.sender.flatMap { try? RequestOrigin.decode($0) }?.trace }
         guard let trace = traces.first(where: { _ in true }) else { return }
-        run.state.traces.byScope[scope] = trace
-        guard run.state.traces.byScope.count >= run.state.traces.pruneAt else { return }
-        let open = run.state.traces.byScope.filter { run.isOpen($0.key) }
-        run.state.traces = State(byScope: open, pruneAt: 2 * open.count + 16)
+        run.state.traces.tracesByScope[scope] = trace
+        guard run.state.traces.tracesByScope.count >= run.state.traces.pruneThreshold else { return }
+        let open = run.state.traces.tracesByScope.filter { run.isOpen($0.key) }
+        run.state.traces = State(tracesByScope: open, pruneThreshold: 2 * open.count + 16)
     }
 
     /// Starts the span of a step's or a compensation's attempt.
     func startSpan(of step: StepExecution) -> TraceSpan? {
         let (host, parent) = (run.host, trace(at: step.node))
         let span = TraceSpan.start(spanName(of: step), tracer: host.settings.tracer, parent: parent) {
-            $0.identify(host.address)
+            $0.setActor(host.address)
             $0["apus.step"] = run.state.core.history.path(of: step.node).description
             $0["apus.attempt"] = Int(clamping: step.attempt)
         }

@@ -11,14 +11,14 @@ struct RunTurns {
         let (node, recorded) = try run.visit(request.name, .turn, in: request.scope)
         switch recorded {
         case .turn(.completed(let value)):
-            if let (_, next, index) = request.answering { _ = run.messages.visitCompletion(next, index) }
+            if let (_, next, index) = request.messageToComplete { _ = run.messages.visitCompletion(next, index) }
             return call.resume(.success(.recorded(value)))
         case .turn(.failed(let failure)): throw run.steps.error(at: node, failure)
         default: break
         }
         let (value, turn): (RecordedValue, RecordableTurn)
         do {
-            if let (message, next, index) = request.answering {
+            if let (message, next, index) = request.messageToComplete {
                 try run.messages.requireTaken(
                     message, at: next, by: run.state.core.history.branch(of: request.scope))
                 if run.state.core.history.isVisited(.iteration(UInt64(index)), in: next) {
@@ -35,14 +35,14 @@ struct RunTurns {
             if !fails, let reason = Self.stallReason(for: error) { throw run.stall(reason, cause: error) }
             let failure = run.host.turns.failureRecord(of: error)
             let thrown = run.steps.error(at: node, failure)
-            return run.host.record([run.entry(.turn(.failed(failure)), at: node)]) {
+            return run.host.record([run.addEntry(.turn(.failed(failure)), at: node)]) {
                 call.resume(.failure(thrown))
             }
         }
-        let entry = run.entry(.turn(.completed(value: value.bytes)), at: node)
+        let entry = run.addEntry(.turn(.completed(value: value.bytes)), at: node)
         let reply =
-            try request.answering.map { try run.messages.completion(of: $0, value.bytes) } ?? RunChange()
-        run.host.record(turn, also: [entry] + reply.operations, reply.committed)
+            try request.messageToComplete.map { try run.messages.markCompleted(of: $0, value.bytes) } ?? RunChange()
+        run.host.record(turn, also: [entry] + reply.operations, reply.onCommit)
         if !turn.posts.isEmpty { run.outbox.refresh() }
         run.waits.afterRecord { call.resume(.success(.fresh(value.value))) }
     }

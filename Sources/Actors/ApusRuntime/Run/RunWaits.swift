@@ -9,16 +9,16 @@ struct RunWaits {
         /// The suspended call, which fails if the execution is closed.
         var call: OpenCall
         /// Called at the deadline.
-        var due: () -> Void
-        var taken: (([TakenMessage]) -> Void)?
+        var onDeadline: () -> Void
+        var onMessages: (([TakenMessage]) -> Void)?
         var selector: MessageSelector?
         var batch: BatchWindow?
         /// Called when the response to a call is committed.
-        var answered: (([UInt8]) -> Void)?
+        var onResponse: (([UInt8]) -> Void)?
     }
 
     struct State {
-        fileprivate var open: [RunCore.Ticket: Wait] = [:]
+        fileprivate var activeWaits: [RunCore.Ticket: Wait] = [:]
         /// The open waits that collect a batch.
         fileprivate(set) var batches: [RunCore.Ticket: BatchWindow] = [:]
         /// How many more operations may return before their records are committed (W4).
@@ -26,7 +26,7 @@ struct RunWaits {
         private(set) var progressDeadline: UInt64 = 0
 
         /// Sets the deadline, 20 ms from now, by which the waiting run's progress must be recorded.
-        mutating func noteWait(at wallTime: UInt64) { progressDeadline = wallTime &+ 20_000 }
+        mutating func markWaiting(at wallTime: UInt64) { progressDeadline = wallTime &+ 20_000 }
     }
 
     let run: RunContext
@@ -41,7 +41,7 @@ struct RunWaits {
         to target: String, at node: WorkflowCore.Node, _ call: OpenCall, retry: @escaping () -> Void
     ) {
         let deadline = (run.now + .milliseconds(250)).rawValue
-        begin(.room(target: target), at: node, until: deadline, Wait(call: call, due: retry))
+        begin(.room(target: target), at: node, until: deadline, Wait(call: call, onDeadline: retry))
     }
 
     /// Begins a wait without reporting it to the host.
@@ -50,12 +50,12 @@ struct RunWaits {
         _ goal: RunCore.Wait.Goal, at node: WorkflowCore.Node, until deadline: UInt64?, _ wait: Wait
     ) -> RunCore.Ticket {
         let ticket = run.state.core.wait(for: goal, at: node, until: deadline)
-        run.state.waits.open[ticket] = wait
+        run.state.waits.activeWaits[ticket] = wait
         if let batch = wait.batch { run.state.waits.batches[ticket] = batch }
         return ticket
     }
 
-    func selector(of ticket: RunCore.Ticket) -> MessageSelector? { run.state.waits.open[ticket]?.selector }
+    func selector(of ticket: RunCore.Ticket) -> MessageSelector? { run.state.waits.activeWaits[ticket]?.selector }
 
     /// Removes a wait; nil if it has ended already.
     func end(_ ticket: RunCore.Ticket) -> Wait? {
@@ -63,14 +63,14 @@ struct RunWaits {
     }
 
     private func remove(_ ticket: RunCore.Ticket) -> Wait? {
-        let wait = run.state.waits.open.removeValue(forKey: ticket)
+        let wait = run.state.waits.activeWaits.removeValue(forKey: ticket)
         if wait?.batch != nil { run.state.waits.batches[ticket] = nil }
         return wait
     }
 
     /// Fails the given waits with `RunClosed`.
     func abort(_ tickets: [RunCore.Ticket]) {
-        for ticket in tickets.sorted() { remove(ticket)?.call.lose() }
+        for ticket in tickets.sorted() { remove(ticket)?.call.failAtEpochEnd() }
     }
 
     func sleep(
@@ -85,11 +85,11 @@ struct RunWaits {
         case (_, .at(let time)): until = time.rawValue
         }
         let wake = {
-            run.host.record([run.entry(.sleep(until: until, done: true), at: node)], then: call.succeed)
+            run.host.record([run.addEntry(.sleep(until: until, done: true), at: node)], then: call.succeed)
         }
         if until <= run.now.rawValue, recorded == nil || run.catchUp.isAheadOfOtherEvents { return wake() }
-        if recorded == nil { run.host.record([run.entry(.sleep(until: until, done: false), at: node)]) }
-        begin(.sleep, at: node, until: until, Wait(call: call, due: wake))
+        if recorded == nil { run.host.record([run.addEntry(.sleep(until: until, done: false), at: node)]) }
+        begin(.sleep, at: node, until: until, Wait(call: call, onDeadline: wake))
     }
 
     /// Stalls a run whose history has a timeout where the code has none.
@@ -101,23 +101,23 @@ struct RunWaits {
 
     // MARK: Timers
 
-    var nextEvent: UInt64? { run.state.core.nextEvent(visible: run.messages.nextVisibility) }
+    var nextEventTime: UInt64? { run.state.core.nextEventTime(visible: run.messages.nextVisibility) }
 
     func nextDeadline() -> UInt64 {
         run.catchUp.continueIfReady()
         let due =
-            run.state.catchUp?.deadline ?? min(nextEvent ?? .max, run.host.scheduleTimer?.rawValue ?? .max)
+            run.state.catchUp?.deadline ?? min(nextEventTime ?? .max, run.host.nextScheduleTime?.rawValue ?? .max)
         return min(due, run.state.core.nextTimeout ?? .max, run.attempts.deadline)
     }
 
     func endDue(at time: Timestamp) -> Timestamp? {
-        guard let horizon = run.catchUp.horizon(at: time) else { return nil }
+        guard let horizon = run.catchUp.advanceHorizon(at: time) else { return nil }
         run.messages.offer(availableAt: run.state.catchUp == nil ? nil : horizon)
         for ticket in run.state.core.dueWaits(at: horizon) where run.state.core.endWait(ticket) {
             if let wait = remove(ticket) {
-                wait.due()
+                wait.onDeadline()
             } else {
-                run.steps.proceed(ticket)
+                run.steps.resumeAfterDelay(ticket)
             }
         }
         return horizon

@@ -23,7 +23,7 @@ struct ScopeRunner {
             iteration = first
         } else if let result {
             run.state.core.history.skipIterations(of: loop, before: .max)
-            run.pass(loop)
+            run.leaveRecordedScope(loop)
             return LoopEntryPoint(
                 loop: loop, scope: loop, iteration: iteration, state: recordedState, result: result)
         }
@@ -57,10 +57,10 @@ struct ScopeRunner {
         _ call: OpenOperation<Void>
     ) throws {
         guard try leave(iteration, at: scope, of: loop) else {
-            run.pass(loop)
+            run.leaveRecordedScope(loop)
             return call.succeed()
         }
-        let entry = run.entry(.loop(iteration: iteration, state: [], result: result), at: loop)
+        let entry = run.addEntry(.loop(iteration: iteration, state: [], result: result), at: loop)
         prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
         run.host.record([entry], then: call.succeed)
     }
@@ -68,7 +68,7 @@ struct ScopeRunner {
     /// Leaves an iteration's scope. Returns false if the end of the iteration is already recorded.
     private func leave(_ iteration: UInt64, at scope: Node, of loop: Node) throws -> Bool {
         try run.leave(scope)
-        if case .loop(let current, _, let result) = run.state.core.history.recorded(at: loop),
+        if case .loop(let current, _, let result) = run.state.core.history.recordedOperation(at: loop),
             current > iteration || result != nil
         {
             return false
@@ -93,7 +93,7 @@ struct ScopeRunner {
     }
 
     /// Removes finished iterations from a full history, and stalls the run if that is not enough.
-    func makeRoom(in scope: Node) throws(RunClosed) {
+    func trimFullHistory(in scope: Node) throws(RunClosed) {
         guard !run.state.core.history.isReplayOnly(scope) else { return }
         let capacity = run.host.options.historyMax
         let removed = HistoryTrimmer.trim(&run.state.core.history, capacity: capacity)
@@ -110,7 +110,7 @@ struct ScopeRunner {
 
     /// Adds an entry that is stored with the next record.
     private func stage(_ operation: HistoryOperation, at node: Node) {
-        let entry = run.entry(operation, at: node)
+        let entry = run.addEntry(operation, at: node)
         run.host.commit.replace(entry)
     }
 
@@ -120,10 +120,10 @@ struct ScopeRunner {
     func fail(_ scope: Node, _ error: any Error, _ call: OpenOperation<Void>) throws {
         try run.leave(scope)
         if let loop = run.state.core.history.loop(of: scope) {
-            switch run.state.core.history.recorded(at: loop) {
+            switch run.state.core.history.recordedOperation(at: loop) {
             // Record a loop that fails in its first iteration, so that a replay does not treat it as new.
             case nil: stage(.loop(iteration: 0, state: [], result: nil), at: loop)
-            case .loop(iteration: 0, _, nil): run.pass(loop)
+            case .loop(iteration: 0, _, nil): run.leaveRecordedScope(loop)
             default: break
             }
         }
@@ -132,7 +132,7 @@ struct ScopeRunner {
 
     func endAttempt(_ scope: Node, _ failure: (any Error)?) throws {
         try run.leave(scope)
-        guard run.state.core.history.recorded(at: scope) == nil else { return run.pass(scope) }
+        guard run.state.core.history.recordedOperation(at: scope) == nil else { return run.leaveRecordedScope(scope) }
         stage(.attempt(failure.map(FailureRecord.init(describing:))), at: scope)
     }
 
@@ -159,7 +159,7 @@ struct ScopeRunner {
 
     /// Mixes `bytes` into the idempotency keys and random numbers of subsequent operations.
     /// - Returns: The previous digest.
-    func digest(_ bytes: [UInt8], in scope: Node) throws -> InputDigest {
+    func addToDigest(_ bytes: [UInt8], in scope: Node) throws -> InputDigest {
         try run.requireOpen(scope)
         guard run.host.formatVersion >= .v3 else {
             let error = ActorError.upgradePending("a tool call of an agent", needs: .v3)
@@ -175,12 +175,12 @@ struct ScopeRunner {
         run.publishPosition(at: scope)
     }
 
-    func leaveOut(_ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool) throws {
+    func skipRemoved(_ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool) throws {
         try run.requireOpen(scope)
         // A run that is rolling back starts no new work.
-        let abandons = abandonsAttempts || run.state.core.unwinding != nil
+        let abandons = abandonsAttempts || run.state.core.rollbackCause != nil
         do throws(Divergence) {
-            try run.state.core.history.leaveOut(name, kind, in: scope, abandonsAttempts: abandons)
+            try run.state.core.history.skipRemoved(name, kind, in: scope, abandonsAttempts: abandons)
         } catch { throw run.stall(error) }
     }
 }

@@ -23,7 +23,7 @@ final class StepExecution: OpenCall, @unchecked Sendable {
     var unsuspendedAttempt: UInt64 = 0
     /// The number of the last abandoned attempt. Its outcome, and those of earlier attempts, are ignored.
     var lastAbandonedAttempt: UInt64 = 0
-    /// When the running effect began, in microseconds of `SystemClock.awake`.
+    /// When the running effect began, in microseconds of `SystemClock.uptimeMicros`.
     var effectStart: UInt64?
     /// The span of the running effect.
     var span: TraceSpan?
@@ -62,7 +62,7 @@ final class StepExecution: OpenCall, @unchecked Sendable {
 
     /// Resumes the run's code, at most once.
     func resume(_ result: Result<OperationResult, any Error>) {
-        if end() { continuation.resume(with: result) }
+        if unregister() { continuation.resume(with: result) }
     }
 
     /// Ends the running attempt and reports its duration. `error`, if set, is recorded on the attempt's span.
@@ -70,11 +70,11 @@ final class StepExecution: OpenCall, @unchecked Sendable {
         span.take()?.end(error: error)
         (task, isRunning) = (nil, false)
         if let start = effectStart.take() {
-            runner.run.host.report(.attemptEnded(micros: SystemClock.awake - start))
+            runner.run.host.report(.attemptEnded(micros: SystemClock.uptimeMicros - start))
         }
     }
 
-    override func lose() { resume(.failure(RunClosed())) }
+    override func failAtEpochEnd() { resume(.failure(RunClosed())) }
 }
 
 extension StepExecution: UserCode {
@@ -89,11 +89,11 @@ extension StepExecution: UserCode {
     /// Returns nil, because the step's timeout already limits the attempt.
     func blockingTimeLimit(isTurn: Bool) -> Duration? { nil }
 
-    func detached() { if unsuspendedAttempt == attempt { runner.startTimeout(of: self) } }
+    func didDetach() { if unsuspendedAttempt == attempt { runner.startTimeout(of: self) } }
 
-    func trapped() { trappedAttempt = attempt }
+    func didTrap() { trappedAttempt = attempt }
 
-    func lost(_ loss: ThreadLoss, isTurn: Bool) { runner.attemptLost(self, loss) }
+    func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) { runner.attemptLost(self, loss) }
 }
 
 extension StepExecution: AttemptControl {
@@ -105,7 +105,7 @@ extension StepExecution: AttemptControl {
         try await withUnsafeThrowingContinuation { (continuation: UnsafeContinuation<Void, any Error>) in
             runner.run.host.executor.perform { [self] in
                 let call = OpenOperation(continuation, of: runner.run.host, lost: CancellationError())
-                runner.run.host.whenFree {
+                runner.run.host.whenOutsideTurn {
                     self.runner.emitter.emit(value, to: stream, from: self, attempt: UInt64(attempt), call)
                 }
             }
@@ -118,7 +118,7 @@ extension StepExecution: AttemptControl {
         try await withUnsafeThrowingContinuation { (continuation: UnsafeContinuation<Payload, any Error>) in
             runner.run.host.executor.perform { [self] in
                 let call = OpenOperation(continuation, of: runner.run.host, lost: CancellationError())
-                runner.run.host.whenFree {
+                runner.run.host.whenOutsideTurn {
                     self.runner.emitter.perform(
                         request, at: address, from: self, attempt: UInt64(attempt), call)
                 }

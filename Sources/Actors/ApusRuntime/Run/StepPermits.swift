@@ -13,7 +13,7 @@ struct StepPermits {
         /// Whether the actor was loaded only to run a queued step.
         var wasWokenForStep = false
         /// The steps without a claim that wait behind another step of the run, by limit key.
-        fileprivate var deferred: [ExactString: Deque<RunCore.Ticket>] = [:]
+        fileprivate var deferredSteps: [ExactString: Deque<RunCore.Ticket>] = [:]
     }
 
     private enum Access {
@@ -35,7 +35,7 @@ struct StepPermits {
     ///
     /// A backlog can have more runs than fit in memory, so they hibernate quickly both before and after their
     /// steps.
-    var idleMax: Duration? {
+    var idleTimeout: Duration? {
         let wasWoken = run.state.permits.wasWokenForStep
         guard isQueued || wasWoken && (run.state.core.isWaiting || run.state.core.isClosed) else {
             return nil
@@ -52,8 +52,8 @@ struct StepPermits {
 
     /// Starts the step's attempt, or makes the step wait.
     func request(for step: StepExecution) {
-        let (limit, path) = (step.request.limit, Self.name(run.state.core.history.path(of: step.node)))
-        if let fault = limit?.fault {
+        let (limit, path) = (step.request.limit, Self.truncatedPath(run.state.core.history.path(of: step.node)))
+        if let fault = limit?.validationError {
             return run.steps.perform(
                 .fail(FailureRecord(type: "InvalidLimit", message: fault), timedOut: false), of: step)
         }
@@ -79,10 +79,10 @@ struct StepPermits {
         _ call: OpenOperation<Void>
     ) throws {
         try run.requireOpen(scope)
-        guard limit?.fault == nil, !run.state.core.history.isReplayOnly(scope),
+        guard limit?.validationError == nil, !run.state.core.history.isReplayOnly(scope),
             run.state.core.history.node(named: earlier, in: scope) == nil
         else { return call.succeed() }
-        let path = Self.name(HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
+        let path = Self.truncatedPath(HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
         let access = try access(for: path, limit, ticket: nil)
         if case .granted = access { return call.succeed() }
         let wait = RunWaits.Wait(call: call) {
@@ -98,7 +98,7 @@ struct StepPermits {
     }
 
     /// Truncates a path. A collision is harmless: it only swaps the queue positions of two steps of one run.
-    private static func name(_ path: HistoryPath) -> String {
+    private static func truncatedPath(_ path: HistoryPath) -> String {
         String(String.UnicodeScalarView(path.description.unicodeScalars.suffix(200)))
     }
 
@@ -112,7 +112,7 @@ struct StepPermits {
                 ?? (claim.record.step == step && [keys, []].contains(claim.record.keys))
         }
         if let known, known.record.keys == keys {
-            if let limit { claims.confirm(known, limit) }
+            if let limit { claims.redeclare(known, limit) }
             return known.phase == .offered ? .granted(known) : .queued(known)
         }
         // Replace a claim that lacks the step's limit, because the limit was added or lost the request.
@@ -125,7 +125,7 @@ struct StepPermits {
             let error = ActorError.upgradePending("a step with a limit", needs: .v3)
             throw run.stall(error.stallReason, cause: error)
         }
-        if run.host.formatVersion < .v4, let feature = limit?.featureOfVersion4 {
+        if run.host.formatVersion < .v4, let feature = limit?.version4Feature {
             let error = ActorError.upgradePending(feature, needs: .v4)
             throw run.stall(error.stallReason, cause: error)
         }
@@ -149,11 +149,11 @@ struct StepPermits {
     }
 
     func resumeDeferred() {
-        for key in run.state.permits.deferred.keys.sorted() {
-            while !deferBehindOwnClaim(for: key), let ticket = run.state.permits.deferred[key]?.popFirst() {
+        for key in run.state.permits.deferredSteps.keys.sorted() {
+            while !deferBehindOwnClaim(for: key), let ticket = run.state.permits.deferredSteps[key]?.popFirst() {
                 if case .permit? = run.state.core.waits[ticket]?.goal { resume(ticket) }
             }
-            if run.state.permits.deferred[key]?.isEmpty == true { run.state.permits.deferred[key] = nil }
+            if run.state.permits.deferredSteps[key]?.isEmpty == true { run.state.permits.deferredSteps[key] = nil }
         }
     }
 
@@ -168,7 +168,7 @@ struct StepPermits {
 
     private func didBeginWait(_ ticket: RunCore.Ticket, _ access: Access) {
         if case .queued(let claim) = access { claim.ticket = ticket }
-        if case .deferred(let key) = access { run.state.permits.deferred[key, default: []].append(ticket) }
+        if case .deferred(let key) = access { run.state.permits.deferredSteps[key, default: []].append(ticket) }
         // Store the wake time, so that a crash during the wait does not count as an interrupted attempt.
         run.host.recordWake(isLeaving: false) {}
         run.host.report(.waitBegan)
@@ -177,13 +177,13 @@ struct StepPermits {
     /// Continues a step or a reservation whose claim is offered.
     func resume(_ ticket: RunCore.Ticket) {
         guard run.state.core.waits[ticket] != nil else { return }
-        if let wait = run.waits.end(ticket) { wait.due() } else { run.steps.proceed(ticket) }
+        if let wait = run.waits.end(ticket) { wait.onDeadline() } else { run.steps.resumeAfterDelay(ticket) }
     }
 
     // MARK: Running
 
     /// Counts an attempt against the node's capacity.
-    func occupy(_ step: StepExecution) {
+    func occupyCapacity(_ step: StepExecution) {
         guard !step.occupiesNode else { return }
         step.occupiesNode = true
         run.host.claims?.capacity.attemptStarted()
@@ -204,7 +204,7 @@ struct StepPermits {
     // MARK: Leaving the queue
 
     /// Removes the claims of aborted steps. An actor that is being unloaded keeps its queue positions.
-    func abort(_ waiting: RunCore.Waiting) {
+    func abort(_ waiting: RunCore.PendingOperations) {
         let claims = ownClaims
         guard !claims.isEmpty else { return }
         let tickets = Set(waiting.steps + waiting.waits)
@@ -215,7 +215,7 @@ struct StepPermits {
 
     /// Removes the claims that a complete replay has not reached, because the code or history has changed.
     func removeUnreached() {
-        guard isQueued, !run.stops.isBlocking else { return }
+        guard isQueued, !run.stopGate.isBlocking else { return }
         for claim in ownClaims where claim.ticket == nil { run.host.claims?.remove(claim) }
     }
 }

@@ -10,16 +10,16 @@ import Logging
 struct StepRunner {
     struct State {
         /// The steps that have not ended.
-        fileprivate var open: [RunCore.Ticket: StepExecution] = [:]
+        fileprivate var activeSteps: [RunCore.Ticket: StepExecution] = [:]
     }
 
     let run: RunContext
 
     var emitter: StepEmitter { StepEmitter(runner: self) }
-    var running: [StepExecution] { run.state.steps.open.values.filter(\.isRunning) }
+    var runningSteps: [StepExecution] { run.state.steps.activeSteps.values.filter(\.isRunning) }
 
     /// Frees the storage that the empty dictionary would otherwise keep.
-    func releaseMemory() { if run.state.steps.open.isEmpty { run.state.steps = State() } }
+    func releaseMemory() { if run.state.steps.activeSteps.isEmpty { run.state.steps = State() } }
 
     // MARK: Starting a step
 
@@ -53,7 +53,7 @@ struct StepRunner {
             let ticket = run.state.core.reopenForCommit(node, in: request.scope, request.retry)
             return finish(open(request, at: node, ticket, continuation), value, .recorded(value))
         }
-        let isHeld = run.host.holdsSteps
+        let isHeld = run.host.defersSteps
         let (ticket, move) = run.state.core.open(
             node, in: request.scope, request.retry, isRollback: request.isRollback,
             compensatesFailure: request.compensatesFailure, isRenamed: request.formerName != nil,
@@ -72,7 +72,7 @@ struct StepRunner {
         _ continuation: StepContinuation
     ) -> StepExecution {
         let step = StepExecution(request, of: self, at: node, ticket, continuation)
-        run.state.steps.open[ticket] = step
+        run.state.steps.activeSteps[ticket] = step
         return step
     }
 
@@ -100,19 +100,19 @@ struct StepRunner {
     }
 
     /// Continues a step whose retry delay is over.
-    func proceed(_ ticket: RunCore.Ticket) {
-        guard let step = run.state.steps.open[ticket],
+    func resumeAfterDelay(_ ticket: RunCore.Ticket) {
+        guard let step = run.state.steps.activeSteps[ticket],
             let move = run.state.core.proceed(
-                ticket, isHeld: run.host.holdsSteps, needsPermit: true, at: run.now)
+                ticket, isHeld: run.host.defersSteps, needsPermit: true, at: run.now)
         else { return }
         perform(move, of: step)
     }
 
     /// Starts the attempts that were held by a handover or by `StopGate`.
     func beginHeld() {
-        guard run.host.isAwake, !run.host.holdsSteps else { return }
-        for (ticket, move) in run.state.core.release(at: run.now) {
-            if let step = run.state.steps.open[ticket] { perform(move, of: step) }
+        guard run.host.isAwake, !run.host.defersSteps else { return }
+        for (ticket, move) in run.state.core.releaseHeldSteps(at: run.now) {
+            if let step = run.state.steps.activeSteps[ticket] { perform(move, of: step) }
         }
     }
 
@@ -120,13 +120,13 @@ struct StepRunner {
         let host = run.host
         switch move {
         case .attempt:
-            run.permits.occupy(step)
+            run.permits.occupyCapacity(step)
             startAttempt(step)
         case .queue(let entry):
             if let entry { host.addToCommit([run.put(entry, at: step.node)]) }
             run.permits.request(for: step)
         case .attemptAfter(let entry):
-            run.permits.occupy(step)
+            run.permits.occupyCapacity(step)
             launch(step) {
                 let start = run.put(entry, at: step.node)
                 host.record([start] + run.compensations.addBeforeAttempt(of: step), then: $0)
@@ -153,11 +153,11 @@ struct StepRunner {
 
     /// Starts an attempt when a record is committed, unless the step is held or closed by then.
     private func launch(_ step: StepExecution, after commit: (@escaping () -> Void) -> Void) {
-        run.state.core.awaitCommit(step.ticket)
+        run.state.core.markCommitting(step.ticket)
         commit {
             guard
                 run.state.core.mayBegin(
-                    step.ticket, isHeld: run.host.holdsSteps || run.stops.blocks(step.node))
+                    step.ticket, isHeld: run.host.defersSteps || run.stopGate.blocks(step.node))
             else { return }
             schedule(step, by: run.host.executor.post)
         }
@@ -168,7 +168,7 @@ struct StepRunner {
         // Record that the actor is awake, so that a restart detects an interrupted effect (W13).
         guard wake == .interrupted else { return launch(step) { run.host.recordWake(isLeaving: false, $0) } }
         // Like a reply, an effect waits for the actor's earlier records (A12, W13).
-        guard isCommitted, !run.stops.blocks(step.node) else {
+        guard isCommitted, !run.stopGate.blocks(step.node) else {
             return launch(step, after: run.host.whenCommitted)
         }
         schedule(step, by: run.host.executor.performNext)
@@ -190,10 +190,10 @@ struct StepRunner {
         var attempt = attempt(number, at: step.node)
         (attempt.control, attempt.timeout) = (step, step.request.timeout)
         let (effect, before) = (step.request.effect, run.host.settings.beforeEffect)
-        (step.unsuspendedAttempt, step.effectStart) = (number, SystemClock.awake)
+        (step.unsuspendedAttempt, step.effectStart) = (number, SystemClock.uptimeMicros)
         let span = run.traces.startSpan(of: step)
         step.span = span
-        let task = run.host.executor.admit(step) {
+        let task = run.host.executor.runContained(step) {
             StepAttempt.run(attempt) {
                 Task.immediate(executorPreference: step) {
                     let result: Result<RecordedValue, any Error>
@@ -216,7 +216,7 @@ struct StepRunner {
 
     /// Describes an attempt of the step or the compensation at a node.
     func attempt(_ number: UInt64, at node: WorkflowCore.Node) -> StepAttempt {
-        let name = run.state.core.record.lineage.stepName(
+        let name = run.state.core.record.lineage.stepKeySeed(
             run.state.execution.name, run.state.core.history.sequence(of: node))
         return StepAttempt(
             run: run.state.core.history.inputDigest(ofStep: node).qualifying(name),
@@ -231,8 +231,8 @@ struct StepRunner {
     func startTimeout(of step: StepExecution) {
         guard isRunning(step, step.attempt) else { return }
         if let timeout = step.request.timeout { run.state.core.setAttemptTimeout(step.ticket, to: timeout) }
-        run.attempts.noteSuspension()
-        run.host.arm()
+        run.attempts.stepDidSuspend()
+        run.host.armTimer()
     }
 
     /// Restarts an attempt's timeout. The actor's timer keeps the old deadline, and is rearmed when it fires.
@@ -249,13 +249,13 @@ struct StepRunner {
         _ step: StepExecution, _ number: UInt64, _ result: Result<RecordedValue, any Error>
     ) {
         let executor = run.host.executor
-        let entry = executor.enter()
-        guard entry.isInside, !run.host.isInTurn else {
-            executor.leave(entry)
-            return executor.post { run.host.whenFree { attemptEnded(step, number, result) } }
+        let entry = executor.enterRuntime()
+        guard entry.ownsExecutor, !run.host.isInTurn else {
+            executor.leaveRuntime(entry)
+            return executor.post { run.host.whenOutsideTurn { attemptEnded(step, number, result) } }
         }
         attemptEnded(step, number, result)
-        executor.leave(entry)
+        executor.leaveRuntime(entry)
     }
 
     private func attemptEnded(
@@ -268,7 +268,7 @@ struct StepRunner {
         switch result {
         case .success(let value):
             run.permits.release(step)
-            guard step.request.commit == nil, step.request.rollback == nil, !step.request.ephemeral else {
+            guard step.request.commit == nil, step.request.rollback == nil, !step.request.isEphemeral else {
                 return finish(step, value.bytes, .fresh(value.value))
             }
             guard let entry = end(step, .completed(value: value.bytes)) else { return }
@@ -283,7 +283,7 @@ struct StepRunner {
         var turn = RecordableTurn()
         if let commitTurn = step.request.commit {
             do {
-                turn = try run.host.streams.committing(step.streamWriter) {
+                turn = try run.host.streams.withCommitTurn(step.streamWriter) {
                     try run.host.turns.perform(
                         .commit(step.request.name), in: run.traces.trace(at: step.node),
                         others: 2 * bytes.count, mayExceedOutboxLimit: true
@@ -295,7 +295,7 @@ struct StepRunner {
         }
         guard let entry = end(step, .completed(value: bytes)) else { return }
         let operations = [TurnOperation(entry)] + run.compensations.add(step, result)
-        if step.request.ephemeral,
+        if step.request.isEphemeral,
             run.host.pendingByteCount + operations.byteCount <= ActorCommit.pendingBytesMax
         {
             run.host.addToCommit(operations)
@@ -325,7 +325,7 @@ struct StepRunner {
 
     /// Ends a step and returns its final history entry, or nil if the step was already closed.
     private func end(_ step: StepExecution, _ state: StepState) -> HistoryEntry? {
-        run.state.steps.open[step.ticket] = nil
+        run.state.steps.activeSteps[step.ticket] = nil
         if step.hasOutput { emitter.end(step, state.keepsResult ? nil : .failed) }
         let entry = run.state.core.end(step.ticket, state, at: run.now)
         run.publishPosition(at: step.node)
@@ -339,10 +339,10 @@ struct StepRunner {
         run.state.core.endAttempt(step.ticket)
         let failure = host.turns.failureRecord(of: error)
         step.unstoredResult = (error as? UnstorableResult).map { .fresh($0.value) }
-        let advice = (error as? any RetryAdvising).map { error in host.enter(.value) { error.retryAdvice } }
+        let advice = (error as? any RetryAdvising).map { error in host.runUserCode(.value) { error.retryAdvice } }
         let isFinal =
             advice == .never
-            || step.request.retryIf.map { retryIf in host.enter(.value) { !retryIf(error) } } == true
+            || step.request.retryIf.map { retryIf in host.runUserCode(.value) { !retryIf(error) } } == true
         let delay: Duration? = if case .after(let delay)? = advice { delay } else { nil }
         attemptFailed(step, failure, isFinal: isFinal, after: delay)
     }
@@ -364,7 +364,7 @@ struct StepRunner {
     func timeOut(at time: Timestamp) {
         if run.attempts.deadline <= time.rawValue { run.attempts.record() }
         for ticket in run.state.core.overdueSteps(at: time) {
-            guard let step = run.state.steps.open[ticket], step.isRunning else { continue }
+            guard let step = run.state.steps.activeSteps[ticket], step.isRunning else { continue }
             abandonAttempt(of: step, "timeout")
             let message =
                 "the attempt timed out after \(step.request.timeout.map { "\($0)" } ?? "")"
@@ -410,7 +410,7 @@ struct StepRunner {
         after result: (bytes: [UInt8], value: OperationResult)? = nil
     ) {
         guard !run.host.isInTurn else {
-            return run.host.whenFree { fail(step, failure, timedOut: timedOut, after: result) }
+            return run.host.whenOutsideTurn { fail(step, failure, timedOut: timedOut, after: result) }
         }
         var failure = failure
         var state = StepState.failed(failure, timedOut: timedOut)
@@ -429,7 +429,7 @@ struct StepRunner {
             step.request.isRollback
             ? .rollback(of: "\(HistoryPath(path.components.dropLast()))") : .step("\(path)")
         let error = error(at: step.node, failure, timedOut: timedOut, progress.attempts, progress.failures)
-        let hook = run.execution.onFailure(subject, failure)
+        let hook = run.execution.runFailureHook(subject, failure)
         run.host.record(hook, also: [run.put(entry, at: step.node)] + compensation) {
             step.resume(.failure(error))
         }
@@ -452,7 +452,7 @@ struct StepRunner {
     /// Marks the running steps as interrupted in the next record. `isFinal` is true if they will not be
     /// resumed.
     func interrupt(isFinal: Bool = false) {
-        for step in running.sorted(by: { $0.ticket < $1.ticket }) {
+        for step in runningSteps.sorted(by: { $0.ticket < $1.ticket }) {
             emitter.end(step, isFinal ? .cancelled : .interrupted)
         }
         var operations = run.state.core.interrupt(at: run.now, isFinal: isFinal).map(TurnOperation.init)
@@ -463,7 +463,7 @@ struct StepRunner {
     /// Fails the given steps with `RunClosed`.
     func abort(_ tickets: [RunCore.Ticket], cancelsEffects: Bool) {
         for ticket in tickets.sorted() {
-            guard let step = run.state.steps.open.removeValue(forKey: ticket) else { continue }
+            guard let step = run.state.steps.activeSteps.removeValue(forKey: ticket) else { continue }
             run.permits.release(step)
             guard cancelsEffects else {
                 step.span?.end(error: "abandoned")
@@ -471,7 +471,7 @@ struct StepRunner {
             }
             abandonAttempt(of: step, "cancelled")
             if run.host.isAwake { emitter.end(step, .cancelled) }
-            step.lose()
+            step.failAtEpochEnd()
         }
     }
 

@@ -10,30 +10,30 @@ struct StopGate {
 
     struct State {
         /// The forks whose work is blocked.
-        fileprivate var blocked: Set<Node> = []
+        fileprivate var blockedForks: Set<Node> = []
         /// The tickets of the turns and calls that wait for their fork to be unblocked.
-        fileprivate var waiting: [RunCore.Ticket] = []
+        fileprivate var waitingTickets: [RunCore.Ticket] = []
     }
 
     let run: RunContext
 
-    var isBlocking: Bool { !run.state.stops.blocked.isEmpty }
+    var isBlocking: Bool { !run.state.stopGate.blockedForks.isEmpty }
 
     func blocks(_ scope: Node) -> Bool {
-        !run.state.stops.blocked.isEmpty
-            && run.state.stops.blocked.contains { run.state.core.history.contains(scope, in: $0) }
+        !run.state.stopGate.blockedForks.isEmpty
+            && run.state.stopGate.blockedForks.contains { run.state.core.history.contains(scope, in: $0) }
     }
 
-    func block(_ fork: Node) { run.state.stops.blocked.insert(fork) }
+    func block(_ fork: Node) { run.state.stopGate.blockedForks.insert(fork) }
 
-    func forget(_ fork: Node) { run.state.stops.blocked.remove(fork) }
+    func remove(_ fork: Node) { run.state.stopGate.blockedForks.remove(fork) }
 
     /// Resumes the blocked operations of a fork that now waits for its stop.
     func unblock(_ fork: Node) {
-        forget(fork)
+        remove(fork)
         // Each operation checks the gate again, because forks can be nested.
         run.steps.beginHeld()
-        for ticket in exchange(&run.state.stops.waiting, with: []) { run.waits.end(ticket)?.due() }
+        for ticket in exchange(&run.state.stopGate.waitingTickets, with: []) { run.waits.end(ticket)?.onDeadline() }
     }
 
     /// Calls `start` now or when the scope is unblocked. If the scope is cancelled first, the call throws.
@@ -41,8 +41,8 @@ struct StopGate {
         guard blocks(scope), run.isOpen(scope), !run.state.core.history.isReplayOnly(scope),
             run.state.core.history.node(named: name, in: scope) == nil
         else { return start() }
-        let wait = RunWaits.Wait(call: call, due: { whenAllowed(name, in: scope, call, start) })
-        run.state.stops.waiting.append(run.waits.add(.sleep, at: scope, until: nil, wait))
+        let wait = RunWaits.Wait(call: call, onDeadline: { whenAllowed(name, in: scope, call, start) })
+        run.state.stopGate.waitingTickets.append(run.waits.add(.sleep, at: scope, until: nil, wait))
         run.catchUp.continueIfReady()
     }
 }

@@ -22,7 +22,7 @@ final class WorkflowDriver: RunDriver {
     }
 
     var address: ActorAddress { run.host.address }
-    var deployCheck: (@Sendable (String) -> Void)? { run.host.replayCheck?.add }
+    var reportDeployProblem: (@Sendable (String) -> Void)? { run.host.replayCheck?.add }
     private var scopes: ScopeRunner { ScopeRunner(run: run) }
 
     @concurrent func search(_ search: ActorSearch) async throws -> SearchResult {
@@ -41,53 +41,53 @@ final class WorkflowDriver: RunDriver {
         run.host.onShard { [run] in if run.isOpen(scope) { run.stall(reason) } }
     }
 
-    /// Equivalent to `RunContext.operation`, with fewer closures, because steps are the hot path.
+    /// Equivalent to `RunContext.performOperation`, with fewer closures, because steps are the hot path.
     @concurrent func step(_ request: StepRequest) async throws -> OperationResult {
         try await audit?.check(request.name, in: request.scope)
-        if run.outbox.isClosed, request.commit != nil || run.outbox.holdsAllSteps {
-            try await run.outbox.pass(request.name, in: request.scope)
+        if run.outbox.isClosed, request.commit != nil || run.outbox.gatesAllSteps {
+            try await run.outbox.waitUntilOpen(request.name, in: request.scope)
         }
         return try await withUnsafeThrowingContinuation { continuation in
             let executor = run.host.executor
-            let entry = executor.enter()
-            guard entry.isInside, !run.host.isInTurn else {
-                executor.leave(entry)
-                return executor.post { [run] in run.host.whenFree { run.steps.start(request, continuation) } }
+            let entry = executor.enterRuntime()
+            guard entry.ownsExecutor, !run.host.isInTurn else {
+                executor.leaveRuntime(entry)
+                return executor.post { [run] in run.host.whenOutsideTurn { run.steps.start(request, continuation) } }
             }
             run.steps.start(request, continuation)
-            executor.leave(entry)
+            executor.leaveRuntime(entry)
         }
     }
 
     @concurrent func reserve(
         _ limit: StepLimit?, forStep name: String, after earlier: String, in scope: Node
     ) async throws {
-        try await run.operation {
+        try await run.performOperation {
             try self.run.permits.reserve(limit, forStep: name, after: earlier, in: scope, $0)
         }
     }
 
     @concurrent func turn(_ request: TurnRequest) async throws -> OperationResult {
         if let audit { try await audit.check(request.name, in: request.scope, audit.probe(request)) }
-        if run.outbox.isClosed { try await run.outbox.pass(request.name, in: request.scope) }
-        return try await run.work(request.name, in: request.scope) {
+        if run.outbox.isClosed { try await run.outbox.waitUntilOpen(request.name, in: request.scope) }
+        return try await run.performUnlessStopped(request.name, in: request.scope) {
             try RunTurns(run: self.run).perform(request, $0)
         }
     }
 
     @concurrent func sleep(_ name: String, in scope: Node, until goal: SleepDeadline) async throws {
         try await audit?.check(name, in: scope)
-        try await run.operation { try self.run.waits.sleep(name, in: scope, until: goal, $0) }
+        try await run.performOperation { try self.run.waits.sleep(name, in: scope, until: goal, $0) }
     }
 
-    @concurrent func next(_ request: NextRequest) async throws -> (node: Node, taken: [TakenMessage]) {
+    @concurrent func nextMessages(_ request: MessageWaitRequest) async throws -> (node: Node, taken: [TakenMessage]) {
         try await audit?.check(request.name, in: request.scope)
-        return try await run.operation { try self.run.messages.next(request, $0) }
+        return try await run.performOperation { try self.run.messages.next(request, $0) }
     }
 
     @concurrent func complete(_ message: TakenMessage, node: Node, index: Int, reply: [UInt8]) async throws {
         let branch = ForkRunner.currentBranch
-        try await run.operation {
+        try await run.performOperation {
             try self.run.messages.complete((message, node, index), with: reply, in: branch, $0)
         }
     }
@@ -95,13 +95,13 @@ final class WorkflowDriver: RunDriver {
     @concurrent func enterLoop(_ name: String, in scope: Node, state: [UInt8]) async throws -> LoopEntryPoint
     {
         try await audit?.check(name, in: scope) { () in [state] }
-        return try await run.immediately { try self.scopes.enterLoop(name, in: scope, state: state) }
+        return try await run.performImmediately { try self.scopes.enterLoop(name, in: scope, state: state) }
     }
 
     @concurrent func nextIteration(
         of loop: Node, after iteration: UInt64, scope: Node, state: [UInt8], keepsIterations: Bool
     ) async throws -> Node {
-        try await run.operation {
+        try await run.performOperation {
             try self.scopes.advance(
                 loop, after: iteration, scope, state: state, keepsIterations: keepsIterations, $0)
         }
@@ -110,79 +110,79 @@ final class WorkflowDriver: RunDriver {
     @concurrent func endLoop(
         _ loop: Node, iteration: UInt64, scope: Node, result: [UInt8], keepsIterations: Bool
     ) async throws {
-        try await run.operation {
+        try await run.performOperation {
             try self.scopes.end(
                 loop, after: iteration, scope, result: result, keepsIterations: keepsIterations, $0)
         }
     }
 
     @concurrent func enterScope(_ name: String, in scope: Node) async throws -> Node {
-        try await run.immediately { try self.run.visit(name, .attempt, in: scope).node }
+        try await run.performImmediately { try self.run.visit(name, .attempt, in: scope).node }
     }
 
     @concurrent func failScope(_ scope: Node, _ error: any Error) async throws {
         // `RunClosed` only ends the execution, so do not record it as a failure.
         if error is RunClosed { throw error }
-        try await run.operation { try self.scopes.fail(scope, error, $0) }
+        try await run.performOperation { try self.scopes.fail(scope, error, $0) }
     }
 
     @concurrent func endScope(_ scope: Node, _ failure: (any Error)?, rollsBack: Bool) async throws {
         if let failure {
             try await failScope(scope, failure)
-            if rollsBack { try await run.compensations.undo(scope, inCode: true) }
+            if rollsBack { try await run.compensations.compensate(scope, inCode: true) }
         }
-        try await run.immediately { try self.scopes.endAttempt(scope, failure) }
+        try await run.performImmediately { try self.scopes.endAttempt(scope, failure) }
     }
 
     @concurrent func checkpoint(_ name: String, in scope: Node) async throws {
-        try await run.operation { try self.run.compensations.checkpoint(name, in: scope, $0) }
+        try await run.performOperation { try self.run.compensations.checkpoint(name, in: scope, $0) }
     }
 
     @concurrent func remainingOperations(in scope: Node) async throws -> [String: OperationKind] {
-        try await run.immediately {
+        try await run.performImmediately {
             try self.run.requireOpen(scope)
             return self.run.state.core.history.unvisitedOperations(in: scope)
         }
     }
 
-    @concurrent func digest(_ bytes: [UInt8], in scope: Node) async throws -> InputDigest {
-        try await run.immediately { try self.scopes.digest(bytes, in: scope) }
+    @concurrent func addToDigest(_ bytes: [UInt8], in scope: Node) async throws -> InputDigest {
+        try await run.performImmediately { try self.scopes.addToDigest(bytes, in: scope) }
     }
 
     @concurrent func revertDigest(_ bytes: [UInt8], to outer: InputDigest, in scope: Node) async throws {
-        try await run.immediately {
+        try await run.performImmediately {
             try self.run.requireOpen(scope)
             self.scopes.replaceDigest(outer.adding(bytes), by: outer, in: scope)
         }
     }
 
     @concurrent func version(_ name: String, in scope: Node, latest: UInt64) async throws -> UInt64 {
-        try await run.immediately { try self.scopes.version(name, in: scope, latest: latest) }
+        try await run.performImmediately { try self.scopes.version(name, in: scope, latest: latest) }
     }
 
-    @concurrent func leaveOut(
+    @concurrent func skipRemoved(
         _ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool
     ) async throws {
-        try await run.immediately {
-            try self.scopes.leaveOut(name, kind, in: scope, abandonsAttempts: abandonsAttempts)
+        try await run.performImmediately {
+            try self.scopes.skipRemoved(name, kind, in: scope, abandonsAttempts: abandonsAttempts)
         }
     }
 
     @concurrent func recordedItems(of name: String, in scope: Node) async throws -> FanOutReplay? {
-        try await run.immediately { self.run.state.core.history.recordedItems(of: name, in: scope) }
+        try await run.performImmediately { self.run.state.core.history.recordedItems(of: name, in: scope) }
     }
 
     @concurrent func endIfQueuesAreEmpty(_ name: String, in scope: Node, output: [UInt8]) async throws {
         try await audit?.check(name, in: scope) { [output] }
-        try await run.operation { try self.run.leftovers.endIfNone(name, in: scope, output: output, $0) }
+        try await run.performOperation { try self.run.leftovers.endRunIfEmpty(name, in: scope, output: output, $0) }
     }
 
     @concurrent func fork(_ request: ForkRequest) async throws -> [BranchResult] {
         try await audit?.check(request.name, in: request.scope)
-        let end = try await run.operation { try self.run.forks.start(request, $0) }
+        let end = try await run.performOperation { try self.run.forks.start(request, $0) }
         // Compensate the steps that the fork interrupted, because their outcomes will never be known.
         if !end.interrupted.isEmpty {
-            try await run.compensations.undo(end.node, among: end.interrupted, inCode: true)
+            try await run.compensations.compensate(end.node, among: end.interrupted, inCode: true)
         }
         return end.results
     }
@@ -190,7 +190,7 @@ final class WorkflowDriver: RunDriver {
     @concurrent func send(_ name: String, in scope: Node, _ post: OutgoingPost) async throws {
         try OutboxPart.checkSize(post.body, "the message")
         try await audit?.check(name, in: scope) { [Array("\"\(post.target)\"".utf8), post.body] }
-        try await run.work(name, in: scope) { try RunCalls(run: self.run).send(name, in: scope, post, $0) }
+        try await run.performUnlessStopped(name, in: scope) { try RunCalls(run: self.run).send(name, in: scope, post, $0) }
     }
 
     @concurrent func call(
@@ -201,7 +201,7 @@ final class WorkflowDriver: RunDriver {
         return try await RunCalls(run: run).call(name, in: scope, call, within: within)
     }
 
-    @concurrent func start(
+    @concurrent func startChild(
         _ name: String, in scope: Node, _ call: OutgoingCall, endsWithParent: Bool
     ) async throws {
         try OutboxPart.checkSize(call.input, "the input")
@@ -209,7 +209,7 @@ final class WorkflowDriver: RunDriver {
         try await ChildRuns(run: run).start(name, in: scope, call, endsWithParent: endsWithParent)
     }
 
-    @concurrent func release(_ child: ActorAddress) async throws {
-        try await run.immediately { self.run.state.core.forget(child: child.description) }
+    @concurrent func releaseChild(_ child: ActorAddress) async throws {
+        try await run.performImmediately { self.run.state.core.remove(child: child.description) }
     }
 }

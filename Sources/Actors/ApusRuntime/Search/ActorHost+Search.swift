@@ -19,7 +19,7 @@ extension ActorHost: ActorSearching {
         if attention != nil, store.formatVersion < .v4 { throw .attentionNeedsUpgrade }
         var owned: [PartitionID] = []
         for shard in shards {
-            owned += await shard.executor.run { shard.partitions.values.filter(\.isTakenOver).map(\.id) }
+            owned += await shard.executor.run { shard.partitions.values.filter(\.hasServed).map(\.id) }
         }
         let usesRuns = search.usesRuns
         let live = try await PartitionVisit.run(in: owned, of: shards) {
@@ -37,8 +37,8 @@ extension ActorHost: ActorSearching {
         } catch { throw error as? ActorError ?? listingError(error) }
         var result = try await page(of: found.page.positions, search)
         (result.count, result.groups) = (found.counter?.count ?? 0, found.counter?.groups ?? [:])
-        (result.unindexed, result.partitions, result.partitionCount) = (
-            found.unindexed, owned.count, ring.partitionCount
+        (result.unindexedCount, result.searchedPartitions, result.partitionCount) = (
+            found.unindexedCount, owned.count, ring.partitionCount
         )
         guard await confirmReads(owned) else { throw .moved }
         return result
@@ -54,7 +54,7 @@ extension ActorHost: ActorSearching {
         result.hits = zip(wanted, texts).compactMap { position, text in
             text.map { SearchResult.Hit(position: position, description: $0) }
         }
-        if texts.count < positions.count { result.next = positions[texts.count - 1] }
+        if texts.count < positions.count { result.nextPosition = positions[texts.count - 1] }
         return result
     }
 }
@@ -68,9 +68,9 @@ extension OwnedPartition {
         var entries: [IndexEntry] = []
         for slot in actors.allSlots {
             guard let actor = slot.actor, !actor.run.status.hasEnded, actor.id != .partition,
-                actors.problem(of: actor.id) == nil, kinds.isEmpty || kinds.contains(actor.address.kind.name)
+                actors.statusOverride(of: actor.id) == nil, kinds.isEmpty || kinds.contains(actor.address.kind.name)
             else { continue }
-            if actor.lifecycle.isActive, !actor.isParked { actor.run.describe() }
+            if actor.lifecycle.isActive, !actor.isParked { actor.run.updateStatus() }
             let current = RunFacts(actor.run.record, parking: actor.parking)
             let stored = RunFacts(actor.commit.run)
             guard onlyStatus ? current.status != stored.status : current != stored else { continue }
@@ -79,7 +79,7 @@ extension OwnedPartition {
                     id: actor.id, address: actor.address, createdAt: actor.createdAt, run: current,
                     attributes: compiled.usesAttributes ? actor.parts.attributes.record : nil))
         }
-        let problems = actors.undeliverable.merging(actors.unreadable) { $1 }
+        let problems = actors.incompatibleActors.merging(actors.unreadableActors) { $1 }
         return entries + problems.compactMap { entry(ofUnreadable: $0, $1) }
     }
 

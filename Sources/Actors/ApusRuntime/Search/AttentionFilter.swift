@@ -13,7 +13,7 @@ struct AttentionFilter: Sendable {
             return Set(try index.postings(in: .attention(reason.itemID, of: name)).map(\.actor))
         }
         // The code determines which queues hold dead letters, so the index cannot have a term for them.
-        guard let kind = kinds[name], kind.queues.values.contains(where: { $0.rules.deadLetter != nil })
+        guard let kind = kinds[name], kind.queues.values.contains(where: { $0.rules.deadLetterQueue != nil })
         else { return [] }
         var found: Set<ActorID> = []
         try index.forEachMessage(of: name) { actor, bytes in
@@ -38,6 +38,6 @@ struct AttentionFilter: Sendable {
 
 extension ActorKindDefinition {
     fileprivate func isDeadLetterQueue(_ storedName: String) -> Bool {
-        queues.values.contains { $0.rules.deadLetter == names.queue(storedName) }
+        queues.values.contains { $0.rules.deadLetterQueue == storedNames.queue(storedName) }
     }
 }

@@ -32,8 +32,8 @@ struct AttributeBackfill {
     private static let repeatedTrapsMax: Int = 3
 
     private let shards: [Shard]
-    private var traps: [String: Int] = [:]
-    private var repeatedTraps: [String: Int] = [:]
+    private var trapCounts: [String: Int] = [:]
+    private var repeatedTrapCounts: [String: Int] = [:]
     private var store: any HostStore { shards[0].store }
     private var logger: Logger { shards[0].logger }
 
@@ -46,16 +46,16 @@ struct AttributeBackfill {
         let (partitions, continuation) = AsyncStream<PartitionID>.makeStream()
         let task = Task {
             var backfill = AttributeBackfill(shards: shards)
-            for await partition in partitions { try await backfill.complete(partition) }
+            for await partition in partitions { try await backfill.backfillWithRetries(partition) }
         }
         continuation.onTermination = { _ in task.cancel() }
         return continuation
     }
 
-    private mutating func complete(_ partition: PartitionID) async throws(CancellationError) {
+    private mutating func backfillWithRetries(_ partition: PartitionID) async throws(CancellationError) {
         while !Task.isCancelled {
             do {
-                if store.formatVersion >= .v3 { return try await fill(partition) }
+                if store.formatVersion >= .v3 { return try await backfillOnce(partition) }
             } catch let error as StoreError where !error.isTransient {
                 if case .closed = error { throw CancellationError() }
                 return logger.error(
@@ -73,7 +73,7 @@ struct AttributeBackfill {
         throw CancellationError()
     }
 
-    private mutating func fill(_ partition: PartitionID) async throws {
+    private mutating func backfillOnce(_ partition: PartitionID) async throws {
         _ = try await PartitionVisit.run(in: [partition], of: shards) { _ in }
         guard store.appliedPosition(of: partition) > .zero else { return }
         let outdated = try await Thread.run(name: "apus-backfill") { [self] in
@@ -85,8 +85,8 @@ struct AttributeBackfill {
                 return Set(try store.index(of: partition).postings(in: range).map(\.actor))
             }
             var rest = actors[...]
-            while traps[kind.name, default: 0] < Self.trapsMax {
-                if !marked.isEmpty, repeatedTraps[kind.name, default: 0] >= Self.repeatedTrapsMax {
+            while trapCounts[kind.name, default: 0] < Self.trapsMax {
+                if !marked.isEmpty, repeatedTrapCounts[kind.name, default: 0] >= Self.repeatedTrapsMax {
                     rest.removeAll(where: marked.contains)
                 }
                 guard !rest.isEmpty else { break }
@@ -100,8 +100,8 @@ struct AttributeBackfill {
                         apus_guests_trap_count() == trapCount, marked.contains(blamed.actor.id)
                     )
                     let weight = isHang ? Self.hangWeight : 1
-                    if isRepeated { repeatedTraps[kind.name, default: 0] += weight }
-                    noteTrap(of: blamed.actor.address, weight: weight)
+                    if isRepeated { repeatedTrapCounts[kind.name, default: 0] += weight }
+                    countTrap(of: blamed.actor.address, weight: weight)
                 }
                 // Waiting for the state store keeps the backfill from building up a backlog.
                 let isWritten = try await PartitionVisit.run(in: [partition], of: shards) { owned in
@@ -117,7 +117,7 @@ struct AttributeBackfill {
         let index = try store.index(of: partition)
         let counts = try index.counts(with: []).counts
         return try shards[0].kinds.sorted { $0.key < $1.key }.compactMap { name, kind in
-            let (schema, signatures) = (kind.attributeSchema, counts.signatures[name] ?? [:])
+            let (schema, signatures) = (kind.attributeSchema, counts.bySignature[name] ?? [:])
             func actors(_ range: IndexRange) throws -> [ActorID] {
                 try index.postings(in: range).map(\.actor)
             }
@@ -169,9 +169,9 @@ struct AttributeBackfill {
         let results = Mutex<[DerivedAttributes?]>([])
     }
 
-    private mutating func noteTrap(of actor: ActorAddress, weight: Int) {
-        traps[actor.kind.name, default: 0] += weight
-        let wasAbandoned = traps[actor.kind.name, default: 0] >= Self.trapsMax
+    private mutating func countTrap(of actor: ActorAddress, weight: Int) {
+        trapCounts[actor.kind.name, default: 0] += weight
+        let wasAbandoned = trapCounts[actor.kind.name, default: 0] >= Self.trapsMax
         logger.error(
             """
             the code that derives the search attributes of \(actor) trapped or timed out\

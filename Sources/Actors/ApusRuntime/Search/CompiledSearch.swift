@@ -18,7 +18,7 @@ struct CompiledSearch {
         usesAttributes = !names.isEmpty || search.filter.text != nil
         let declared = Set(selected.values.flatMap(\.attributes).map(\.name))
         if let name = names.first(where: { !declared.contains($0) }) {
-            throw Self.unknown(name, declared.sorted())
+            throw Self.unknownAttributeError(name, declared.sorted())
         }
         if case .attribute(let name) = search.sort.field,
             selected.values.contains(where: { $0[name]?.isList == true })
@@ -36,7 +36,7 @@ struct CompiledSearch {
         if let mismatch, filters.values.allSatisfy({ $0 == nil }) { throw mismatch }
     }
 
-    private static func unknown(_ name: String, _ declared: [String]) -> ActorError {
+    private static func unknownAttributeError(_ name: String, _ declared: [String]) -> ActorError {
         let hint =
             Spelling.nearest(to: name, among: declared).map { "did you mean \"\($0)\"?" }
             ?? (declared.isEmpty

@@ -35,7 +35,7 @@ struct GroupCounter {
             keys = keys.flatMap { key in values.map { key + [$0] } }
         }
         let example = SearchResult.Example(
-            since: entry.run.since, address: entry.address, message: entry.run.error?.message)
+            since: entry.run.statusChangedAt, address: entry.address, message: entry.run.error?.message)
         let group = SearchResult.Group(count: 1, oldest: tracksOldestRun ? example : nil)
         for key in keys { groups[key, default: SearchResult.Group()].add(group) }
         if groups.count > ActorSearch.groupsMax { throw Self.tooManyGroups }

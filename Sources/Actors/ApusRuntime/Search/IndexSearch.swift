@@ -16,7 +16,7 @@ struct IndexSearch {
     private let attention: AttentionFilter?
     private(set) var page: PageCollector
     private(set) var counter: GroupCounter?
-    private(set) var unindexed = 0
+    private(set) var unindexedCount = 0
     /// The actors of the current partition that were tested already.
     private var testedActors: Set<ActorID> = []
 
@@ -34,21 +34,21 @@ struct IndexSearch {
         testedActors.removeAll(keepingCapacity: true)
         for entry in live where attention == nil {
             testedActors.insert(entry.id)
-            if let filter = compiled.filter(for: entry.address.kind.name) { try test(entry, filter) }
+            if let filter = compiled.filter(for: entry.address.kind.name) { try collectIfMatching(entry, filter) }
         }
-        for (kind, byStatus) in counts.statuses.sorted(by: { $0.key < $1.key }) {
+        for (kind, byStatus) in counts.byStatus.sorted(by: { $0.key < $1.key }) {
             guard let filter = compiled.filter(for: kind) else { continue }
             let total = counts.total(of: kind)
             // Hide this count from key-scoped callers, because it reveals actors outside their scope.
             if compiled.usesAttributes, !filter.schema.isEmpty, compiled.search.keyPatterns.isEmpty {
-                unindexed += max(0, total - (counts.signatures[kind]?[filter.schema.signature] ?? 0))
+                unindexedCount += max(0, total - (counts.bySignature[kind]?[filter.schema.signature] ?? 0))
             }
             if let actors = try attention?.actors(of: kind, in: index) {
                 for entry in live where actors.contains(entry.id) {
                     testedActors.insert(entry.id)
-                    try test(entry, filter)
+                    try collectIfMatching(entry, filter)
                 }
-                try test(Array(actors), index, filter)
+                try collectMatches(Array(actors), index, filter)
                 continue
             }
             guard byStatus.keys.contains(where: filter.includes) else { continue }
@@ -70,7 +70,7 @@ struct IndexSearch {
             counts.add(-1, status: entry.run.status, of: entry.address.kind.name)
             counts.add(1, status: current[entry.id], of: entry.address.kind.name)
         }
-        for (kind, byStatus) in counts.statuses {
+        for (kind, byStatus) in counts.byStatus {
             guard let filter = compiled.filter(for: kind) else { continue }
             for (status, count) in byStatus where filter.includes(status: status) {
                 counter?.add(count, status: status, of: kind)
@@ -94,12 +94,12 @@ struct IndexSearch {
         for ranges in selections where selections.count > 1 || ordered.map({ $0 != ranges }) == true {
             let lists = try index.postings(in: ranges, isDescending: false, limit: few + 1)
             guard lists.reduce(0, { $0 + $1.count }) <= few else { continue }
-            return try test(candidates(lists, in: ranges, filter.kind), index, filter)
+            return try collectMatches(candidates(lists, in: ranges, filter.kind), index, filter)
         }
         if let ordered { return try scan(ordered, index, filter) }
         let lists = try index.postings(
             in: selections.first ?? filter.keyRanges, isDescending: false, limit: .max)
-        try test(lists.joined().map(\.actor), index, filter)
+        try collectMatches(lists.joined().map(\.actor), index, filter)
     }
 
     /// Drops the actors whose keys already exclude them from the page.
@@ -133,7 +133,7 @@ struct IndexSearch {
             while !pending.isEmpty {
                 let batch = pending.prefix(Self.entriesPerRead).prefix { window.contains(suffix: $0.suffix) }
                 guard !batch.isEmpty else { return }
-                try test(batch.map(\.actor), index, filter)
+                try collectMatches(batch.map(\.actor), index, filter)
                 (pending, window) = (pending.dropFirst(batch.count), page.window(of: filter.kind))
             }
             guard let horizon else { return }
@@ -142,19 +142,19 @@ struct IndexSearch {
         }
     }
 
-    private mutating func test(_ actors: [ActorID], _ index: any PartitionIndex, _ filter: KindFilter) throws
+    private mutating func collectMatches(_ actors: [ActorID], _ index: any PartitionIndex, _ filter: KindFilter) throws
     {
         // Sort by ID, so that each page of the table is read only once.
         let new = actors.filter { testedActors.insert($0).inserted }.sorted()
         for start in stride(from: 0, to: new.count, by: Self.entriesPerRead) {
             let batch = Array(new[start...].prefix(Self.entriesPerRead))
             for entry in try index.entries(of: batch, withAttributes: compiled.usesAttributes) {
-                try test(entry, filter)
+                try collectIfMatching(entry, filter)
             }
         }
     }
 
-    private mutating func test(_ entry: IndexEntry, _ filter: KindFilter) throws(ActorError) {
+    private mutating func collectIfMatching(_ entry: IndexEntry, _ filter: KindFilter) throws(ActorError) {
         guard filter.matches(entry) else { return }
         if counter == nil { page.add(entry) } else { try counter?.add(entry) }
     }

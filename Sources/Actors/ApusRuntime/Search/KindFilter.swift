@@ -10,12 +10,12 @@ struct KindFilter {
     let schema: AttributeSchema
     private let filter: ActorFilter
     private let keyPatterns: [KeyPattern]
-    private let tests: [AttributeTest]
+    private let predicates: [AttributePredicate]
     /// The attributes that the search uses. An actor does not match until all of them are indexed.
     private let requiredAttributes: [String]
     /// The range of matching status change times, including `from` and excluding `to`.
-    private let since: (from: UInt64, to: UInt64)
-    private let created: (from: UInt64, to: UInt64)
+    private let statusChangeTimes: (from: UInt64, to: UInt64)
+    private let creationTimes: (from: UInt64, to: UInt64)
     private let keyPrefix: [UInt8]
     private let error: [UInt8]?
     private let text: FreeText?
@@ -24,25 +24,25 @@ struct KindFilter {
     init?(_ search: ActorSearch, kind: String, _ schema: AttributeSchema) throws(ActorError) {
         let (filter, now) = (search.filter, search.now)
         (self.kind, self.schema, self.filter, keyPatterns) = (kind, schema, filter, search.keyPatterns)
-        var tests: [AttributeTest] = []
+        var tests: [AttributePredicate] = []
         for name in Set(filter.attributes.map(\.name)).sorted() {
             guard let attribute = schema[name] else { return nil }
-            tests += try AttributeTest.compile(
+            tests += try AttributePredicate.compile(
                 filter.attributes.filter { $0.name == name }, attribute, of: kind)
         }
         for name in filter.missingAttributes {
             guard let attribute = schema[name] else { return nil }
-            tests += try AttributeTest.compile(
+            tests += try AttributePredicate.compile(
                 [AttributeCondition(name: name, text: "")], attribute, of: kind)
         }
-        (self.tests, requiredAttributes) = (tests, search.attributeNames.filter { schema[$0] != nil })
+        (self.predicates, requiredAttributes) = (tests, search.attributeNames.filter { schema[$0] != nil })
         func ago(_ seconds: UInt64) -> UInt64 { now - min(now / 1_000_000, seconds) * 1_000_000 }
         // Treat a minimum age of zero as unbounded, so that clock skew cannot exclude recent runs.
-        since = (
+        statusChangeTimes = (
             filter.newerSeconds.map { ago($0) + 1 } ?? 0,
             filter.olderSeconds.flatMap { $0 > 0 ? ago($0) + 1 : nil } ?? .max
         )
-        created = (
+        creationTimes = (
             filter.createdAfter?.resolved(now: now) ?? 0, filter.createdBefore?.resolved(now: now) ?? .max
         )
         keyPrefix = Self.encode(keyPrefix: filter.keyPrefix ?? "")
@@ -62,13 +62,13 @@ struct KindFilter {
     func includes(status: String) -> Bool { filter.statuses.isEmpty || filter.statuses.contains(status) }
 
     func matches(_ entry: IndexEntry) -> Bool {
-        guard matches(entry.run), entry.createdAt >= created.from, entry.createdAt < created.to,
+        guard matches(entry.run), entry.createdAt >= creationTimes.from, entry.createdAt < creationTimes.to,
             keyPrefix.isEmpty || entry.address.key.hasPrefix(keyPrefix),
             keyPatterns.isEmpty || keyPatterns.contains(where: { $0.matches(entry.address.key) })
         else { return false }
         let record = entry.attributes.flatMap { schema.isSource(of: $0) ? $0 : nil }
         return requiredAttributes.allSatisfy { record?.contains($0) == true }
-            && tests.allSatisfy { $0.matches(record) }
+            && predicates.allSatisfy { $0.matches(record) }
             && text?.matches(entry, record) != false
     }
 
@@ -78,7 +78,7 @@ struct KindFilter {
         }
         if !run.step.isEmpty, filter.missing.contains("step") { return false }
         if run.error?.type.isEmpty == false, filter.missing.contains("errorType") { return false }
-        return includes(status: run.status) && run.since >= since.from && run.since < since.to
+        return includes(status: run.status) && run.statusChangedAt >= statusChangeTimes.from && run.statusChangedAt < statusChangeTimes.to
             && isMet(filter.step, by: run.step) && isMet(filter.errorType, by: run.error?.type)
             && isMet(filter.parent, by: run.parent)
             && filter.isFailing.map { $0 == (run.error != nil) } != false
@@ -91,17 +91,17 @@ struct KindFilter {
     /// be the smallest. The result is empty if the filter restricts only keys.
     /// - Parameter statuses: The statuses that occur among the kind's actors in the partition.
     func selections(statuses: [String]) -> [[IndexRange]] {
-        var byKey = tests.compactMap(\.equalRanges)
+        var byKey = predicates.compactMap(\.equalRanges)
         if let parent = filter.parent { byKey.append([.parent(parent, of: kind)]) }
         if filter.isFailing == true || error != nil || filter.errorType?.isEmpty == false {
             byKey.append([.errors(of: kind)])
         }
         if let step = filter.step, !step.isEmpty { byKey.append([.step(step, of: kind)]) }
         if let text { byKey.append(text.ranges) }
-        var all = byKey.map(withinKeys) + tests.compactMap(\.valueRange).map { [$0] }
-        if since != (0, .max) { all.append(sinceRanges(statuses)) }
+        var all = byKey.map(withinKeys) + predicates.compactMap(\.valueRange).map { [$0] }
+        if statusChangeTimes != (0, .max) { all.append(sinceRanges(statuses)) }
         if !statuses.allSatisfy(includes) { all.append(withinKeys(statusRanges(statuses))) }
-        if created != (0, .max) { all.append([createdRange]) }
+        if creationTimes != (0, .max) { all.append([createdRange]) }
         return all
     }
 
@@ -114,7 +114,7 @@ struct KindFilter {
         case .since: return sinceRanges(statuses)
         case .attribute(let name):
             guard let whole = schema[name]?.range(of: kind) else { return [] }
-            return [tests.compactMap(\.valueRange).first { $0.prefix == whole.prefix } ?? whole]
+            return [predicates.compactMap(\.valueRange).first { $0.prefix == whole.prefix } ?? whole]
         }
     }
 
@@ -139,14 +139,14 @@ struct KindFilter {
         }
     }
 
-    private var createdRange: IndexRange { IndexRange.created(of: kind).times(created) }
+    private var createdRange: IndexRange { IndexRange.creationTimes(of: kind).clippedToTimes(creationTimes) }
 
     private func statusRanges(_ statuses: [String]) -> [IndexRange] {
         statuses.filter(includes).map { .status($0, of: kind) }
     }
 
     private func sinceRanges(_ statuses: [String]) -> [IndexRange] {
-        statuses.filter(includes).map { IndexRange.since($0, of: kind).times(since) }
+        statuses.filter(includes).map { IndexRange.statusTimes($0, of: kind).clippedToTimes(statusChangeTimes) }
     }
 }
 
@@ -179,7 +179,7 @@ private struct FreeText {
 extension IndexRange {
     fileprivate func keys(withPrefix prefix: [UInt8]) -> Self { clipped(from: prefix, to: prefix + Self.end) }
 
-    fileprivate func times(_ times: (from: UInt64, to: UInt64)) -> Self {
+    fileprivate func clippedToTimes(_ times: (from: UInt64, to: UInt64)) -> Self {
         clipped(
             from: Self.value(ofTime: times.from),
             to: times.to == .max ? Self.end : Self.value(ofTime: times.to))

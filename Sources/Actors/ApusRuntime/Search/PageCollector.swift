@@ -9,17 +9,17 @@ import ApusWorkflowCore
 struct PageCollector {
     let sort: ActorSort
     let capacity: Int
-    private let after: SearchPosition?
+    private let cursor: SearchPosition?
     private(set) var positions: [SearchPosition] = []
 
-    init(_ search: ActorSearch) { (sort, capacity, after) = (search.sort, search.limit + 1, search.after) }
+    init(_ search: ActorSearch) { (sort, capacity, cursor) = (search.sort, search.limit + 1, search.cursor) }
 
     private var bound: SearchPosition? { positions.count == capacity ? positions.last : nil }
 
     mutating func add(_ entry: IndexEntry) {
         guard let value = value(of: entry) else { return }
         let position = SearchPosition(value: value, address: entry.address)
-        guard after.map({ sort.precedes($0, position) }) ?? true,
+        guard cursor.map({ sort.precedes($0, position) }) ?? true,
             bound.map({ sort.precedes(position, $0) }) ?? true
         else { return }
         var (low, high) = (0, positions.count)
@@ -37,7 +37,7 @@ struct PageCollector {
         switch sort.field {
         case .key: []
         case .created: IndexRange.value(ofTime: entry.createdAt)
-        case .since: IndexRange.value(ofTime: entry.run.since)
+        case .since: IndexRange.value(ofTime: entry.run.statusChangedAt)
         case .attribute(let name): entry.attributes?[name].first?.bytes
         }
     }
@@ -51,7 +51,7 @@ struct PageCollector {
             }
             return position.value + KeyCoding.encode(position.address.key) + (isLower ? [0] : [])
         }
-        let (first, last) = sort.isDescending ? (bound, after) : (after, bound)
+        let (first, last) = sort.isDescending ? (bound, cursor) : (cursor, bound)
         return IndexRange.keys(of: kind).clipped(
             from: first.map { edge($0, isLower: true) } ?? [],
             to: last.map { edge($0, isLower: false) } ?? IndexRange.end)

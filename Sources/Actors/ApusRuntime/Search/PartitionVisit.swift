@@ -8,7 +8,7 @@ enum PartitionVisit {
     private static let timeout = Duration.seconds(30)
 
     /// Finishes the stream when the last callback is released, even if an ended epoch dropped it uncalled.
-    private final class Report<Value: Sendable>: Sendable {
+    private final class ResultSink<Value: Sendable>: Sendable {
         let stream: AsyncStream<(PartitionID, Value)>.Continuation
 
         init(_ stream: AsyncStream<(PartitionID, Value)>.Continuation) { self.stream = stream }
@@ -23,7 +23,7 @@ enum PartitionVisit {
         _ body: @escaping @Sendable (OwnedPartition) -> Value
     ) async throws(ActorError) -> [PartitionID: Value] {
         let (results, stream) = AsyncStream<(PartitionID, Value)>.makeStream()
-        post(body, to: partitions, shards, Report(stream))
+        post(body, to: partitions, shards, ResultSink(stream))
         let timer = Task {
             try await Task.sleep(for: timeout)
             stream.finish()
@@ -42,12 +42,12 @@ enum PartitionVisit {
     private static func post<Value: Sendable>(
         _ body: @escaping @Sendable (OwnedPartition) -> Value, to partitions: [PartitionID],
         _ shards: [Shard],
-        _ report: Report<Value>
+        _ report: ResultSink<Value>
     ) {
         for partition in partitions {
             let shard = shards[Int(partition.rawValue) % shards.count]
             shard.executor.post {
-                guard let owned = shard.partitions[partition], owned.isTakenOver else { return }
+                guard let owned = shard.partitions[partition], owned.hasServed else { return }
                 let value = body(owned)
                 let position = owned.position
                 shard.whenCommitted(

@@ -9,19 +9,19 @@ struct ScannedIndex: PartitionIndex {
 
     private let store: any HostStore
     private let partition: PartitionID
-    private var all: [ActorID: IndexEntry] = [:]
+    private var entriesByActor: [ActorID: IndexEntry] = [:]
     private var counts = IndexCounts()
 
     init(_ store: any HostStore, _ partition: PartitionID) throws(StoreError) {
         (self.store, self.partition) = (store, partition)
         var page: [StoredActor] = []
         repeat {
-            page = try store.heads(
+            page = try store.actorHeaders(
                 in: partition, kind: nil, limit: Self.actorsPerRead, after: page.last?.address)
             for actor in page {
                 let item = try store.attributeItem(of: actor.id, in: partition)
                 guard let entry = IndexEntry(actor, attributes: item) else { continue }
-                all[actor.id] = entry
+                entriesByActor[actor.id] = entry
                 counts.add(1, status: entry.run.status, of: actor.address.kind.name)
                 counts.add(1, signature: entry.attributes?.signature, of: actor.address.kind.name)
             }
@@ -34,7 +34,7 @@ struct ScannedIndex: PartitionIndex {
 
     func postings(in ranges: [IndexRange], isDescending: Bool, limit: Int) throws(StoreError) -> [[Posting]] {
         var lists = ranges.map { _ in [Posting]() }
-        for entry in all.values where entry.address.kind.name == ranges.first?.kind {
+        for entry in entriesByActor.values where entry.address.kind.name == ranges.first?.kind {
             var terms = entry.terms
             if let range = ranges.first, range.field == .attention {
                 terms = try store.items(of: entry.id, in: partition, space: .attention).map {
@@ -56,10 +56,10 @@ struct ScannedIndex: PartitionIndex {
         }
     }
 
-    func entries(of actors: [ActorID], withAttributes: Bool) -> [IndexEntry] { actors.compactMap { all[$0] } }
+    func entries(of actors: [ActorID], withAttributes: Bool) -> [IndexEntry] { actors.compactMap { entriesByActor[$0] } }
 
     func forEachMessage(of kind: String, _ visit: (ActorID, [UInt8]) -> Void) throws(StoreError) {
-        for entry in all.values where entry.address.kind.name == kind {
+        for entry in entriesByActor.values where entry.address.kind.name == kind {
             for item in try store.items(of: entry.id, in: partition, space: .message) {
                 visit(entry.id, item.body)
             }

@@ -6,19 +6,19 @@ actor SearchGate {
     static let runningMax = 4
     static let waitingMax = 256
 
-    private var running = 0
-    private var waiting = Deque<CheckedContinuation<Void, Never>>()
+    private var runningCount = 0
+    private var waiters = Deque<CheckedContinuation<Void, Never>>()
 
     /// Runs `body` on a new thread when a slot is free. Throws `.overloaded` if too many searches are
     /// waiting.
     func run<Value: Sendable>(_ body: @escaping @Sendable () throws -> Value) async throws -> Value {
-        if running < Self.runningMax {
-            running += 1
+        if runningCount < Self.runningMax {
+            runningCount += 1
         } else {
-            guard waiting.count < Self.waitingMax else { throw ActorError.overloaded }
-            await withCheckedContinuation { waiting.append($0) }
+            guard waiters.count < Self.waitingMax else { throw ActorError.overloaded }
+            await withCheckedContinuation { waiters.append($0) }
         }
-        defer { if let next = waiting.popFirst() { next.resume() } else { running -= 1 } }
+        defer { if let next = waiters.popFirst() { next.resume() } else { runningCount -= 1 } }
         return try await Thread.run(name: "apus-search", body)
     }
 }

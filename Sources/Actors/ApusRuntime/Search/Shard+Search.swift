@@ -9,6 +9,6 @@ extension Shard {
         var search = search
         search.now = now
         // The executor of an actor's code stops running its jobs when that code is abandoned.
-        return try await Task.detached { [search] in try await service.searching.search(search) }.value
+        return try await Task.detached { [search] in try await service.searchIndex.search(search) }.value
     }
 }

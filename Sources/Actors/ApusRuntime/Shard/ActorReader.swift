@@ -15,19 +15,19 @@ extension ReadPreviousHistory: ActorReader {
 
 extension ReadSavedRun: ActorReader {
     func read(_ actor: DescribedActor) throws -> Output {
-        .encoded(try actor.savedRun(in: actor.partition.shard).line())
+        .encoded(try actor.savedRun(in: actor.partition.shard).jsonLine())
     }
 }
 
 extension ListFirings: ActorReader {
     func read(_ actor: DescribedActor) throws -> Output {
         let table =
-            try actor.inMemory?.parts.schedules.table
+            try actor.liveActor?.parts.schedules.table
             ?? actor.store.schedules(of: actor.id, in: actor.partition.id)
         let firings = table.firings.reversed().map { firing in
             Firing {
                 ($0.number, $0.schedule, $0.action) = (firing.number, firing.schedule, firing.action)
-                ($0.due, $0.startedAt) = (firing.due.rawValue.instant, firing.startedAt.rawValue.instant)
+                ($0.due, $0.startedAt) = (firing.dueTime.rawValue.instant, firing.startedAt.rawValue.instant)
                 $0.endedAt = firing.endedAt?.rawValue.instant
                 switch firing.outcome {
                 case .running: $0.status = "running"
@@ -52,7 +52,7 @@ extension ListQueues: ActorReader {
             Queue {
                 ($0.name, $0.count) = (name, mailbox.count(in: name))
                 ($0.capacity, $0.deadLetter) = (
-                    declared[name]?.rules.capacity, declared[name]?.rules.deadLetter
+                    declared[name]?.rules.capacity, declared[name]?.rules.deadLetterQueue
                 )
             }
         }
@@ -73,7 +73,7 @@ extension ListMessages: ActorReader {
                     message.number, .encoded(message.body), message.enqueuedAt.instant
                 )
                 $0.availableAt = message.visibleAt > 0 ? message.visibleAt.instant : nil
-                ($0.priority, $0.delivery) = (message.priority, UInt64(message.delivery))
+                ($0.priority, $0.delivery) = (message.priority, UInt64(message.deliveryCount))
                 $0.sender = message.sender.flatMap { try? RequestContext.decode($0) }?.name
             }
         }.prefix(encodedWithin: 1 << 20)
@@ -84,7 +84,7 @@ extension ListMessages: ActorReader {
 extension ListStreams: ActorReader {
     func read(_ actor: DescribedActor) throws -> Output {
         var registry = StreamRegistry()
-        if let part = actor.inMemory?.parts.streams, part.isInUse {
+        if let part = actor.liveActor?.parts.streams, part.isInUse {
             registry = part.snapshot().registry
         } else {
             try registry.load { from, last in
@@ -95,7 +95,7 @@ extension ListStreams: ActorReader {
             }
         }
         let streams = registry.streams.sorted { $0.key < $1.key }.map { _, stream in
-            let (header, end) = (stream.header, stream.committed.index)
+            let (header, end) = (stream.header, stream.committedOffset.index)
             return Stream {
                 ($0.name, $0.status) = (header.settings.name, header.state == .open ? "open" : "ended")
                 $0.events = end - min(max(header.start.index, header.oldest.index), end)

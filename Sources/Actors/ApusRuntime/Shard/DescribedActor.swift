@@ -16,7 +16,7 @@ enum DescribedActor {
     var store: any HostStore { partition.shard.store }
     var kind: any ActorKindDefinition { get throws { try partition.shard.kind(address) } }
     /// The actor if it is in memory. Its data can then be newer than the state store.
-    var inMemory: LiveActor? { if case .live(let actor) = self { actor } else { nil } }
+    var liveActor: LiveActor? { if case .live(let actor) = self { actor } else { nil } }
 
     private var location: (id: ActorID, address: ActorAddress, partition: OwnedPartition) {
         switch self {
@@ -29,17 +29,17 @@ enum DescribedActor {
         try store.items(of: id, in: partition.id, space: space)
     }
 
-    func run() throws -> RunRecord? {
-        if case .stored(let actor, _) = self { try actor.runRecord() } else { inMemory?.run.record }
+    func runRecord() throws -> RunRecord? {
+        if case .stored(let actor, _) = self { try actor.runRecord() } else { liveActor?.run.record }
     }
 
-    func isKept() throws -> Bool {
-        if let actor = inMemory { return try actor.parts.retention.isKept(actor) }
-        return try store.item(RetentionItem.keptID, of: id, in: partition.id, space: .retention) != nil
+    func isRetentionExempt() throws -> Bool {
+        if let actor = liveActor { return try actor.parts.retention.isExempt(actor) }
+        return try store.item(RetentionItem.exemptionID, of: id, in: partition.id, space: .retention) != nil
     }
 
     func mailbox() throws -> MailboxCore {
-        try inMemory?.parts.queues.mailbox
+        try liveActor?.parts.queues.mailbox
             ?? storedItems(.message).reduce(into: MailboxCore()) {
                 $0.restore(try QueuedMessage.decode($1.body))
             }
@@ -54,11 +54,11 @@ enum DescribedActor {
             document = ActorDocument(actor)
         case .stored(let actor, let partition):
             document = try ActorDocument(
-                actor, in: partition.id, store, parking: partition.actors.problem(of: id))
+                actor, in: partition.id, store, parking: partition.actors.statusOverride(of: id))
             document.add(try mailbox(), try UndeliveredMessages(storedItems(.undelivered)))
-            document.expiresAt = try partition.sweeper.expiry.expiry(of: actor)?.instant
+            document.expiresAt = try partition.sweeper.expirySweep.expiry(of: actor)?.instant
         }
-        document.kept = try isKept().ifTrue
+        document.kept = try isRetentionExempt().nilIfFalse
         return document
     }
 
@@ -84,20 +84,20 @@ enum DescribedActor {
 
     /// Returns the history of the current run, or of the previous run if `isPrevious` is true.
     func history(isPrevious: Bool = false) throws -> HistoryDocument {
-        inMemory?.recordProgress()
-        let run = try run()
+        liveActor?.recordProgress()
+        let run = try runRecord()
         let current = run?.lineage ?? RunLineage()
-        var loaded = isPrevious ? inMemory?.run.previousEntries : inMemory?.run.history.entries
+        var loaded = isPrevious ? liveActor?.run.previousEntries : liveActor?.run.history.entries
         // Activation does not load the history of an ended run, so read it from storage.
         if !isPrevious, run?.status.hasEnded == true, loaded?.isEmpty == true { loaded = nil }
         let entries = try loaded ?? store.history(of: id, in: partition.id, current, isPrevious: isPrevious)
         let lineage = isPrevious ? current.previousLineage : current
         let name = LiveActor.runName(store.identity, address, id, lineage)
-        let cancelled = ActorDescription.cancelledBranches(entries)
+        let cancelled = BranchCancellation.cancelledBranches(entries)
         return HistoryDocument {
             ($0.kind, $0.key, $0.steering) = (address.kind.name, address.key.parts, run?.commandDocuments)
             $0.entries = entries.filter { !$0.operation.kind.isHidden }.map {
-                EntryDocument($0, run: lineage.stepName(name, $0.sequence), cancelled: cancelled)
+                EntryDocument($0, run: lineage.stepKeySeed(name, $0.sequence), cancelled: cancelled)
             }
         }
     }

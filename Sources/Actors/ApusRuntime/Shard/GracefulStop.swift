@@ -3,33 +3,33 @@ import ApusProtocol
 /// Stops a shard in two stages: waits for running steps, and then records the status of every run.
 final class GracefulStop {
     /// Whether new steps are held back. Turns still run.
-    private(set) var holdsSteps = false
+    private(set) var defersSteps = false
     /// Whether the shard rejects new work.
     var isStopping = false
-    private var working = WorkingActors()
+    private var workingActors = WorkingActors()
     private var onStepsEnded: (@Sendable () -> Void)?
 
     /// Blocks new steps. `done` is called once, when running steps finish or `stopWaitingForSteps` is called.
-    func endSteps(_ done: @escaping @Sendable () -> Void) { (holdsSteps, onStepsEnded) = (true, done) }
+    func endSteps(_ done: @escaping @Sendable () -> Void) { (defersSteps, onStepsEnded) = (true, done) }
 
     /// Checks whether all running steps have finished. Called at the end of each round.
     func advance(_ live: LiveActors) {
-        if onStepsEnded != nil, working.haveFinished(among: { live.values }) { stopWaitingForSteps() }
+        if onStepsEnded != nil, workingActors.haveFinished(among: { live.values }) { stopWaitingForSteps() }
     }
 
     /// The longest time that a running step has requested to finish.
-    var delay: Duration { working.delay }
+    var requestedDelay: Duration { workingActors.requestedDelay }
 
     func stopWaitingForSteps() { exchange(&onStepsEnded, with: nil)?() }
 
     /// Records the status of every run, so that the next start does not treat the stop as a crash.
-    func settleActors(of shard: Shard) {
+    func recordRunStatuses(of shard: Shard) {
         isStopping = true
-        for actor in shard.live.values.sorted(by: { $0.address < $1.address }) where actor.lifecycle.isActive
+        for actor in shard.liveActors.values.sorted(by: { $0.address < $1.address }) where actor.lifecycle.isActive
         {
-            actor.deactivation.settle()
+            actor.deactivation.recordWaits()
             // A turn in progress is still recorded if it finishes before the store closes.
-            actor.whenFree { actor.run.close() }
+            actor.whenOutsideTurn { actor.run.close() }
             actor.parts.stop(with: .stopping, actor)
         }
         for slot in shard.partitions.values.flatMap(\.actors.allSlots).sorted(by: { $0.address < $1.address })

@@ -2,21 +2,21 @@ import ApusBase
 
 /// Rate-limits a log message that many actors may trigger at once.
 struct LogThrottle {
-    private let pause: UInt64
-    private var next: UInt64 = 0
+    private let intervalMicros: UInt64
+    private var nextLogTime: UInt64 = 0
     private var suppressedCount = 0
 
-    init(every pause: Duration) { self.pause = UInt64(clamping: pause.wholeMicroseconds) }
+    init(every pause: Duration) { self.intervalMicros = UInt64(clamping: pause.wholeMicroseconds) }
 
     /// - Parameters:
     ///   - time: microseconds of the monotonic clock.
     ///   - emit: logs the message. It receives the number of messages suppressed since the last one.
-    mutating func note(_ time: UInt64, _ emit: (_ others: Int) -> Void) {
-        guard time >= next else {
+    mutating func logIfDue(_ time: UInt64, _ emit: (_ others: Int) -> Void) {
+        guard time >= nextLogTime else {
             suppressedCount += 1
             return
         }
         emit(suppressedCount)
-        (next, suppressedCount) = (time + pause, 0)
+        (nextLogTime, suppressedCount) = (time + intervalMicros, 0)
     }
 }

@@ -1,7 +1,7 @@
 /// An element of an `OpenSet`, such as a pending request that must fail if its epoch ends. It stores its own
 /// index in the set.
 protocol OpenEntry: AnyObject {
-    var place: Int? { get set }
+    var openSetIndex: Int? { get set }
 }
 
 /// An unordered, intrusive set with constant-time insertion and removal.
@@ -9,16 +9,16 @@ struct OpenSet<Entry: OpenEntry> {
     private var entries: [Entry] = []
 
     mutating func insert(_ entry: Entry) {
-        entry.place = entries.count
+        entry.openSetIndex = entries.count
         entries.append(entry)
     }
 
     mutating func remove(_ entry: Entry) {
-        guard let place = entry.place else { return }
-        entry.place = nil
+        guard let place = entry.openSetIndex else { return }
+        entry.openSetIndex = nil
         guard let last = entries.popLast(), last !== entry else { return }
         entries[place] = last
-        last.place = place
+        last.openSetIndex = place
     }
 
     /// A snapshot of the entries, so that they can be removed during iteration.

@@ -71,7 +71,7 @@ final class Parker: @unchecked Sendable {
 
 /// Starts detached operating system threads with names that appear in `top -H`.
 enum Thread {
-    private final class Start {
+    private final class StartContext {
         let name: String
         let body: () -> Void
         init(name: String, body: @escaping () -> Void) {
@@ -82,7 +82,7 @@ enum Thread {
 
     /// Runs `body` on a new thread. If `stackBytes` is nil, the default stack size is used.
     static func start(name: String, stackBytes: Int? = nil, _ body: @escaping @Sendable () -> Void) {
-        let context = Unmanaged.passRetained(Start(name: name, body: body))
+        let context = Unmanaged.passRetained(StartContext(name: name, body: body))
         #if os(Linux)
         var thread = pthread_t()
         #else
@@ -105,7 +105,7 @@ enum Thread {
             &thread, attributes,
             { raw in
                 #if os(Linux)
-                let start = Unmanaged<Start>.fromOpaque(raw!).takeRetainedValue()
+                let start = Unmanaged<StartContext>.fromOpaque(raw!).takeRetainedValue()
                 Thread.nameCurrent(start.name)
                 #else
                 let start = Unmanaged<Start>.fromOpaque(raw).takeRetainedValue()

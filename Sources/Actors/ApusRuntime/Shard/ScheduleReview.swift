@@ -44,7 +44,7 @@ final class ScheduleReview: @unchecked Sendable {
         let current = ZoneDatabase.system.generation
         guard let shard, current != generation else { return }
         generation = current
-        for partition in shard.partitions.served { add(partition) }
+        for partition in shard.partitions.servedIDs { add(partition) }
     }
 
     /// Queues a partition for review. Call this on the shard.
@@ -67,7 +67,7 @@ final class ScheduleReview: @unchecked Sendable {
         guard let owned = shard.partitions[partition], owned.isServing else { return }
         // If the state store cannot be read, each actor still corrects its schedules when it wakes.
         let stored = (try? shard.store.wakeTimes(in: partition))?.map(\.id) ?? []
-        let ids = stored.filter { owned.actors[$0] == nil } + owned.actors.sorted.map(\.id)
+        let ids = stored.filter { owned.actors[$0] == nil } + owned.actors.sortedActors.map(\.id)
         // Reversed, because the earliest timers are the most urgent and are taken from the end.
         actors = ids.reversed().map { Shard.TimerKey(partition: partition, actor: $0) }
     }

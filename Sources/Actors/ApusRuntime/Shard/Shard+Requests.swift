@@ -19,7 +19,7 @@ extension Shard {
         guard let partition = partitions[request.partition] else { return request.reply(.failure(.notOwner)) }
         request.begin(in: partition)
         if !hasWaited { partition.countRequest(to: address) }
-        if !hasWaited, partition.dispatcher.delays(.request(request), at: address) { return }
+        if !hasWaited, partition.dispatcher.enqueueIfBlocked(.request(request), at: address) { return }
         if let actor = partition.actors[address], mustWait(request, for: actor) {
             return actor.slot.queue.block(request)
         }
@@ -37,7 +37,7 @@ extension Shard {
     /// Drops a waiting request whose caller is gone.
     func abandon(_ token: RequestToken, in id: PartitionID) {
         guard let partition = partitions[id],
-            let request = partition.open.all.first(where: { $0.token == token })
+            let request = partition.openRequests.all.first(where: { $0.token == token })
         else { return }
         partition.actors.slot(at: request.request.target)?.queue.cancel(request)
         partition.actors.dropSlotIfUnused(at: request.request.target)
@@ -45,13 +45,13 @@ extension Shard {
 
     private func mustWait(_ request: ShardRequest, for actor: LiveActor) -> Bool {
         actor.lifecycle.isLeaving
-            || actor.turn != nil && request.request.operation.definition.activation != .never
+            || actor.turnSite != nil && request.request.operation.definition.activation != .never
     }
 
     private func route(_ request: ShardRequest, in partition: OwnedPartition) throws {
         let address = request.request.target
         if address.isLimit { return try partition.limiter.perform(request) }
-        let needed = request.request.operation.definition.since
+        let needed = request.request.operation.definition.firstVersion
         guard needed == .v1 || store.formatVersion >= needed else {
             throw ActorError.upgradePending("this operation", needs: needed)
         }
@@ -80,7 +80,7 @@ extension Shard {
             if try !partition.connections.serve(use, request) { try perform(request, partition) }
         case .blob(let use):
             if try !BlobService(partition: partition).serve(use, request) { try perform(request, partition) }
-        case .steer(let steering): try steer(request, partition, steering)
+        case .steer(let steering): try performCommand(request, partition, steering)
         case .action(let name, let input):
             let kind = try kind(address)
             guard kind.actions.contains(name) else {
@@ -117,10 +117,10 @@ extension Shard {
         switch try partition.actors.find(address) {
         case .actor(let found): actor = found
         case .none(let tombstone):
-            if let answer = tombstone?.answer(to: request.request) { return request.reply(answer) }
+            if let answer = tombstone?.storedResponse(to: request.request) { return request.reply(answer) }
             guard creates else { throw ActorError.notFound(address) }
             try DiskAdmission(shard: self).checkCreation(by: request)
-            try live.capacity.admitActor(for: request)
+            try liveActors.capacity.admitActor(for: request)
             actor = try partition.actors.create(
                 address, input: nil, for: request.request.operation, replacing: tombstone)
         }
@@ -134,7 +134,7 @@ extension Shard {
         do {
             let actor = try lookUp(request.request.target, in: partition)
             if let violation = try condition.violation(by: actor) {
-                if actor.inMemory?.replyIfDuplicate(request) == true { return }
+                if actor.liveActor?.replyIfDuplicate(request) == true { return }
                 return replyToRead(request, with: .success(.output(violation.document)))
             }
         } catch let error as ActorError where error.is(.actorNotFound) {
@@ -161,9 +161,9 @@ extension Shard {
             if found.lifecycle.isLeaving { return found.slot.queue.block(request) }
             try found.replyToCreation(request, mustBeNew: mustBeNew)
         case .none(let tombstone):
-            if let answer = tombstone?.answer(to: request.request) { return request.reply(answer) }
+            if let answer = tombstone?.storedResponse(to: request.request) { return request.reply(answer) }
             try DiskAdmission(shard: self).checkCreation(by: request)
-            try live.capacity.admitActor(for: request)
+            try liveActors.capacity.admitActor(for: request)
             let made = try partition.actors.create(
                 address, input: input?.bytes, by: request.request, for: request.request.operation,
                 replacing: tombstone)
@@ -196,7 +196,7 @@ extension Shard {
     /// Waits for the end of a run, whose actor need not stay in memory.
     private func awaitRun(_ request: ShardRequest, _ partition: OwnedPartition) throws {
         let address = request.request.target
-        let run = try lookUp(address, in: partition).run()
+        let run = try lookUp(address, in: partition).runRecord()
         if let run, run.status.hasEnded { return replyToRead(request, with: run.outcome(of: address)) }
         partition.actors.slot(at: address)?.queue.expire(at: reading.monotonic)
         let queue = partition.actors.makeSlot(at: address).queue
@@ -213,7 +213,7 @@ extension Shard {
         _ request: ShardRequest, with result: Result<ActorReply, ActorError>, at position: LogPosition? = nil
     ) {
         // A request loses its partition reference once it has been replied to.
-        guard let partition = request.owned else { return }
+        guard let partition = request.ownedPartition else { return }
         let position = position ?? partition.position
         store.confirmRead(partition.id) { [self] isConfirmed in
             guard !executor.isCurrent else { return finishRead(isConfirmed, request, result, position) }
@@ -226,10 +226,10 @@ extension Shard {
         _ position: LogPosition
     ) {
         guard isConfirmed else { return request.reply(.failure(.moved)) }
-        guard let partition = request.owned, partition.committed < position else {
+        guard let partition = request.ownedPartition, partition.committedPosition < position else {
             return request.reply(result)
         }
-        partition.hold(.call { request.reply(result) }, at: position)
+        partition.holdUntilCommit(.call { request.reply(result) }, at: position)
     }
 }
 

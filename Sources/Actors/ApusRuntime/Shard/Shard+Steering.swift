@@ -7,18 +7,18 @@ import ApusWorkflowCore
 /// Routes management commands. They take the same path as requests, so they run once, on the partition's
 /// owner, and survive a failover.
 extension Shard {
-    func steer(_ request: ShardRequest, _ partition: OwnedPartition, _ steering: Steering) throws {
+    func performCommand(_ request: ShardRequest, _ partition: OwnedPartition, _ steering: Steering) throws {
         let address = request.request.target
         try DiskAdmission(shard: self).check(request, to: kind(address))
         // `handle` has already queued the request if the actor is being unloaded.
         if let actor = partition.actors[address] {
-            return steer(actor, steering, request, try steering.condition.violation(by: .live(actor)))
+            return performCommand(actor, steering, request, try steering.condition.violation(by: .live(actor)))
         }
         let kind = try kind(address)
         let found = try store.actor(at: address, in: request.partition)
         guard let stored = found, !stored.isTombstone else {
             let tombstone = try found.map { try Tombstone($0, in: request.partition, store: store) }
-            if let known = tombstone?.answer(to: request.request) { return request.reply(known) }
+            if let known = tombstone?.storedResponse(to: request.request) { return request.reply(known) }
             guard case .restore(let piece, let source) = steering.command,
                 try ActorImage(piece: piece, in: partition).head != nil
             else { throw ActorError.notFound(address) }
@@ -29,7 +29,7 @@ extension Shard {
         }
         let violation = try steering.condition.violation(by: .stored(stored, partition))
         if violation == nil, try needsCode(steering.command, stored, kind) {
-            return steer(try partition.actors.activate(stored), steering, request, nil)
+            return performCommand(try partition.actors.activate(stored), steering, request, nil)
         }
         // Load the actor without its user code. It is woken after the command if it has work.
         let hold = steering.parking(at: partition.now(reading))
@@ -37,7 +37,7 @@ extension Shard {
             .perform(unless: violation)
     }
 
-    private func steer(
+    private func performCommand(
         _ actor: LiveActor, _ steering: Steering, _ request: ShardRequest, _ violation: SteeringOutcome?
     ) {
         // `onWake` may have destroyed the actor.

@@ -24,23 +24,23 @@ final class Shard: @unchecked Sendable {
     let logger: Logger
     let time: ShardTime
     let partitions = PartitionTable()
-    let live: LiveActors
+    let liveActors: LiveActors
     let round = ShardRound()
     let courier = Courier()
-    let stop = GracefulStop()
+    let gracefulStop = GracefulStop()
     let openDatabases = OpenDatabases()
     /// The earliest deadline of each partition.
     var timers = TimerCore<PartitionID>()
     var upgradeWaitlist = UpgradeWaitlist()
     /// Sends a request to any actor of the cluster, like a client.
-    var ask: (ActorRequest, @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) -> Void = {
+    var sendRequest: (ActorRequest, @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) -> Void = {
         $1(.failure(.stopping))
     }
     /// The origin of the work that is running now.
     var caller: TurnCaller?
     var counters = HostCounters()
     /// Limits the log lines about failing steps, of which there may be thousands at once.
-    var retries = LogThrottle(every: .seconds(10))
+    var retryLogThrottle = LogThrottle(every: .seconds(10))
     /// The random number generator, used for example for retry jitter.
     var generator: SplitMix64
 
@@ -53,16 +53,16 @@ final class Shard: @unchecked Sendable {
         self.settings = settings
         self.logger = logger
         time = ShardTime(clock)
-        live = LiveActors(StepCapacity(settings))
+        liveActors = LiveActors(StepCapacity(settings))
         let seed = settings.steppedSeed.map { ~$0 &+ UInt64(index) }
         generator = SplitMix64(seed: seed ?? UInt64.random(in: .min ... .max))
     }
 
     func start(index: Int) {
         let roundHooks = ShardExecutor.RoundHooks(
-            begin: { [self] in begin() }, flush: { [self] in flush() }, deadline: { [self] in deadline() })
+            begin: { [self] in beginRound() }, flush: { [self] in flush() }, idleTimeoutMicros: { [self] in idleTimeoutMicros() })
         var reports = WatchdogHooks(
-            blockedLimit: UInt64(clamping: settings.blockedLimit.wholeMicroseconds),
+            blockedWarningMicros: UInt64(clamping: settings.blockedThreadThreshold.wholeMicroseconds),
             warn: { [logger] in logger.warning("\($0)") },
             whenCommitted: { [weak self] done in self?.whenAllCommitted(done) })
         if let seed = settings.steppedSeed {
@@ -75,7 +75,7 @@ final class Shard: @unchecked Sendable {
 
     var ring: HashRing { store.identity.ring }
     var reading: ClockReading { time.reading }
-    var isStopping: Bool { stop.isStopping }
+    var isStopping: Bool { gracefulStop.isStopping }
 
     func kind(_ address: ActorAddress) throws(ActorError) -> any ActorKindDefinition {
         guard let kind = kinds[address.kind.name] else {
@@ -95,23 +95,23 @@ final class Shard: @unchecked Sendable {
 
     // MARK: Rounds
 
-    private func begin() {
+    private func beginRound() {
         caller = nil
         time.read(isSteady: settings.rules.contains(.steadyTime))
         if partitions.hasUnprocessedWork { partitions.handle([], on: self) }
-        if upgradeWaitlist.awaited != nil { checkUpgradeWaitlist() }
+        if upgradeWaitlist.awaitedVersion != nil { checkUpgradeWaitlist() }
         fireTimers()
-        if partitions.sweeps.due <= reading.wall.rawValue { partitions.sweeps.fire(on: self) }
+        if partitions.sweeps.nextDueTime <= reading.wall.rawValue { partitions.sweeps.fire(on: self) }
     }
 
     private func flush() {
-        if !partitions.handingOver.isEmpty { partitions.continueHandovers() }
-        if stop.holdsSteps { stop.advance(live) }
-        live.capacity.endRound(of: self)
-        courier.ship(on: self)
+        if !partitions.pendingHandovers.isEmpty { partitions.continueHandovers() }
+        if gracefulStop.defersSteps { gracefulStop.advance(liveActors) }
+        liveActors.capacity.endRound(of: self)
+        courier.sendPending(on: self)
         if !round.records.isEmpty {
             store.append(round.records)
-            executor.expectsWork = settings.polls
+            executor.expectsWork = settings.usesBusyPolling
             round.records.removeAll(keepingCapacity: true)
         }
         if !round.applyRequests.isEmpty {
@@ -121,27 +121,27 @@ final class Shard: @unchecked Sendable {
     }
 
     /// How long the thread may wait for work, in microseconds.
-    private func deadline() -> UInt64? {
-        let next = min(upgradeWaitlist.wakeTime(timers.next(), reading) ?? .max, partitions.sweeps.due)
-        guard time.clock.isReal, next < .max else { return nil }
+    private func idleTimeoutMicros() -> UInt64? {
+        let next = min(upgradeWaitlist.wakeTime(timers.nextDeadline(), reading) ?? .max, partitions.sweeps.nextDueTime)
+        guard time.clock.isRealTime, next < .max else { return nil }
         return next > reading.wall.rawValue ? next - reading.wall.rawValue : 0
     }
 
     /// Wakes the shard after an overdue timer is scheduled, which a manual clock would not do.
-    func checkTimersSoon() { if !time.clock.isReal { executor.nudge() } }
+    func checkTimersSoon() { if !time.clock.isRealTime { executor.wakeUp() } }
 
     /// Collects at most 64 timers per round, so that mass wakes do not starve requests.
     private func collectDueTimers() {
         let now = reading.wall.rawValue
-        while round.due.count < 64, let id = timers.popDue(now) {
+        while round.dueTimers.count < 64, let id = timers.popDue(now) {
             guard let actor = partitions[id]?.timers.popDue(now) else { continue }
-            round.due.append(TimerKey(partition: id, actor: actor))
+            round.dueTimers.append(TimerKey(partition: id, actor: actor))
         }
     }
 
     private func fireTimers() {
-        if round.due.isEmpty { collectDueTimers() }
-        while let key = round.due.popFirst() {
+        if round.dueTimers.isEmpty { collectDueTimers() }
+        while let key = round.dueTimers.popFirst() {
             guard let partition = partitions[key.partition] else { continue }
             if key.actor == .partition {
                 if partition.isServing { partition.outbox.timerFired() } else { partition.catchUp() }
@@ -162,7 +162,7 @@ final class Shard: @unchecked Sendable {
     /// Appends a record to a partition's log. It is sent to the journal at the end of the round, or dropped
     /// if the epoch has ended.
     func append(_ body: consuming TurnBody, to partition: OwnedPartition) -> LogPosition {
-        guard !partition.isOver else { return partition.position }
+        guard !partition.hasEnded else { return partition.position }
         if SplitRecord.isNeeded(for: body) { return appendInParts(body, to: partition) }
         if body.byteCount <= RecordAdmission.turnBytesMax {
             partition.outbox.trim(in: &body)
@@ -171,7 +171,7 @@ final class Shard: @unchecked Sendable {
         let bytes = body.byteCount
         let record = partition.seal(body, reading)
         round.records.append(record)
-        partition.observers.noteChanges(in: record)
+        partition.observers.collectChanges(in: record)
         counters.records += 1
         partition.meter.didAppend(record.position, bytes: bytes, at: reading.monotonic)
         if !settings.rules.contains(.outboxAfterCommit) { partition.outbox.didCommit() }
@@ -192,15 +192,15 @@ final class Shard: @unchecked Sendable {
     /// Performs `release` when everything appended to the partition so far is committed (R17). Drops it if
     /// the epoch ends first.
     func whenCommitted(_ partition: OwnedPartition, _ release: Release) {
-        if partition.isOver { return release.drop() }
+        if partition.hasEnded { return release.drop() }
         if partition.isCommitted || !settings.rules.contains(.outputGate) { return release.perform() }
-        partition.hold(release)
+        partition.holdUntilCommit(release)
     }
 
     /// Calls `then` with true once all records appended so far are committed, or with false if an epoch ends
     /// first.
     func whenAllCommitted(_ then: @escaping @Sendable (Bool) -> Void) {
-        let open = partitions.values.filter { $0.isTakenOver && !$0.isCommitted }
+        let open = partitions.values.filter { $0.hasServed && !$0.isCommitted }
         guard !open.isEmpty else { return then(true) }
         var left = open.count
         var areCommitted = true
@@ -222,7 +222,7 @@ final class ShardRound {
     /// Partitions whose records must be applied to the state store without delay.
     var applyRequests: Set<PartitionID> = []
     /// Timers that are due and have not been handled.
-    var due = Deque<Shard.TimerKey>()
+    var dueTimers = Deque<Shard.TimerKey>()
     /// A reusable buffer for encoding.
     var scratch = ByteWriter()
 
@@ -239,13 +239,13 @@ final class ShardTime {
     let startedAt: Timestamp
     /// The current reading. Wall clock jumps are smoothed, so no partition's time is behind it.
     private(set) var reading: ClockReading
-    private var steady: SteadyClock
+    private var steadyClock: SteadyClock
 
     init(_ clock: any HostClock) {
         self.clock = clock
         reading = clock.reading()
-        (startedAt, steady) = (reading.wall, SteadyClock(reading))
+        (startedAt, steadyClock) = (reading.wall, SteadyClock(reading))
     }
 
-    func read(isSteady: Bool) { reading = isSteady ? steady.steady(clock.reading()) : clock.reading() }
+    func read(isSteady: Bool) { reading = isSteady ? steadyClock.smooth(clock.reading()) : clock.reading() }
 }

@@ -11,7 +11,7 @@ import Darwin
 /// The settings and callbacks that the watchdog uses for one shard.
 struct WatchdogHooks: Sendable {
     /// How long user code may block a thread before a warning is logged, in microseconds.
-    var blockedLimit: UInt64
+    var blockedWarningMicros: UInt64
     var warn: @Sendable (String) -> Void
     /// Calls back when all appended records are committed, or with false if an epoch ends first.
     var whenCommitted: @Sendable (@escaping @Sendable (Bool) -> Void) -> Void
@@ -23,10 +23,10 @@ struct WatchdogHooks: Sendable {
 struct WatchedShard {
     var ownerCounter: UInt64 = 0
     var progress: UInt64 = 0
-    var since: UInt64 = 0
-    var reported: Set<UInt64> = []
+    var unchangedSince: UInt64 = 0
+    var reportedCalls: Set<UInt64> = []
     /// The number of threads lost to traps.
-    var traps = 0
+    var trapCount = 0
     /// Deadlock detection for the owning thread while it is blocked in runtime code.
     var deadlockCheck = SuspectedDeadlock()
 }
@@ -35,7 +35,7 @@ struct WatchedShard {
 extension ShardExecutor {
     /// The maximum number of detached threads. At the limit, further blocking code blocks the shard until a
     /// thread returns.
-    static let lossesMax = 512
+    static let detachedThreadsMax = 512
     /// The number of trapped threads at which the process exits, because only a restart frees their memory.
     static let trapsMax = 1_024
     /// Logged if the epoch ended before the strike was committed, so the next owner may not see it.
@@ -57,23 +57,23 @@ extension ShardExecutor {
         checkDetachedThreads(now)
         let number = ownerCounter.load(ordering: .acquiring)
         // The first poll has no baseline.
-        let isUnchanged = number == watched.ownerCounter && progress == watched.progress && watched.since != 0
+        let isUnchanged = number == watchdogState.ownerCounter && progress == watchdogState.progress && watchdogState.unchangedSince != 0
         if !isUnchanged || isWaiting {
-            (watched.ownerCounter, watched.progress, watched.since) = (number, progress, now)
-            watched.deadlockCheck = SuspectedDeadlock()
+            (watchdogState.ownerCounter, watchdogState.progress, watchdogState.unchangedSince) = (number, progress, now)
+            watchdogState.deadlockCheck = SuspectedDeadlock()
             blockedSince.store(0, ordering: .relaxed)
         }
         if number & 1 == 1 {
             let hasTrapped = owningThread.map { $0.pointee.signal != 0 } ?? false
             if isUnchanged || hasTrapped, !detach(number, hasTrapped: hasTrapped, now) {
                 reportBlocked(now)
-                if now - watched.since > Self.blockedMicrosMax { apus_guest_end_process(SIGABRT) }
+                if now - watchdogState.unchangedSince > Self.blockedMicrosMax { apus_guest_end_process(SIGABRT) }
             }
             return true
         }
         guard isUnchanged, !isWaiting else { return !isWaiting }
-        if now - watched.since > Self.blockedAfterTrapMax, let thread = owningThread {
-            _ = watched.deadlockCheck.examine(thread, initialTrapCount: initialTrapCount, now: now)
+        if now - watchdogState.unchangedSince > Self.blockedAfterTrapMax, let thread = owningThread {
+            _ = watchdogState.deadlockCheck.examine(thread, initialTrapCount: initialTrapCount, now: now)
         }
         reportBlocked(now)
         return true
@@ -85,19 +85,19 @@ extension ShardExecutor {
 
     /// Marks the node as unhealthy once the shard has been blocked too long with no thread to take over.
     private func reportBlocked(_ now: UInt64) {
-        guard now - watched.since >= reports?.blockedLimit ?? .max, blockedSince.load(ordering: .relaxed) == 0
+        guard now - watchdogState.unchangedSince >= watchdogHooks?.blockedWarningMicros ?? .max, blockedSince.load(ordering: .relaxed) == 0
         else { return }
-        blockedSince.store(watched.since, ordering: .relaxed)
-        reports?.warn("\(name) is blocked; its actors cannot run")
+        blockedSince.store(watchdogState.unchangedSince, ordering: .relaxed)
+        watchdogHooks?.warn("\(name) is blocked; its actors cannot run")
     }
 
     /// Transfers the executor to a spare thread, if the user code call `number` is still running.
     /// - Returns: false if the shard stays blocked because too many threads are detached.
     private func detach(_ number: UInt64, hasTrapped: Bool, _ now: UInt64) -> Bool {
-        guard hasTrapped || detachedThreads.withLock({ $0.count }) < Self.lossesMax else { return false }
-        guard let spare = spares.withLock({ $0.popLast() }) else {
+        guard hasTrapped || detachedThreads.withLock({ $0.count }) < Self.detachedThreadsMax else { return false }
+        guard let spare = spareThreads.withLock({ $0.popLast() }) else {
             // The new spare thread will be ready at the next poll.
-            Thread.start(name: name) { [self] in work(SpareThread(hasOwnership: false)) }
+            Thread.start(name: name) { [self] in runThread(SpareThread(hasOwnership: false)) }
             return true
         }
         let userCode = detachedThreads.withLock { detachedThreads -> (any UserCode)? in
@@ -105,19 +105,19 @@ extension ShardExecutor {
                 ownerCounter.compareExchange(
                     expected: number, desired: number &+ 1, ordering: .acquiringAndReleasing
                 )
-                .exchanged, let thread = owningThread, let visit
+                .exchanged, let thread = owningThread, let currentCall
             else { return nil }
             detachedThreads[number] = DetachedThread(
-                thread: thread, userCode: visit.userCode, isTurn: visit.isTurn, since: now)
-            return visit.userCode
+                thread: thread, userCode: currentCall.userCode, isTurn: currentCall.isTurn, detachedAt: now)
+            return currentCall.userCode
         }
         guard let userCode else {
-            spares.withLock { $0.append(spare) }
+            spareThreads.withLock { $0.append(spare) }
             return true
         }
         spare.hasOwnership.store(true, ordering: .releasing)
         spare.parker.unpark()
-        post { userCode.detached() }
+        post { userCode.didDetach() }
         return true
     }
 
@@ -127,11 +127,11 @@ extension ShardExecutor {
         var slow: [DetachedThread] = []
         detachedThreads.withLock { detachedThreads in
             for (number, detached) in detachedThreads {
-                let held = now - min(now, detached.since)
+                let held = now - min(now, detached.detachedAt)
                 if detached.thread.pointee.signal != 0 {
                     // The signal handler has suspended the thread permanently.
                     detachedThreads[number] = nil
-                    watched.traps += 1
+                    watchdogState.trapCount += 1
                     let trap = Trap(of: detached.thread)
                     if !trap.isFatal { apus_guest_release_stack(detached.thread) }
                     lost.append((detached, .trapped(trap)))
@@ -151,67 +151,67 @@ extension ShardExecutor {
                     if !detached.isTurn, held > Self.normalPriorityMicrosMax {
                         detachedThreads[number]?.lowerPriority()
                     }
-                    if held > reports?.blockedLimit ?? .max, watched.reported.insert(number).inserted {
+                    if held > watchdogHooks?.blockedWarningMicros ?? .max, watchdogState.reportedCalls.insert(number).inserted {
                         slow.append(detached)
                     }
                 }
             }
-            watched.reported.formIntersection(detachedThreads.keys)
+            watchdogState.reportedCalls.formIntersection(detachedThreads.keys)
         }
         for detached in slow {
             let place = detached.userCode.describe(isTurn: detached.isTurn)
-            reports?.warn("\(place) is blocking a thread; \(name) continues on a new thread")
+            watchdogHooks?.warn("\(place) is blocking a thread; \(name) continues on a new thread")
         }
         for (detached, loss) in lost {
-            let give: @Sendable (ThreadLoss) -> Void = { [self, traps = watched.traps] loss in
-                self.give(
-                    up: detached.userCode, isTurn: detached.isTurn, isForgotten: detached.wasAbandoned, loss,
+            let give: @Sendable (ThreadLoss) -> Void = { [self, traps = watchdogState.trapCount] loss in
+                self.reportThreadLoss(
+                    in: detached.userCode, isTurn: detached.isTurn, isForgotten: detached.wasAbandoned, loss,
                     traps: traps)
             }
             guard case .trapped(let trap) = loss else {
                 give(loss)
                 continue
             }
-            if !detached.wasAbandoned { post { detached.userCode.trapped() } }
-            trap.locate { give(.trapped($0)) }
+            if !detached.wasAbandoned { post { detached.userCode.didTrap() } }
+            trap.symbolize { give(.trapped($0)) }
         }
     }
 
     /// Abandons the user code that trapped during a round of a simulated shard.
     func abandonTrappedCall(_ trap: Trap, _ trapHooks: SteppedTraps) {
         let number = ownerCounter.load(ordering: .acquiring)
-        guard number & 1 == 1, let visit else { return }
+        guard number & 1 == 1, let currentCall else { return }
         ownerCounter.store(number &+ 1, ordering: .releasing)
         var trap = trap
-        trap.isFatal = trapHooks.isFatal(visit.userCode.describe(isTurn: visit.isTurn))
-        give(up: visit.userCode, isTurn: visit.isTurn, .trapped(trap), traps: watched.traps)
+        trap.isFatal = trapHooks.isFatal(currentCall.userCode.describe(isTurn: currentCall.isTurn))
+        reportThreadLoss(in: currentCall.userCode, isTurn: currentCall.isTurn, .trapped(trap), traps: watchdogState.trapCount)
     }
 
     /// Reports a lost thread to its actor on the shard, and exits if the process cannot continue.
     /// - Parameters:
     ///   - isForgotten: whether the code was abandoned earlier, and so needs no notification.
     ///   - traps: the number of the shard's threads that have trapped.
-    private func give(
-        up userCode: any UserCode, isTurn: Bool, isForgotten: Bool = false, _ loss: ThreadLoss, traps: Int
+    private func reportThreadLoss(
+        in userCode: any UserCode, isTurn: Bool, isForgotten: Bool = false, _ loss: ThreadLoss, traps: Int
     ) {
         let isFull = traps >= Self.trapsMax
         if isFull {
-            reports?.warn("traps have terminated \(traps) threads of \(name); the process is exiting")
+            watchdogHooks?.warn("traps have terminated \(traps) threads of \(name); the process is exiting")
         }
         post { [self] in
-            if !isForgotten { userCode.lost(loss, isTurn: isTurn) }
+            if !isForgotten { userCode.didLoseThread(loss, isTurn: isTurn) }
             guard case .trapped(let trap) = loss, trap.isFatal || isFull else { return }
             // Commit the strike first, so that the next process knows which actor was at fault.
-            reports?.whenCommitted { [self] isCommitted in
-                if !isCommitted { reports?.warn(Self.uncommittedStrikeWarning) }
-                reports?.endProcess(trap.signal)
+            watchdogHooks?.whenCommitted { [self] isCommitted in
+                if !isCommitted { watchdogHooks?.warn(Self.uncommittedStrikeWarning) }
+                watchdogHooks?.endProcess(trap.signal)
             }
         }
     }
 
     /// Abandons the detached threads that run jobs of this code, typically after a timeout.
     /// - Returns: the number of abandoned threads of the same actor; 0 if they are victims of a deadlock.
-    func giveUp(_ userCode: any UserCode) -> Int {
+    func abandonThreads(_ userCode: any UserCode) -> Int {
         detachedThreads.withLock { detachedThreads in
             for (number, detached) in detachedThreads where detached.userCode === userCode && !detached.isTurn
             {

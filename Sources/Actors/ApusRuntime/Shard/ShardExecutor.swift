@@ -14,8 +14,8 @@ import Synchronization
 /// A thread switch costs more than a small turn, so work is processed in batches, called rounds. Other
 /// threads append to a queue, and wake the owner only if the queue was empty.
 ///
-/// `@unchecked Sendable`: locks protect `workQueue`, `spares` and `detachedThreads`. The other mutable state,
-/// except `watched`, is written only by the owning thread outside user code (`isCurrent`).
+/// `@unchecked Sendable`: locks protect `workQueue`, `spareThreads` and `detachedThreads`. The other mutable state,
+/// except `watchdogState`, is written only by the owning thread outside user code (`isCurrent`).
 final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     enum Work {
         case job(UnownedJob, UserCodeCall?)
@@ -36,10 +36,10 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         /// Called after each round to send the accumulated records and messages.
         var flush: () -> Void
         /// Returns how long the idle thread may sleep, in microseconds; nil for no limit.
-        var deadline: () -> UInt64?
+        var idleTimeoutMicros: () -> UInt64?
     }
 
-    enum Round {
+    enum RoundResult {
         case busy
         case idle(wait: UInt64?)
         case stopped
@@ -49,45 +49,45 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
 
     private let workQueue = Mutex(WorkQueue())
     private let parker = Parker()
-    private var local = Deque<Work>()
+    private var localQueue = Deque<Work>()
     /// The ownership counter: even in runtime code, odd in user code. The returning thread and the watchdog
     /// race to increment an odd value with a compare-and-swap, and the winner gets the executor.
     let ownerCounter = Atomic<UInt64>(0)
     /// The address of the owning thread's `apus_guest_thread`.
     let ownerThread = Atomic<UInt>(0)
     /// The user code that is running. Valid while `ownerCounter` is odd.
-    private(set) var visit: UserCodeCall?
-    let spares = Mutex<[SpareThread]>([])
+    private(set) var currentCall: UserCodeCall?
+    let spareThreads = Mutex<[SpareThread]>([])
     let detachedThreads = Mutex<[UInt64: DetachedThread]>([:])
     /// The number of work items started. Only the owning thread writes it.
-    private let done = Atomic<UInt64>(0)
+    private let startedWorkCount = Atomic<UInt64>(0)
     private let idleFlag = Atomic<Bool>(false)
     private var roundHooks: RoundHooks?
     private(set) var name = ""
-    private(set) var reports: WatchdogHooks?
+    private(set) var watchdogHooks: WatchdogHooks?
     private var steppedTraps: SteppedTraps?
     /// The watchdog's last observation of this executor. Only the `ShardWatchdog` thread accesses it.
-    var watched = WatchedShard()
+    var watchdogState = WatchedShard()
     /// The process-wide trap count when the executor was created.
     let initialTrapCount = apus_guests_trap_count()
     /// When the shard became blocked, in microseconds of the monotonic clock; 0 if it is not blocked.
     let blockedSince = Atomic<UInt64>(0)
     /// Randomizes the order of ready jobs in simulations; nil for FIFO order.
-    private var order: SplitMix64?
+    private var shuffleGenerator: SplitMix64?
     /// Whether a commit is in flight, so that the thread should busy-poll before it sleeps.
     var expectsWork = false
-    private var polling = Polling(limit: .microseconds(400))
+    private var polling = SpinWaiter(limit: .microseconds(400))
     /// Allows only one shard in the process to busy-poll, which limits the cost to one core.
     private static let isPolling = Atomic<Bool>(false)
     /// The maximum number of work items between two flushes.
-    static let roundMax = 512
+    static let itemsPerRoundMax = 512
 
     /// Starts the thread.
     func start(name: String, _ roundHooks: RoundHooks, _ reports: WatchdogHooks) {
         self.roundHooks = roundHooks
         self.name = name
-        self.reports = reports
-        Thread.start(name: name) { [self] in work(SpareThread(hasOwnership: true)) }
+        self.watchdogHooks = reports
+        Thread.start(name: name) { [self] in runThread(SpareThread(hasOwnership: true)) }
         ShardWatchdog.shared.add(self)
     }
 
@@ -103,9 +103,9 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         seed: UInt64, _ roundHooks: RoundHooks, _ trapHooks: SteppedTraps?, _ reports: WatchdogHooks
     ) {
         self.roundHooks = roundHooks
-        self.reports = reports
+        self.watchdogHooks = reports
         steppedTraps = trapHooks
-        order = SplitMix64(seed: seed)
+        shuffleGenerator = SplitMix64(seed: seed)
     }
 
     /// Runs one round of an executor that has no thread.
@@ -127,12 +127,12 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         let outer = (thread.pointee.shard, thread.pointee.visit)
         (thread.pointee.shard, thread.pointee.visit) = (UnsafeRawPointer(identity), 0)
         defer { (thread.pointee.shard, thread.pointee.visit) = outer }
-        if case .busy = round() { return true }
+        if case .busy = runRound() { return true }
         return false
     }
 
     /// Whether any work is queued. Timers are not included.
-    var hasWork: Bool { !local.isEmpty || workQueue.withLock { !$0.work.isEmpty } }
+    var hasWork: Bool { !localQueue.isEmpty || workQueue.withLock { !$0.work.isEmpty } }
 
     /// Stops an executor that was started with `startStepped`.
     func endStepped() { roundHooks = nil }
@@ -152,18 +152,18 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// Enqueues a job, attributed to the given user code, or to the runtime if that is nil.
     func enqueue(_ job: UnownedJob, of userCode: (any UserCode)?) {
         let work = Work.job(job, userCode.map { UserCodeCall(userCode: $0) })
-        let entry = enter()
-        guard entry.isInside else { return post(work) }
-        local.append(work)
-        leave(entry)
+        let entry = enterRuntime()
+        guard entry.ownsExecutor else { return post(work) }
+        localQueue.append(work)
+        leaveRuntime(entry)
     }
 
     /// Enqueues a closure to run on the shard. Callable from any thread.
     func post(_ body: @escaping @Sendable () -> Void) {
-        let entry = enter()
-        guard entry.isInside else { return post(.call(body)) }
-        local.append(.call(body))
-        leave(entry)
+        let entry = enterRuntime()
+        guard entry.ownsExecutor else { return post(.call(body)) }
+        localQueue.append(.call(body))
+        leaveRuntime(entry)
     }
 
     /// Enqueues a closure to run after the current round has been flushed.
@@ -171,30 +171,30 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
 
     /// Runs a closure directly after the current work item, while its data is still in the CPU cache. Call
     /// this on the shard.
-    func performNext(_ body: @escaping @Sendable () -> Void) { local.prepend(.call(body)) }
+    func performNext(_ body: @escaping @Sendable () -> Void) { localQueue.prepend(.call(body)) }
 
     /// Runs a closure immediately if the calling thread owns the executor, and enqueues it otherwise.
     func perform(_ body: @escaping @Sendable () -> Void) {
-        let entry = enter()
-        guard entry.isInside else { return post(.call(body)) }
+        let entry = enterRuntime()
+        guard entry.ownsExecutor else { return post(.call(body)) }
         body()
-        leave(entry)
+        leaveRuntime(entry)
     }
 
     /// A counter that increases with each work item.
-    var progress: UInt64 { done.load(ordering: .relaxed) }
+    var progress: UInt64 { startedWorkCount.load(ordering: .relaxed) }
     /// Whether the owning thread is idle.
     var isWaiting: Bool { idleFlag.load(ordering: .relaxed) }
     var isStopped: Bool { workQueue.withLock { $0.isStopped } }
 
     /// Wakes the thread so that it recomputes its deadline.
-    func nudge() { parker.unpark() }
+    func wakeUp() { parker.unpark() }
 
     /// Stops the threads once the queued work is done.
     func stop() {
         workQueue.withLock { $0.isStopped = true }
         parker.unpark()
-        for spare in spares.withLock({ $0 }) { spare.parker.unpark() }
+        for spare in spareThreads.withLock({ $0 }) { spare.parker.unpark() }
     }
 
     func post(_ work: Work) {
@@ -210,44 +210,44 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
 
     // MARK: Ownership
 
-    /// The result of `enter`, which must be passed to `leave`.
+    /// The result of `enterRuntime`, which must be passed to `leaveRuntime`.
     struct Entry {
         /// Whether the calling thread may access the shard's state.
-        var isInside: Bool
+        var ownsExecutor: Bool
         /// The user code that called into the runtime, if any.
         var caller: UserCodeCall?
     }
 
     /// Switches to runtime code, in which the thread cannot be detached. Fails if it is not the owner.
-    func enter() -> Entry {
+    func enterRuntime() -> Entry {
         guard let thread = apus_guest_current(), thread.pointee.shard == UnsafeRawPointer(identity) else {
-            return Entry(isInside: false)
+            return Entry(ownsExecutor: false)
         }
         let number = thread.pointee.visit
-        if number == 0 { return Entry(isInside: true) }
+        if number == 0 { return Entry(ownsExecutor: true) }
         guard
             ownerCounter.compareExchange(expected: number, desired: number &+ 1, ordering: .acquiring)
                 .exchanged
-        else { return Entry(isInside: false) }
+        else { return Entry(ownsExecutor: false) }
         thread.pointee.visit = 0
-        return Entry(isInside: true, caller: visit)
+        return Entry(ownsExecutor: true, caller: currentCall)
     }
 
-    /// Switches back to the user code that called `enter`, if any.
-    func leave(_ entry: Entry) { if let caller = entry.caller { open(caller) } }
+    /// Switches back to the user code that called `enterRuntime`, if any.
+    func leaveRuntime(_ entry: Entry) { if let caller = entry.caller { beginUserCode(caller) } }
 
     /// Runs synchronous user code with trap containment. The shard may continue on another thread meanwhile,
     /// so any state that the caller read earlier may be stale on return. After a trap, this method never
     /// returns.
-    func admit<Value>(_ userCode: any UserCode, _ body: () throws -> Value) rethrows -> Value {
-        open(UserCodeCall(userCode: userCode, isTurn: true))
+    func runContained<Value>(_ userCode: any UserCode, _ body: () throws -> Value) rethrows -> Value {
+        beginUserCode(UserCodeCall(userCode: userCode, isTurn: true))
         defer { reclaimOwnership() }
         return try body()
     }
 
-    private func open(_ visit: UserCodeCall) {
+    private func beginUserCode(_ visit: UserCodeCall) {
         guard let thread = apus_guest_current() else { return }
-        self.visit = visit
+        self.currentCall = visit
         let number = ownerCounter.load(ordering: .relaxed) &+ 1
         thread.pointee.visit = number
         ownerCounter.store(number, ordering: .releasing)
@@ -255,7 +255,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
 
     /// Marks the end of user code.
     /// - Returns: whether the thread still owns the executor.
-    private func close() -> Bool {
+    private func endUserCode() -> Bool {
         guard let thread = apus_guest_current() else { return true }
         let number = thread.pointee.visit
         let isStillOwner = ownerCounter.compareExchange(
@@ -267,7 +267,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     }
 
     private func reclaimOwnership() {
-        guard !close(), let thread = apus_guest_current() else { return }
+        guard !endUserCode(), let thread = apus_guest_current() else { return }
         let claim = OwnershipClaim(visit: thread.pointee.visit)
         post(.claim(claim))
         // Blocks forever if the code was abandoned meanwhile, so that its late result has no effect.
@@ -279,8 +279,8 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// Passes ownership to the claiming thread. Returns false if that thread's code has been abandoned.
     private func grant(_ claim: OwnershipClaim) -> Bool {
         let detached = detachedThreads.withLock { detachedThreads in
-            detachedThreads[claim.visit].flatMap {
-                $0.wasAbandoned ? nil : detachedThreads.removeValue(forKey: claim.visit)
+            detachedThreads[claim.callNumber].flatMap {
+                $0.wasAbandoned ? nil : detachedThreads.removeValue(forKey: claim.callNumber)
             }
         }
         guard detached != nil else { return false }
@@ -291,14 +291,14 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     // MARK: Threads
 
     /// The body of each shard thread: waits for ownership, runs rounds until it loses it, and repeats.
-    func work(_ spare: SpareThread) {
+    func runThread(_ spare: SpareThread) {
         guard let thread = apus_guest_register() else { return }
         apus_guest_keep_reserve(thread)
         defer { apus_guest_retire(thread) }
         while waitForOwnership(spare) {
             thread.pointee.shard = UnsafeRawPointer(identity)
             ownerThread.store(UInt(bitPattern: thread), ordering: .relaxed)
-            guard loop() else { return }
+            guard runRounds() else { return }
             thread.pointee.shard = nil
             let detached = detachedThreads.withLock { $0.removeValue(forKey: thread.pointee.visit) }
             thread.pointee.visit = 0
@@ -310,7 +310,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     /// Blocks until this thread owns the executor. Returns false if the executor is stopped first.
     private func waitForOwnership(_ spare: SpareThread) -> Bool {
         if spare.hasOwnership.exchange(false, ordering: .acquiring) { return true }
-        spares.withLock { $0.append(spare) }
+        spareThreads.withLock { $0.append(spare) }
         while !isStopped {
             spare.parker.park(micros: nil)
             if spare.hasOwnership.exchange(false, ordering: .acquiring) { return true }
@@ -320,9 +320,9 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
 
     /// Runs rounds until the thread loses ownership (returns true) or the executor is stopped (returns
     /// false).
-    private func loop() -> Bool {
+    private func runRounds() -> Bool {
         while true {
-            switch round() {
+            switch runRound() {
             case .busy: continue
             case .stopped: return false
             case .left: return true
@@ -342,48 +342,48 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
         Self.isPolling.store(false, ordering: .relaxed)
     }
 
-    /// Runs up to `roundMax` queued work items, and then flushes their output.
-    private func round() -> Round {
+    /// Runs up to `itemsPerRoundMax` queued work items, and then flushes their output.
+    private func runRound() -> RoundResult {
         guard let roundHooks else { return .stopped }
         let (hasArrived, isStopped) = workQueue.withLock { workQueue in
             defer { workQueue.work.removeAll(keepingCapacity: true) }
-            local.append(contentsOf: workQueue.work)
+            localQueue.append(contentsOf: workQueue.work)
             return (!workQueue.work.isEmpty, workQueue.isStopped)
         }
         roundHooks.begin()
         var done = 0
-        while done < Self.roundMax, let work = nextWork() {
+        while done < Self.itemsPerRoundMax, let work = nextWork() {
             guard run(work) else { return .left }
             done += 1
         }
         roundHooks.flush()
-        if !local.isEmpty || hasArrived { return .busy }
-        return isStopped ? .stopped : .idle(wait: roundHooks.deadline())
+        if !localQueue.isEmpty || hasArrived { return .busy }
+        return isStopped ? .stopped : .idle(wait: roundHooks.idleTimeoutMicros())
     }
 
     private func nextWork() -> Work? {
-        guard order != nil, local.count > 1 else { return local.popFirst() }
-        let index = Int((order?.next() ?? 0) % UInt64(local.count))
-        if case .job = local[index] { return local.remove(at: index) }
-        let first = local.firstIndex { if case .job = $0 { false } else { true } }
-        return local.remove(at: first ?? index)
+        guard shuffleGenerator != nil, localQueue.count > 1 else { return localQueue.popFirst() }
+        let index = Int((shuffleGenerator?.next() ?? 0) % UInt64(localQueue.count))
+        if case .job = localQueue[index] { return localQueue.remove(at: index) }
+        let first = localQueue.firstIndex { if case .job = $0 { false } else { true } }
+        return localQueue.remove(at: first ?? index)
     }
 
     /// Runs `body` as user code.
     /// - Returns: whether the thread still owns the executor.
     private func run(_ visit: UserCodeCall, _ body: () -> Void) -> Bool {
-        open(visit)
+        beginUserCode(visit)
         body()
-        return close()
+        return endUserCode()
     }
 
     /// Runs one work item, and returns whether the thread still owns the executor.
     private func run(_ work: Work) -> Bool {
-        done.store(done.load(ordering: .relaxed) &+ 1, ordering: .relaxed)
+        startedWorkCount.store(startedWorkCount.load(ordering: .relaxed) &+ 1, ordering: .relaxed)
         switch work {
         case .job(let job, let visit?):
             // The job may finish its task, which could release the last references to these objects.
-            let (actor, other) = visit.keep()
+            let (actor, other) = visit.retainOwners()
             defer { actor.release() }
             let isStillOwner = run(visit) { job.runSynchronously(on: visit.userCode.asUnownedTaskExecutor()) }
             // Wait for the watchdog, which holds this lock until it has retained the objects itself.

@@ -15,8 +15,8 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     let isStoredCall: Bool
     private var replyHandler: (@Sendable (Result<ActorReply, ActorError>) -> Void)?
     /// The partition, in the epoch in which the request started; nil after the reply.
-    private(set) var owned: OwnedPartition?
-    var place: Int?
+    private(set) var ownedPartition: OwnedPartition?
+    var openSetIndex: Int?
     /// The due time of a scheduled action; nil for all other requests.
     var scheduledAt: Timestamp?
     /// The parent run that starts or cancels the actor's run with this request.
@@ -42,7 +42,7 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
 
     /// Whether a parked actor cannot perform the request. Only operators can destroy it without `onDestroy`.
     var needsCode: Bool {
-        if case .destroy = request.operation { isStoredCall } else { request.operation.definition.needsCode }
+        if case .destroy = request.operation { isStoredCall } else { request.operation.definition.runsUserCode }
     }
 
     /// Converts a timeout to a deadline without overflowing.
@@ -54,13 +54,13 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     /// Registers the request with the partition, which fails it if the epoch ends before the reply.
     func begin(in owned: OwnedPartition) {
         // A request that waited in a queue is already registered.
-        guard place == nil else { return }
-        self.owned = owned
-        owned.open.insert(self)
+        guard openSetIndex == nil else { return }
+        self.ownedPartition = owned
+        owned.openRequests.insert(self)
     }
 
     /// Unregisters the request. The caller must reply if the epoch ends, and `Shard.abandon` cannot find it.
-    func leaveOpenSet() { owned?.open.remove(self) }
+    func leaveOpenSet() { ownedPartition?.openRequests.remove(self) }
 
     /// Sends the reply. Later calls have no effect.
     func reply(_ result: Result<ActorReply, ActorError>) {
@@ -73,12 +73,12 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     func yield(_ part: ReplyPart) { if replyHandler != nil { request.stream?.yield(part) } }
 
     /// Whether the request was replied to or abandoned.
-    var isAnswered: Bool { replyHandler == nil }
+    var isFinished: Bool { replyHandler == nil }
 
     /// Finishes the request without a reply.
     func abandon() {
         replyHandler = nil
-        owned?.open.remove(self)
-        owned = nil
+        ownedPartition?.openRequests.remove(self)
+        ownedPartition = nil
     }
 }

@@ -24,14 +24,14 @@ struct StateUpdater {
         let (partitions, continuation) = AsyncStream<PartitionID>.makeStream()
         let task = Task {
             for await partition in partitions {
-                try await StateUpdater(shards: shards, kinds: kinds).complete(partition)
+                try await StateUpdater(shards: shards, kinds: kinds).updatePartition(partition)
             }
         }
         continuation.onTermination = { _ in task.cancel() }
         return continuation
     }
 
-    private func complete(_ partition: PartitionID) async throws {
+    private func updatePartition(_ partition: PartitionID) async throws {
         let shard = shards[Int(partition.rawValue) % shards.count]
         while await shard.executor.run({ shard.partitions[partition]?.isServing == true }) {
             do {

@@ -33,14 +33,14 @@ struct TimerCore<Key: Hashable & Sendable>: Sendable {
     }
 
     /// The earliest deadline.
-    mutating func next() -> UInt64? {
+    mutating func nextDeadline() -> UInt64? {
         dropStale()
         return heap.min?.due
     }
 
     /// Removes the key with the earliest deadline, unless that deadline is after `now`.
     mutating func popDue(_ now: UInt64) -> Key? {
-        guard let due = next(), due <= now else { return nil }
+        guard let due = nextDeadline(), due <= now else { return nil }
         let key = heap.removeMin().key
         tickets[key] = nil
         return key

@@ -20,20 +20,20 @@ final class ActorDirectory {
     private var slots: [ActorAddress: ActorSlot] = [:]
     private var slotsByID: [ActorID: ActorSlot] = [:]
     /// Actors that wait for the state store to apply their last record.
-    private var unloading: [ActorSlot] = []
+    private var unloadingSlots: [ActorSlot] = []
     /// Recently created actors that may not be in the state store yet, oldest first.
     private var recentlyCreated = Deque<ActorID>()
     /// The number of traps during creation, by address.
     private var failedCreations: [ActorAddress: Int] = [:]
     /// Runs that stalled in this process. They are not retried until a restart, which may bring new code.
-    var stalled: Set<ActorID> = []
+    var stalledRuns: Set<ActorID> = []
     /// Actors whose stored state or database the code of this process cannot read.
-    var unreadable: [ActorID: Parking] = [:]
+    var unreadableActors: [ActorID: Parking] = [:]
     /// The actors that have a schedule or a message that the deployed code cannot handle.
-    var undeliverable: [ActorID: Parking] = [:]
+    var incompatibleActors: [ActorID: Parking] = [:]
 
     /// The status that this process reports for an actor instead of the stored status.
-    func problem(of id: ActorID) -> Parking? { unreadable[id] ?? undeliverable[id] }
+    func statusOverride(of id: ActorID) -> Parking? { unreadableActors[id] ?? incompatibleActors[id] }
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
@@ -43,12 +43,12 @@ final class ActorDirectory {
     subscript(id: ActorID) -> LiveActor? { slotsByID[id]?.actor }
 
     /// The actors in memory, in a fixed order, because user code can observe it.
-    var sorted: [LiveActor] { slotsByID.sorted { $0.key < $1.key }.compactMap(\.value.actor) }
+    var sortedActors: [LiveActor] { slotsByID.sorted { $0.key < $1.key }.compactMap(\.value.actor) }
     var allSlots: [ActorSlot] { Array(slots.values) }
 
     /// New actors that are committed but may not be in the state store yet.
     var committedNewActors: [LiveActor] {
-        recentlyCreated.compactMap { $0.rawValue <= partition.committed.rawValue ? self[$0] : nil }
+        recentlyCreated.compactMap { $0.rawValue <= partition.committedPosition.rawValue ? self[$0] : nil }
     }
 
     func slot(at address: ActorAddress) -> ActorSlot? { slots[address] }
@@ -143,10 +143,10 @@ final class ActorDirectory {
         occupySlot(with: actor)
         do {
             // A rejected request must not leave an actor behind.
-            if let operation { try actor.check(operation) }
+            if let operation { try actor.validateInput(operation) }
             try actor.activation.create(by: request, replacing: tombstone)
             // The epoch may have ended while its code ran.
-            if partition.isOver { throw ActorError.moved }
+            if partition.hasEnded { throw ActorError.moved }
         } catch {
             discard(actor)
             throw error
@@ -166,7 +166,7 @@ final class ActorDirectory {
         if actor.slot.actor == nil { occupySlot(with: actor) }
         register(actor)
         recentlyCreated.append(actor.id)
-        partition.sweeper.expiry.storeRules()
+        partition.sweeper.expirySweep.storeRules()
         shard.counters.creations += 1
     }
 
@@ -176,16 +176,16 @@ final class ActorDirectory {
         if let vacant = slots.updateValue(slot, forKey: slot.address) {
             slot.queue.takeRequests(from: vacant.queue)
         }
-        shard.live.insert(slot)
+        shard.liveActors.insert(slot)
     }
 
     private func register(_ actor: LiveActor) {
         slotsByID[actor.id] = actor.slot
-        partition.observers.noteChange(of: actor.address)
+        partition.observers.markChanged(of: actor.address)
         partition.markWoken(actor.id)
-        guard shard.live.count > shard.settings.liveActorsMax else { return }
+        guard shard.liveActors.count > shard.settings.liveActorsMax else { return }
         shard.executor.post { [shard] in
-            shard.live.evict(downTo: shard.settings.liveActorsMax, besides: actor)
+            shard.liveActors.evict(downTo: shard.settings.liveActorsMax, besides: actor)
         }
     }
 
@@ -195,7 +195,7 @@ final class ActorDirectory {
     func unload(_ actor: LiveActor) {
         guard actor.lifecycle.beginUnloading() else { return }
         guard shard.store.appliedPosition(of: partition.id) < actor.lastPosition else { return remove(actor) }
-        unloading.append(actor.slot)
+        unloadingSlots.append(actor.slot)
         partition.requestApply()
     }
 
@@ -203,11 +203,11 @@ final class ActorDirectory {
         while let id = recentlyCreated.first, id.rawValue <= position.rawValue {
             recentlyCreated.removeFirst()
         }
-        guard !unloading.isEmpty else { return }
-        for actor in exchange(&unloading, with: []).compactMap(\.actor) {
-            if actor.lastPosition <= position { remove(actor) } else { unloading.append(actor.slot) }
+        guard !unloadingSlots.isEmpty else { return }
+        for actor in exchange(&unloadingSlots, with: []).compactMap(\.actor) {
+            if actor.lastPosition <= position { remove(actor) } else { unloadingSlots.append(actor.slot) }
         }
-        if !unloading.isEmpty { partition.requestApply() }
+        if !unloadingSlots.isEmpty { partition.requestApply() }
     }
 
     private func remove(_ actor: LiveActor) {
@@ -219,10 +219,10 @@ final class ActorDirectory {
         if actor.lifecycle.departure?.resumesCalls == true { partition.calls.resume(to: actor.address) }
         actor.lifecycle.finishUnloading()
         vacateSlot(of: actor)
-        partition.observers.noteChange(of: actor.address)
-        partition.sweeper.review(actor)
+        partition.observers.markChanged(of: actor.address)
+        partition.sweeper.scheduleExpiry(actor)
         shard.counters.hibernations += 1
-        if shard.settings.steppedSeed == nil { shard.live.trimAllocator(after: shard.counters.hibernations) }
+        if shard.settings.steppedSeed == nil { shard.liveActors.trimAllocator(after: shard.counters.hibernations) }
     }
 
     /// Discards an actor whose code trapped before its first record.
@@ -233,7 +233,7 @@ final class ActorDirectory {
     }
 
     private func discard(_ actor: LiveActor) {
-        actor.lifecycle.lose()
+        actor.lifecycle.markLost()
         vacateSlot(of: actor)
     }
 
@@ -242,7 +242,7 @@ final class ActorDirectory {
         let slot = actor.slot
         guard exchange(&slot.actor, with: nil) != nil else { return }
         (slots[slot.address], slotsByID[actor.id]) = (nil, nil)
-        shard.live.remove(slot)
+        shard.liveActors.remove(slot)
         for work in exchange(&slot.queue.afterUnload, with: []) { shard.post(work) }
         guard slot.queue.isInUse else { return }
         let vacant = makeSlot(at: slot.address)
@@ -253,11 +253,11 @@ final class ActorDirectory {
     /// Ends all activations, because the epoch is over.
     func abortAll() {
         for (_, slot) in slots.sorted(by: { $0.key < $1.key }) {
-            shard.live.remove(slot)
-            slot.lifecycle.lose()
+            shard.liveActors.remove(slot)
+            slot.lifecycle.markLost()
             slot.queue.failUnstarted(.notOwner)
             for work in exchange(&slot.queue.afterUnload, with: []) { work() }
-            exchange(&slot.actor, with: nil)?.deactivation.lose()
+            exchange(&slot.actor, with: nil)?.deactivation.handleEpochEnd()
         }
     }
 }

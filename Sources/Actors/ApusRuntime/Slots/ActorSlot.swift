@@ -12,7 +12,7 @@ final class ActorSlot: OpenEntry {
     /// ends.
     var actor: LiveActor?
     /// The slot's index in `LiveActors`.
-    var place: Int?
+    var openSetIndex: Int?
     var load = LoadMeter()
 
     init(_ address: ActorAddress, _ lifecycle: Lifecycle = .unloaded(.enabled)) {

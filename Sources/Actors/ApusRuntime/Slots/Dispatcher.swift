@@ -6,19 +6,19 @@ import ApusProtocol
 final class Dispatcher {
     private unowned let partition: OwnedPartition
     /// Addresses whose queues wait until the partition is served, in order of arrival.
-    private var suspended: [ActorAddress] = []
+    private var suspendedAddresses: [ActorAddress] = []
     /// An upper bound for the number of entries in those queues.
     private var suspendedCount = 0
-    private var jobs = 0
+    private var jobCount = 0
 
     init(_ partition: OwnedPartition) { self.partition = partition }
 
-    var isBusy: Bool { jobs > 0 }
+    var isBusy: Bool { jobCount > 0 }
 
     /// Queues an entry if it cannot start now, or rejects it if too many wait for the partition.
     /// - Returns: false if the caller must start the entry itself.
-    func delays(_ entry: @autoclosure () -> WaitQueue.Entry, at address: ActorAddress) -> Bool {
-        guard !partition.isServing || jobs > 0 && partition.actors.slot(at: address)?.queue.isDraining == true
+    func enqueueIfBlocked(_ entry: @autoclosure () -> WaitQueue.Entry, at address: ActorAddress) -> Bool {
+        guard !partition.isServing || jobCount > 0 && partition.actors.slot(at: address)?.queue.isDraining == true
         else {
             return false
         }
@@ -42,18 +42,18 @@ final class Dispatcher {
     /// Starts the queues that waited for the partition.
     func resume() {
         suspendedCount = 0
-        for address in exchange(&suspended, with: []) { drain(address) }
+        for address in exchange(&suspendedAddresses, with: []) { drain(address) }
     }
 
     private func reserveRoom() -> Bool {
-        let limit = partition.shard.settings.arrivalsMax
+        let limit = partition.shard.settings.deferredRequestsMax
         if suspendedCount >= limit {
             suspendedCount = 0
-            for address in exchange(&suspended, with: []) {
+            for address in exchange(&suspendedAddresses, with: []) {
                 guard let queue = partition.actors.slot(at: address)?.queue else { continue }
                 queue.expire(at: partition.shard.reading.monotonic)
                 suspendedCount += queue.readyCount
-                if queue.readyCount > 0 { suspended.append(address) } else { startNext(at: address) }
+                if queue.readyCount > 0 { suspendedAddresses.append(address) } else { startNext(at: address) }
             }
         }
         guard suspendedCount < limit else { return false }
@@ -62,11 +62,11 @@ final class Dispatcher {
     }
 
     private func drain(_ address: ActorAddress) {
-        guard partition.isServing else { return suspended.append(address) }
-        jobs += 1
+        guard partition.isServing else { return suspendedAddresses.append(address) }
+        jobCount += 1
         partition.shard.executor.post { [partition] in
             let dispatcher = partition.dispatcher
-            dispatcher.jobs -= 1
+            dispatcher.jobCount -= 1
             if partition.isServing { dispatcher.startNext(at: address) } else { dispatcher.drain(address) }
         }
     }
@@ -78,7 +78,7 @@ final class Dispatcher {
         drain(address)
         switch entry {
         case .request(let request):
-            if !request.isAnswered { partition.shard.handle(request, hasWaited: true) }
+            if !request.isFinished { partition.shard.handle(request, hasWaited: true) }
         case .subscription(let subscriber): partition.subscriptions.start(subscriber)
         }
     }

@@ -8,7 +8,7 @@ import ApusProtocol
 /// Transitions only move forward. A transition that does not apply to the current stage has no effect.
 enum Lifecycle: Equatable {
     /// Whether the actor's user code may run in this activation.
-    enum Code: Equatable {
+    enum CodeAccess: Equatable {
         case enabled
         /// Requests that need user code fail with this error.
         indirect case blocked(ActorError)
@@ -31,14 +31,14 @@ enum Lifecycle: Equatable {
         var resumesCalls: Bool { self == .release || self == .releaseAndReload }
     }
 
-    case active(Code)
+    case active(CodeAccess)
     /// Waits for its last record to commit and for its tasks to end. New requests wait.
-    case leaving(Code, Departure)
+    case leaving(CodeAccess, Departure)
     /// Waits for the state store to apply its last record.
-    case unloading(Code, Departure)
-    case unloaded(Code)
+    case unloading(CodeAccess, Departure)
+    case unloaded(CodeAccess)
     /// The epoch ended, or the actor could not be created or loaded. Nothing more is recorded.
-    case lost(Code)
+    case lost(CodeAccess)
 
     var isActive: Bool { if case .active = self { true } else { false } }
     var isLost: Bool { if case .lost = self { true } else { false } }
@@ -61,14 +61,14 @@ enum Lifecycle: Equatable {
 
     /// The error for requests that need user code; nil if they are accepted.
     var rejection: ActorError? {
-        switch code {
+        switch codeAccess {
         case .enabled: nil
         case .blocked(let error): error
         case .commandOnly(let error): error
         }
     }
 
-    var isCommandOnly: Bool { if case .commandOnly = code { true } else { false } }
+    var isCommandOnly: Bool { if case .commandOnly = codeAccess { true } else { false } }
 
     // MARK: Transitions
 
@@ -92,19 +92,19 @@ enum Lifecycle: Equatable {
 
     mutating func finishUnloading() { if case .unloading(let code, _) = self { self = .unloaded(code) } }
 
-    mutating func lose() { if isInMemory { self = .lost(code) } }
+    mutating func markLost() { if isInMemory { self = .lost(codeAccess) } }
 
     mutating func blockCode(_ error: ActorError) {
-        code = isCommandOnly ? .commandOnly(error) : .blocked(error)
+        codeAccess = isCommandOnly ? .commandOnly(error) : .blocked(error)
     }
 
-    mutating func unblockCode() { code = isCommandOnly ? .commandOnly(nil) : .enabled }
+    mutating func unblockCode() { codeAccess = isCommandOnly ? .commandOnly(nil) : .enabled }
 
     /// Ends command-only mode, so that the actor is not unloaded automatically after the command. User code
     /// stays blocked if `rejection` is set, and is enabled otherwise.
-    mutating func endCommandOnlyMode() { code = rejection.map(Code.blocked) ?? .enabled }
+    mutating func endCommandOnlyMode() { codeAccess = rejection.map(CodeAccess.blocked) ?? .enabled }
 
-    private var code: Code {
+    private var codeAccess: CodeAccess {
         get {
             switch self {
             case .active(let code), .leaving(let code, _), .unloading(let code, _), .unloaded(let code),

@@ -48,15 +48,15 @@ final class LiveActors {
 
 /// Tracks which actors have running work that a stop or a handover would interrupt.
 struct WorkingActors {
-    private var working: [ActorSlot] = []
+    private var busySlots: [ActorSlot] = []
 
     /// The longest time that a running step of these actors has requested to finish.
-    var delay: Duration { working.reduce(.zero) { max($0, $1.actor?.run.handoverDelay ?? .zero) } }
+    var requestedDelay: Duration { busySlots.reduce(.zero) { max($0, $1.actor?.run.handoverDelay ?? .zero) } }
 
     /// Returns whether all work has finished. Rescans the group only after the known busy actors finish.
     mutating func haveFinished(among group: () -> [LiveActor]) -> Bool {
-        working.removeAll { $0.actor?.isWorking != true }
-        if working.isEmpty { working = group().filter(\.isWorking).map(\.slot) }
-        return working.isEmpty
+        busySlots.removeAll { $0.actor?.isRunningUserCode != true }
+        if busySlots.isEmpty { busySlots = group().filter(\.isRunningUserCode).map(\.slot) }
+        return busySlots.isEmpty
     }
 }

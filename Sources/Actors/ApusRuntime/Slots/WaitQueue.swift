@@ -26,10 +26,10 @@ final class WaitQueue {
         var timeout: UInt64?
     }
 
-    /// Requests that found the actor busy. All of them arrived before the entries of `ready`.
-    private var blocked: [ShardRequest] = []
+    /// Requests that found the actor busy. All of them arrived before the entries of `readyEntries`.
+    private var blockedRequests: [ShardRequest] = []
     /// Entries that start as soon as the partition is served.
-    private var ready = Deque<Entry>()
+    private var readyEntries = Deque<Entry>()
     /// Whether the dispatcher is taking entries. New requests must then queue behind them.
     private(set) var isDraining = false
     /// The senders that await replies, allocated on first use.
@@ -42,49 +42,49 @@ final class WaitQueue {
     /// Work that continues when this activation has ended.
     var afterUnload: [() -> Void] = []
 
-    var hasBlocked: Bool { !blocked.isEmpty }
+    var hasBlockedRequests: Bool { !blockedRequests.isEmpty }
     var senderCount: Int { senders?.count ?? 0 }
-    var readyCount: Int { ready.count }
+    var readyCount: Int { readyEntries.count }
     /// Whether the address needs a slot even without an actor.
-    var isInUse: Bool { isDraining || hasBlocked || senderCount > 0 || !runWaiters.isEmpty }
+    var isInUse: Bool { isDraining || hasBlockedRequests || senderCount > 0 || !runWaiters.isEmpty }
 
     // MARK: Requests that have not started
 
     func block(_ request: ShardRequest) {
-        noteDeadline(of: request)
-        blocked.append(request)
+        trackDeadline(of: request)
+        blockedRequests.append(request)
     }
 
     /// Adds an entry at the back. Returns whether the caller must start draining the queue.
     func append(_ entry: Entry) -> Bool {
-        if case .request(let request) = entry { noteDeadline(of: request) }
-        ready.append(entry)
+        if case .request(let request) = entry { trackDeadline(of: request) }
+        readyEntries.append(entry)
         return !exchange(&isDraining, with: true)
     }
 
     /// Adds a request at the front. Returns whether the caller must start draining the queue.
     func prepend(_ request: ShardRequest) -> Bool {
-        noteDeadline(of: request)
-        ready.prepend(.request(request))
+        trackDeadline(of: request)
+        readyEntries.prepend(.request(request))
         return !exchange(&isDraining, with: true)
     }
 
     /// Makes the blocked requests ready, ahead of later arrivals.
     /// - Returns: whether the caller must start to drain the queue.
     func unblock() -> Bool {
-        guard hasBlocked else { return false }
-        ready.prepend(contentsOf: exchange(&blocked, with: []).map(Entry.request))
+        guard hasBlockedRequests else { return false }
+        readyEntries.prepend(contentsOf: exchange(&blockedRequests, with: []).map(Entry.request))
         return !exchange(&isDraining, with: true)
     }
 
     /// Removes the next ready entry. Draining ends when this returns nil.
     func next() -> Entry? {
-        isDraining = !ready.isEmpty
-        return ready.popFirst()
+        isDraining = !readyEntries.isEmpty
+        return readyEntries.popFirst()
     }
 
     func failUnstarted(_ error: ActorError) {
-        let entries = exchange(&blocked, with: []).map(Entry.request) + exchange(&ready, with: [])
+        let entries = exchange(&blockedRequests, with: []).map(Entry.request) + exchange(&readyEntries, with: [])
         for entry in entries { entry.fail(error) }
     }
 
@@ -109,7 +109,7 @@ final class WaitQueue {
     ) {
         for sender in takeSenders() where !takesOver(sender.request) {
             let pending = isPending(sender.message) ? sender.message : nil
-            sender.request.reply(.failure(error.noting(pendingMessage: pending)))
+            sender.request.reply(.failure(error.adding(pendingMessage: pending)))
         }
     }
 
@@ -117,7 +117,7 @@ final class WaitQueue {
     var nextTimeout: UInt64 { senders?.nextTimeout ?? .max }
 
     func awaitRun(_ request: ShardRequest) {
-        noteDeadline(of: request)
+        trackDeadline(of: request)
         runWaiters.append(request)
     }
 
@@ -134,13 +134,13 @@ final class WaitQueue {
         earliestDeadline = .max
         let expired = take { request in
             if request.deadline ?? .max <= now { return true }
-            noteDeadline(of: request)
+            trackDeadline(of: request)
             return false
         }
         for request in expired { request.reply(.failure(.deadlineExceeded)) }
     }
 
-    private func noteDeadline(of request: ShardRequest) {
+    private func trackDeadline(of request: ShardRequest) {
         earliestDeadline = min(earliestDeadline, request.deadline ?? .max)
     }
 
@@ -151,13 +151,13 @@ final class WaitQueue {
     }
 
     func cancel(_ id: SubscriptionID) {
-        ready.removeAll { if case .subscription(let subscriber) = $0 { subscriber.id == id } else { false } }
+        readyEntries.removeAll { if case .subscription(let subscriber) = $0 { subscriber.id == id } else { false } }
     }
 
     /// Moves the requests of the address's previous slot into this new queue.
     func takeRequests(from old: WaitQueue) {
-        swap(&blocked, &old.blocked)
-        swap(&ready, &old.ready)
+        swap(&blockedRequests, &old.blockedRequests)
+        swap(&readyEntries, &old.readyEntries)
         swap(&isDraining, &old.isDraining)
         swap(&earliestDeadline, &old.earliestDeadline)
         swap(&senders, &old.senders)
@@ -171,8 +171,8 @@ final class WaitQueue {
             taken.append(request)
             return true
         }
-        blocked.removeAll(where: take)
-        ready.removeAll { if case .request(let request) = $0 { take(request) } else { false } }
+        blockedRequests.removeAll(where: take)
+        readyEntries.removeAll { if case .request(let request) = $0 { take(request) } else { false } }
         runWaiters.removeAll(where: take)
         return taken
     }

@@ -6,23 +6,23 @@ final class WaitingSenders {
 
     private var senders = OrderedTable<ObjectIdentifier, Sender>()
     /// The senders waiting for each message. A retried request adds another sender for the same message.
-    private var byMessage: [UInt64: [ObjectIdentifier]] = [:]
+    private var sendersByMessage: [UInt64: [ObjectIdentifier]] = [:]
     private var timeouts = TimerCore<ObjectIdentifier>()
 
     var count: Int { senders.count }
-    var nextTimeout: UInt64? { timeouts.next() }
+    var nextTimeout: UInt64? { timeouts.nextDeadline() }
 
     func add(_ sender: Sender) {
         let id = ObjectIdentifier(sender.request)
         senders.append(sender, forKey: id)
-        byMessage[sender.message, default: []].append(id)
+        sendersByMessage[sender.message, default: []].append(id)
         if let timeout = sender.timeout { timeouts.schedule(id, at: timeout) }
     }
 
     func take(_ request: ShardRequest) -> Sender? { take(ObjectIdentifier(request)) }
 
     func take(of message: UInt64) -> [Sender] {
-        byMessage.removeValue(forKey: message)?.compactMap(take) ?? []
+        sendersByMessage.removeValue(forKey: message)?.compactMap(take) ?? []
     }
 
     /// Removes the senders whose timeout has passed, the earliest timeout first.
@@ -34,14 +34,14 @@ final class WaitingSenders {
 
     /// Removes all senders, and returns them in the order of their arrival.
     func takeAll() -> [Sender] {
-        defer { (senders, byMessage, timeouts) = (OrderedTable(), [:], TimerCore()) }
+        defer { (senders, sendersByMessage, timeouts) = (OrderedTable(), [:], TimerCore()) }
         return senders.values
     }
 
     private func take(_ id: ObjectIdentifier) -> Sender? {
         guard let sender = senders.removeValue(forKey: id) else { return nil }
-        byMessage[sender.message]?.removeAll { $0 == id }
-        if byMessage[sender.message]?.isEmpty == true { byMessage[sender.message] = nil }
+        sendersByMessage[sender.message]?.removeAll { $0 == id }
+        if sendersByMessage[sender.message]?.isEmpty == true { sendersByMessage[sender.message] = nil }
         if sender.timeout != nil { timeouts.cancel(id) }
         return sender
     }

@@ -32,7 +32,7 @@ final class LocalStreamReader {
     /// Returns the JSON of the next event, or nil after the last event.
     func next() async throws -> Payload? {
         while let part = try await parts.next(isolation: #isolation) {
-            channel.consumed(part.cost)
+            channel.returnCredit(part.cost)
             if case .value(let json, _) = part { return json }
         }
         try Task.checkCancellation()

@@ -15,13 +15,13 @@ struct StepEmitter {
         _ call: OpenOperation<Void>
     ) {
         guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number else {
-            return call.lose()
+            return call.failAtEpochEnd()
         }
         guard host.formatVersion >= .v3 else {
             // A retry would repeat the effect only to fail again, so the run waits for the upgrade.
             let error = ActorError.upgradePending("writing to a stream", needs: .v3)
             runner.run.execution.stall(error.stallReason, cause: error)
-            return call.lose()
+            return call.failAtEpochEnd()
         }
         runner.heartbeat(of: step, number)
         let writer =
@@ -42,7 +42,7 @@ struct StepEmitter {
     ) {
         guard runner.isRunning(step, number), step.lastStreamClosedAttempt < number,
             let actor = host as? LiveActor
-        else { return call.lose() }
+        else { return call.failAtEpochEnd() }
         runner.heartbeat(of: step, number)
         guard case .write(var write) = request else {
             return BlobService.perform(request, at: address, for: actor, call)
@@ -50,7 +50,7 @@ struct StepEmitter {
         guard host.formatVersion >= .v4 else {
             let error = ActorError.blobsNeedUpgrade
             runner.run.execution.stall(error.stallReason, cause: error)
-            return call.lose()
+            return call.failAtEpochEnd()
         }
         (write.origin, write.fingerprint, step.holdsBlobs) = (.attempt(holder: "\(step.ticket)"), nil, true)
         BlobService.perform(.write(write), at: nil, for: actor, call)

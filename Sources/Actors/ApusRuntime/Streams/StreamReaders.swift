@@ -83,7 +83,7 @@ final class StreamReaders {
     }
 
     /// Ends the readers of an actor whose destruction is committed.
-    func destroyed(_ address: ActorAddress, _ registry: StreamRegistry) {
+    func didDestroy(_ address: ActorAddress, _ registry: StreamRegistry) {
         for reader in (readers.removeValue(forKey: address) ?? [:]).values {
             // A reader that is behind misses the events that are no longer in memory.
             let fetch: StreamLog.Fetch = { _, _ in throw ActorError.destroyed(address) }
@@ -111,13 +111,13 @@ final class StreamReaders {
     }
 
     private func advance(_ some: [Reader], of address: ActorAddress) {
-        guard !partition.isOver else { return }
+        guard !partition.hasEnded else { return }
         // `destroyed` ends these readers when the destruction is committed.
         let isBeingDestroyed = partition.actors[address]?.run.record.status == .destroyed
         let source = Result { try self.source(of: address) }
         for reader in some where !isBeingDestroyed || reader.output.progress == .none {
             do {
-                if try reader.request.isAnswered || advance(reader, in: source.get()) { remove(reader) }
+                if try reader.request.isFinished || advance(reader, in: source.get()) { remove(reader) }
             } catch {
                 remove(reader)
                 fail(reader, with: error)
@@ -131,7 +131,7 @@ final class StreamReaders {
         guard let log = try source.stream(streamRequest.name) else {
             if reader.cursor != nil { throw ActorError.streamExpired(streamRequest.name) }
             if case .after = streamRequest.position { throw ActorError.unknownOffset(in: streamRequest.name) }
-            guard streamRequest.waits else { throw ActorError.streamNotFound(streamRequest.name) }
+            guard streamRequest.waitsForCreation else { throw ActorError.streamNotFound(streamRequest.name) }
             // Every event of a stream that is created from now on is new to this reader.
             if streamRequest.position == .latest { reader.streamRequest.position = .oldest }
             reader.request.yield(.opened)

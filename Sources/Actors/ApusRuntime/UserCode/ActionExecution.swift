@@ -31,7 +31,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         let span = TraceSpan.start(
             "execute \(actor.address.kind).\(action.name)", tracer: actor.settings.tracer,
             parent: action.requests[0].request.trace
-        ) { $0.identify(actor.address) }
+        ) { $0.setActor(actor.address) }
         action.span = span
         task = Task(executorPreference: self) { [self] in
             let result: Result<[UInt8], any Error>
@@ -39,7 +39,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
                 result = .failure(error)
             }
             actor.shard.executor.perform {
-                actor.whenFree { self.owner.finish(action, result, actor) }
+                actor.whenOutsideTurn { self.owner.finish(action, result, actor) }
             }
         }
     }
@@ -56,7 +56,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     func cancel() { actor.cancel(task) }
 
-    func giveUp() { actor.faults.giveUp(self) }
+    func abandon() { actor.faults.abandon(self) }
 
     // MARK: ActionDriver
 
@@ -75,46 +75,46 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         }
     }
 
-    @concurrent func settle() async throws {
+    @concurrent func waitForCommit() async throws {
         try await onShard { [actor] (call: OpenOperation<Void>) in
-            guard !actor.lifecycle.isLost, !actor.commit.isDiscarded else { return call.lose() }
+            guard !actor.lifecycle.isLost, !actor.commit.isDiscarded else { return call.failAtEpochEnd() }
             actor.whenCommitted { call.resume(.success(())) }
         }
     }
 
-    @concurrent func turn(
+    @concurrent func runTurn(
         _ name: String?, _ body: @escaping @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
     ) async throws -> OperationResult {
         try await onShard { [actor, action] call in
-            actor.whenFree { actor.parts.actions.runTurn(name, of: action, body, actor, call.resume) }
+            actor.whenOutsideTurn { actor.parts.actions.runTurn(name, of: action, body, actor, call.resume) }
         }
     }
 
     @concurrent func yield(_ part: ReplyPart) async throws {
         try await onShard { [actor, action] (call: OpenOperation<Void>) in
-            actor.whenFree { actor.parts.streaming.yield(part, of: action, actor, call.resume) }
+            actor.whenOutsideTurn { actor.parts.streaming.yield(part, of: action, actor, call.resume) }
         }
     }
 
     @concurrent func rows(_ sql: SQL) async throws -> [SQLRow] {
         try await onShard { [actor, action] call in
-            actor.whenFree { actor.parts.actions.read(sql, for: action, actor, call.resume) }
+            actor.whenOutsideTurn { actor.parts.actions.read(sql, for: action, actor, call.resume) }
         }
     }
 
     @concurrent func perform(_ request: BlobRequest, at address: ActorAddress?) async throws -> Payload {
         try await onShard { [self] (call: OpenOperation<Payload>) in
-            actor.whenFree { [self] in
+            actor.whenOutsideTurn { [self] in
                 // An upload is aborted after its failure, which may have ended the action.
                 let isAbort = if case .abort = request { true } else { false }
-                guard isAbort || !action.isOver else { return call.lose() }
-                BlobService.perform(identified(request), at: address, for: actor, call)
+                guard isAbort || !action.hasEnded else { return call.failAtEpochEnd() }
+                BlobService.perform(withStableID(request), at: address, for: actor, call)
             }
         }
     }
 
     /// Binds a write to this request, so that a retry of the request finds the blob.
-    private func identified(_ request: BlobRequest) -> BlobRequest {
+    private func withStableID(_ request: BlobRequest) -> BlobRequest {
         guard case .write(var write) = request else { return request }
         write.origin = .trusted
         if let hash = write.fingerprint.take(), write.isLast, action.identity != nil {
@@ -127,14 +127,14 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
 
     func readStream(_ request: StreamRequest) -> () async throws -> Payload? {
         let reader = LocalStreamReader(request, of: actor.address) { [actor] request, reply in
-            actor.shard.executor.perform { actor.shard.ask(request, reply) }
+            actor.shard.executor.perform { actor.shard.sendRequest(request, reply) }
         }
         return { try await reader.next() }
     }
 
     @concurrent func call(_ outgoing: OutgoingCall, within timeout: Duration?) async throws -> [UInt8]? {
         let reply: ActorReply = try await onShard { [actor, action] call in
-            guard !actor.lifecycle.isLost, !action.isOver else { return call.lose() }
+            guard !actor.lifecycle.isLost, !action.hasEnded else { return call.failAtEpochEnd() }
             // A stream has no deadline, so each of its calls gets the full timeout.
             let limit = action.stream == nil ? action.deadline : actor.now + actor.kind.options.actionTimeout
             let (now, deadline) = (actor.now.rawValue, limit.rawValue)
@@ -147,7 +147,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
                 timeLeftMillis: deadline > now ? (deadline - now) / 1_000 : 0)
             request.actorTrace = action.trace
             let executor = actor.shard.executor
-            actor.shard.ask(request) { result in
+            actor.shard.sendRequest(request) { result in
                 executor.perform {
                     actor.parts.actions.callTimeouts.removeAll { $0.call === call }
                     call.resume(result.mapError { $0 })
@@ -177,12 +177,12 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
         action.stream == nil ? nil : actor.kind.options.actionTimeout
     }
 
-    func lost(_ loss: ThreadLoss, isTurn: Bool) {
+    func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) {
         let reason = "\(describe(isTurn: isTurn)) \(loss.description)"
         actor.logger.critical("\(reason)")
         // The action may have timed out while its trap was being symbolized.
-        guard !action.isOver || loss.isTrap else { return }
-        if !action.isOver { owner.fail(action, .codeTrapped, actor) }
-        actor.whenFree { self.actor.faults.strike(reason) }
+        guard !action.hasEnded || loss.isTrap else { return }
+        if !action.hasEnded { owner.fail(action, .codeTrapped, actor) }
+        actor.whenOutsideTurn { self.actor.faults.addStrike(reason) }
     }
 }

@@ -11,7 +11,7 @@ package struct Authorizer: Sendable {
     /// Creates an authorizer, or returns nil if the kind has no `authorize` hook. `timeout` limits
     /// asynchronous hooks.
     package init?(_ kind: any ActorKindDefinition, logger: Logger, timeout: Duration = .seconds(5)) {
-        guard let rule = kind.authorize else { return nil }
+        guard let rule = kind.authorizeRule else { return nil }
         self.rule = rule
         rejection = ActorError(
             .forbidden, "kind \(kind.name) does not authorize this caller to make this request")
@@ -22,7 +22,7 @@ package struct Authorizer: Sendable {
 
     /// Authorizes a request. `reply` is called once, on any thread, with an error or with nil if the request
     /// is allowed.
-    package func ask(
+    package func authorize(
         _ caller: Caller, _ request: AccessRequest, _ reply: @escaping @Sendable (ActorError?) -> Void
     ) {
         let work: HookRunner.Work =

@@ -11,10 +11,10 @@ final class Canceller: Sendable {
 
     private struct Queue: Sendable {
         var tasks = Deque<Task<Void, Never>>()
-        var idle: [Parker] = []
-        var threads = 0
+        var idleThreads: [Parker] = []
+        var threadCount = 0
         /// The `apus_guest_thread` addresses of the threads that are cancelling a task.
-        var busy: Set<UInt> = []
+        var busyThreads: Set<UInt> = []
     }
 
     private let queue = Mutex(Queue())
@@ -23,9 +23,9 @@ final class Canceller: Sendable {
     func cancel(_ task: Task<Void, Never>) {
         let (idle, isNew) = queue.withLock { queue -> (Parker?, Bool) in
             queue.tasks.append(task)
-            if let idle = queue.idle.popLast() { return (idle, false) }
-            guard queue.threads < Self.threadsMax else { return (nil, false) }
-            queue.threads += 1
+            if let idle = queue.idleThreads.popLast() { return (idle, false) }
+            guard queue.threadCount < Self.threadsMax else { return (nil, false) }
+            queue.threadCount += 1
             return (nil, true)
         }
         idle?.unpark()
@@ -40,10 +40,10 @@ final class Canceller: Sendable {
             let next = queue.withLock { queue -> Task<Void, Never>? in
                 let next = queue.tasks.popFirst()
                 if next == nil {
-                    queue.busy.remove(id)
-                    queue.idle.append(parker)
+                    queue.busyThreads.remove(id)
+                    queue.idleThreads.append(parker)
                 } else {
-                    queue.busy.insert(id)
+                    queue.busyThreads.insert(id)
                 }
                 return next
             }
@@ -60,9 +60,9 @@ final class Canceller: Sendable {
     /// Returns the traps in cancellation handlers since the last call. Their threads never resume.
     func takeTraps() -> [Trap] {
         queue.withLock { queue in
-            let trapped = queue.busy.compactMap { UnsafeMutablePointer<apus_guest_thread>(bitPattern: $0) }
+            let trapped = queue.busyThreads.compactMap { UnsafeMutablePointer<apus_guest_thread>(bitPattern: $0) }
                 .filter { $0.pointee.signal != 0 }
-            for thread in trapped { queue.busy.remove(UInt(bitPattern: thread)) }
+            for thread in trapped { queue.busyThreads.remove(UInt(bitPattern: thread)) }
             return trapped.map { Trap(of: $0) }
         }
     }

@@ -9,7 +9,7 @@ struct DetachedThread: @unchecked Sendable {
     let userCode: any UserCode
     let isTurn: Bool
     /// When the thread was detached, in microseconds of the monotonic clock.
-    let since: UInt64
+    let detachedAt: UInt64
     /// Whether the code was abandoned. If it returns after all, its result is ignored.
     var wasAbandoned = false
     /// Whether the thread's scheduling priority was lowered to the minimum.
@@ -34,8 +34,8 @@ final class SpareThread: Sendable {
 /// A request to regain ownership of the executor, from a detached thread whose user code has returned.
 final class OwnershipClaim: Sendable {
     /// The number of the user code call during which the thread was detached.
-    let visit: UInt64
+    let callNumber: UInt64
     let parker = Parker()
 
-    init(visit: UInt64) { self.visit = visit }
+    init(visit: UInt64) { self.callNumber = visit }
 }

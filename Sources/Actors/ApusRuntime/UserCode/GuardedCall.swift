@@ -7,7 +7,7 @@ final class GuardedCall<Value: Sendable>: Sendable {
     private let result = Mutex<Value?>(nil)
     /// The address of the thread's `apus_guest_thread`, which is never freed.
     private let thread = Atomic<UInt>(0)
-    private let end = Parker()
+    private let completionSignal = Parker()
 
     /// Runs `body` and waits for its result. Returns nil if it traps or exceeds `limit`.
     static func run(within limit: Duration, _ body: @escaping @Sendable () -> Value) -> Value? {
@@ -25,18 +25,18 @@ final class GuardedCall<Value: Sendable>: Sendable {
         thread.pointee.visit = 0
         result.withLock { $0 = value }
         apus_guest_retire(thread)
-        end.unpark()
+        completionSignal.unpark()
     }
 
     /// Polls for a trap, because a signal handler cannot signal a condition variable.
     private func wait(_ micros: Int64) -> Value? {
-        let deadline = SystemClock.awake + UInt64(clamping: micros)
+        let deadline = SystemClock.uptimeMicros + UInt64(clamping: micros)
         while true {
-            end.park(micros: 1_000)
+            completionSignal.park(micros: 1_000)
             if let value = result.withLock({ $0 }) { return value }
             let thread = UnsafeMutablePointer<apus_guest_thread>(
                 bitPattern: thread.load(ordering: .acquiring))
-            if thread?.pointee.signal ?? 0 != 0 || SystemClock.awake > deadline { return nil }
+            if thread?.pointee.signal ?? 0 != 0 || SystemClock.uptimeMicros > deadline { return nil }
         }
     }
 }

@@ -69,7 +69,7 @@ final class HookRunner: Sendable {
         }
     }
 
-    private enum Verdict {
+    private enum HookOutcome {
         case decided(ActorError?)
         /// The hook is asynchronous, and its executor sends the reply later.
         case pending
@@ -78,7 +78,7 @@ final class HookRunner: Sendable {
     private struct State {
         /// The queued calls, at most one for each connection. The first is running.
         var queuedCalls = Deque<HookCall>()
-        var completed: UInt64 = 0
+        var completedCount: UInt64 = 0
         /// The current worker thread, or nil if none is running.
         var worker: Worker?
         /// The number of abandoned threads that have not returned, by source.
@@ -139,12 +139,12 @@ final class HookRunner: Sendable {
 
     private func startWorker() -> Worker {
         let worker = Worker()
-        Thread.start(name: "apus-hook") { self.work(worker) }
+        Thread.start(name: "apus-hook") { self.runWorker(worker) }
         Thread.start(name: "apus-hook") { self.watch(worker) }
         return worker
     }
 
-    private func work(_ worker: Worker) {
+    private func runWorker(_ worker: Worker) {
         guard let thread = apus_guest_register() else { return }
         apus_guest_keep_reserve(thread)
         defer { apus_guest_retire(thread) }
@@ -168,7 +168,7 @@ final class HookRunner: Sendable {
                     state.abandonedCounts[next.source] = count > 1 ? count - 1 : nil
                     return nil
                 }
-                state.completed += 1
+                state.completedCount += 1
                 return state.queuedCalls.popFirst()
             }
             if case .decided(let rejection) = verdict { completed?.reply(rejection) }
@@ -177,7 +177,7 @@ final class HookRunner: Sendable {
 
     private func invoke(
         _ hookCall: HookCall, on thread: UnsafeMutablePointer<apus_guest_thread>
-    ) -> Verdict {
+    ) -> HookOutcome {
         thread.pointee.visit = 1
         defer { thread.pointee.visit = 0 }
         do {
@@ -207,7 +207,7 @@ final class HookRunner: Sendable {
             pause.park(micros: Self.tickMicros)
             let trap = worker.trap
             let (isOver, hookCall) = state.withLock { state -> (Bool, HookCall?) in
-                let now = (state.completed, state.queuedCalls.isEmpty)
+                let now = (state.completedCount, state.queuedCalls.isEmpty)
                 (seen, ticks) = (now, now == seen ? ticks + 1 : 0)
                 guard trap != nil || ticks >= ticksMax else { return (false, nil) }
                 let hookCall = state.queuedCalls.popFirst()
@@ -217,7 +217,7 @@ final class HookRunner: Sendable {
             }
             guard isOver else { continue }
             guard let hookCall else { return worker.parker.unpark() }
-            let located = trap?.located()
+            let located = trap?.symbolized()
             let loss =
                 located.map(ThreadLoss.trapped) ?? .held(.microseconds(Self.tickMicros) * ticksMax)
             logger.critical("\(name) \(loss.description)")

@@ -15,12 +15,12 @@ import Darwin
 final class ShardWatchdog: Sendable {
     static let shared = ShardWatchdog()
 
-    private struct Watched: Sendable {
+    private struct WatchList: Sendable {
         var executors: [ShardExecutor] = []
         var isStarted = false
     }
 
-    private let watched = Mutex(Watched())
+    private let watchList = Mutex(WatchList())
     private let isPollingSlowly = Atomic<Bool>(false)
 
     /// The polling interval in milliseconds. A thread is detached if two polls find it in the same call.
@@ -28,7 +28,7 @@ final class ShardWatchdog: Sendable {
     private static let idlePollMillis: Int32 = 200
 
     func add(_ executor: ShardExecutor) {
-        let mustStart = watched.withLock { watched in
+        let mustStart = watchList.withLock { watched in
             watched.executors.append(executor)
             defer { watched.isStarted = true }
             return !watched.isStarted
@@ -53,26 +53,26 @@ final class ShardWatchdog: Sendable {
     private static func exitWhenCommitted(_ executors: ArraySlice<ShardExecutor>) {
         guard let executor = executors.first else { _exit(deadlockStatus) }
         executor.post {
-            executor.reports?.whenCommitted { _ in exitWhenCommitted(executors.dropFirst()) }
+            executor.watchdogHooks?.whenCommitted { _ in exitWhenCommitted(executors.dropFirst()) }
         }
     }
 
     private func run() {
         var isExiting = false
         while true {
-            let now = SystemClock.awake
-            let executors = watched.withLock { watched in
+            let now = SystemClock.uptimeMicros
+            let executors = watchList.withLock { watched in
                 watched.executors.removeAll(where: \.isStopped)
                 return watched.executors
             }
             var isBusy = false
             for executor in executors where executor.pollForBlockedThreads(now) { isBusy = true }
             for trap in Canceller.shared.takeTraps() {
-                trap.locate {
-                    executors.first?.reports?.warn("a task cancellation handler trapped: \($0.description)")
+                trap.symbolize {
+                    executors.first?.watchdogHooks?.warn("a task cancellation handler trapped: \($0.description)")
                 }
             }
-            if !isExiting, apus_guests_are_deadlocked(), !Trap.isLocating {
+            if !isExiting, apus_guests_are_deadlocked(), !Trap.isSymbolizing {
                 isExiting = true
                 Self.exitWhenCommitted(executors[...])
             }

@@ -14,8 +14,8 @@ package final class SteppingThread: Sendable {
     }
 
     private final class Runner: Sendable {
-        let wake = Parker()
-        let end = Parker()
+        let startSignal = Parker()
+        let completionSignal = Parker()
         let round = Mutex<(@Sendable () -> Bool)?>(nil)
         let isBusy = Mutex<Bool?>(nil)
         /// The address of the thread's `apus_guest_thread`, which is never freed.
@@ -29,9 +29,9 @@ package final class SteppingThread: Sendable {
                 if let round = round.withLock({ $0.take() }) {
                     let isBusy = round()
                     self.isBusy.withLock { $0 = isBusy }
-                    end.unpark()
+                    completionSignal.unpark()
                 }
-                wake.park(micros: nil)
+                startSignal.park(micros: nil)
             }
         }
     }
@@ -45,10 +45,10 @@ package final class SteppingThread: Sendable {
     package init() { apus_guests_install() }
 
     /// Stops the thread after the last round.
-    package func end() {
+    package func stop() {
         guard let last = runner.withLock({ $0.take() }) else { return }
         last.isStopped.store(true, ordering: .releasing)
-        last.wake.unpark()
+        last.startSignal.unpark()
     }
 
     func run(_ round: @escaping @Sendable () -> Bool) -> Outcome {
@@ -60,9 +60,9 @@ package final class SteppingThread: Sendable {
             return made
         }
         current.round.withLock { $0 = round }
-        current.wake.unpark()
+        current.startSignal.unpark()
         while true {
-            current.end.park(micros: Self.trapPollMicros)
+            current.completionSignal.park(micros: Self.trapPollMicros)
             if let isBusy = current.isBusy.withLock({ $0.take() }) { return .done(isBusy: isBusy) }
             let address = current.thread.load(ordering: .acquiring)
             guard let thread = UnsafeMutablePointer<apus_guest_thread>(bitPattern: address),

@@ -10,7 +10,7 @@ struct SuspectedDeadlock {
     /// How long a thread must stay blocked to confirm a deadlock. A shorter wait may be ordinary contention.
     private static let confirmationMicros: UInt64 = 2_000_000
 
-    private var since: UInt64?
+    private var suspectedAt: UInt64?
 
     /// Examines a thread that has exceeded its time limit, and ends the process once the suspicion is
     /// confirmed.
@@ -21,11 +21,11 @@ struct SuspectedDeadlock {
     ) -> Bool {
         if apus_guests_are_deadlocked() { return true }
         guard Self.applies(to: thread, initialTrapCount: initialTrapCount) else {
-            since = nil
+            suspectedAt = nil
             return false
         }
-        let start = since ?? now
-        since = start
+        let start = suspectedAt ?? now
+        suspectedAt = start
         if now - start >= Self.confirmationMicros { apus_guests_declare_deadlock() }
         return true
     }

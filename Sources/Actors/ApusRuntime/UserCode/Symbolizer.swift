@@ -26,14 +26,14 @@ final class Symbolizer: Sendable {
     private struct State {
         var process: apus_symbolizer?
         /// Output that is not yet a complete line.
-        var unread: [UInt8] = []
+        var partialLine: [UInt8] = []
         /// Cached frames by file address, with inlined functions first.
         var frameCache: [UInt: [SourceFrame]] = [:]
         var lastUse: UInt64 = 0
 
         mutating func stop() {
             if let process { apus_symbolizer_stop(process) }
-            (process, unread) = (nil, [])
+            (process, partialLine) = (nil, [])
         }
     }
 
@@ -47,7 +47,7 @@ final class Symbolizer: Sendable {
     init(tools: [String] = ["llvm-symbolizer", "addr2line", "/usr/bin/addr2line"]) { self.tools = tools }
 
     /// Returns the frames at the addresses that lie in the executable, or nil if no tool responds in time.
-    /// - Parameter deadline: microseconds of `SystemClock.awake`.
+    /// - Parameter deadline: microseconds of `SystemClock.uptimeMicros`.
     func frames(at addresses: [UInt], deadline: UInt64) -> [SourceFrame]? {
         let addresses = addresses.map { apus_symbol_file_address($0) }.filter { $0 != 0 }
         return state.withLock { state in
@@ -59,9 +59,9 @@ final class Symbolizer: Sendable {
     }
 
     private func lookUp(_ addresses: [UInt], _ state: inout State, _ deadline: UInt64) -> Bool {
-        defer { state.lastUse = SystemClock.awake }
+        defer { state.lastUse = SystemClock.uptimeMicros }
         if Self.query(addresses, &state, deadline) { return true }
-        for tool in tools where SystemClock.awake < deadline {
+        for tool in tools where SystemClock.uptimeMicros < deadline {
             let process = apus_symbolizer_start(tool, tool.hasSuffix("llvm-symbolizer"))
             guard process.socket >= 0 else { continue }
             state.process = process
@@ -75,7 +75,7 @@ final class Symbolizer: Sendable {
     private func stopWhenIdle() {
         let pause = Parker()
         while state.withLock({ state in
-            if SystemClock.awake - state.lastUse >= Self.idleMicros { state.stop() }
+            if SystemClock.uptimeMicros - state.lastUse >= Self.idleMicros { state.stop() }
             return state.process != nil
         }) { pause.park(micros: Self.idleMicros) }
     }
@@ -91,14 +91,14 @@ final class Symbolizer: Sendable {
         var found: [UInt: [SourceFrame]] = [:]
         var current: UInt?
         let isSent = send(socket, request, request.utf8.count, Int32(MSG_NOSIGNAL)) == request.utf8.count
-        while isSent, let line = readLine(socket, &state.unread, deadline) {
+        while isSent, let line = readLine(socket, &state.partialLine, deadline) {
             if line.hasPrefix("0x"), let address = UInt(line.dropFirst(2), radix: 16) {
                 guard address != 0 else {
                     state.frameCache.merge(found) { $1 }
                     return true
                 }
                 (current, found[address]) = (address, [])
-            } else if let current, let place = readLine(socket, &state.unread, deadline), line != "??" {
+            } else if let current, let place = readLine(socket, &state.partialLine, deadline), line != "??" {
                 found[current]?.append(SourceFrame(symbol: line, place: place))
             }
         }
@@ -112,7 +112,7 @@ final class Symbolizer: Sendable {
                 defer { unread.removeSubrange(...end) }
                 return String(decoding: unread[..<end], as: UTF8.self)
             }
-            let now = SystemClock.awake
+            let now = SystemClock.uptimeMicros
             guard now < deadline else { return nil }
             var input = pollfd(fd: socket, events: Int16(POLLIN), revents: 0)
             guard poll(&input, 1, Int32(clamping: (deadline - now) / 1_000 + 1)) > 0 else { continue }

@@ -14,12 +14,12 @@ struct Trap: Sendable {
     var isFatal: Bool
     /// Code addresses on the stack, innermost first.
     private var addresses: [UInt]
-    /// The functions in user code that led to the trap. Empty until `located` is called.
+    /// The functions in user code that led to the trap. Empty until `symbolized` is called.
     private var sourceLocation = ""
     /// The compiler's name for the check that failed.
     private var failedCheck: String?
 
-    private static let framesShown = 4
+    private static let shownFramesMax = 4
     private static let checkPrefix = "Swift runtime failure: "
     /// The root directory of the Apus sources. Frames under it are omitted from trap reports.
     private static let engineSources = String(
@@ -46,14 +46,14 @@ struct Trap: Sendable {
     }
 
     /// Symbolizes the stack. This can take seconds, so do not call it on a shard or on the watchdog.
-    func located(by symbolizer: Symbolizer = .shared) -> Trap {
+    func symbolized(by symbolizer: Symbolizer = .shared) -> Trap {
         guard !addresses.isEmpty else { return self }
         var trap = self
         // After a fatal trap, the process has five seconds to record it.
-        let deadline = SystemClock.awake + (isFatal ? 2_000_000 : 5_000_000)
+        let deadline = SystemClock.uptimeMicros + (isFatal ? 2_000_000 : 5_000_000)
         guard let frames = symbolizer.frames(at: addresses, deadline: deadline), !frames.isEmpty else {
             trap.sourceLocation =
-                Self.list(addresses.map(SourceFrame.init(exported:)), count: 8)
+                Self.formatFrames(addresses.map(SourceFrame.init(exported:)), count: 8)
                 + " (file names require an unstripped binary, and llvm-symbolizer or addr2line)"
             return trap
         }
@@ -61,23 +61,23 @@ struct Trap: Sendable {
             trap.failedCheck = String(first.dropFirst(Self.checkPrefix.count))
         }
         let own = frames.filter(Self.isUserCode)
-        trap.sourceLocation = Self.list(own.isEmpty ? frames : own, count: Self.framesShown)
+        trap.sourceLocation = Self.formatFrames(own.isEmpty ? frames : own, count: Self.shownFramesMax)
         return trap
     }
 
     /// Symbolizes the stack on a new thread, and calls `body` there.
-    func locate(then body: @escaping @Sendable (Trap) -> Void) {
-        Self.locating.add(1, ordering: .relaxed)
+    func symbolize(then body: @escaping @Sendable (Trap) -> Void) {
+        Self.symbolizingCount.add(1, ordering: .relaxed)
         Thread.start(name: "apus-symbols") {
-            body(located())
-            Self.locating.subtract(1, ordering: .releasing)
+            body(symbolized())
+            Self.symbolizingCount.subtract(1, ordering: .releasing)
         }
     }
 
-    private static let locating = Atomic<Int>(0)
+    private static let symbolizingCount = Atomic<Int>(0)
 
     /// Whether a trap has yet to be reported.
-    static var isLocating: Bool { locating.load(ordering: .acquiring) > 0 }
+    static var isSymbolizing: Bool { symbolizingCount.load(ordering: .acquiring) > 0 }
 
     private static func isUserCode(_ frame: SourceFrame) -> Bool {
         let library = ["<compiler-generated>", ".swiftinterface", "/stdlib/public/", "/swift-foundation/"]
@@ -85,7 +85,7 @@ struct Trap: Sendable {
             && !library.contains { frame.path.contains($0) }
     }
 
-    private static func list(_ frames: [SourceFrame], count: Int) -> String {
+    private static func formatFrames(_ frames: [SourceFrame], count: Int) -> String {
         var seen: Set<SourceFrame> = []
         // Remove the duplicate frames that recursion produces.
         let texts = frames.filter { seen.insert($0).inserted }.prefix(count).map { frame in

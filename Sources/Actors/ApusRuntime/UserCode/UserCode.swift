@@ -15,7 +15,7 @@
 ///    such as a detached task.
 /// 3. The watchdog transfers ownership of the executor to a spare thread, so the shard's other actors
 ///    continue. It does the same for code that merely blocks, and abandons that code after
-/// `blockingTimeLimit`. 4. After `Trap` has symbolized the stack, the shard calls `lost`. A step attempt or
+/// `blockingTimeLimit`. 4. After `Trap` has symbolized the stack, the shard calls `didLoseThread`. A step attempt or
 /// an asynchronous action
 ///    fails. For a turn or the run's code, `CodeFaults` fails the turn's caller and reloads the actor from
 ///    its last record, which discards the partial changes in memory.
@@ -34,16 +34,16 @@ protocol UserCode: TaskExecutor {
     /// How long one call may block a thread before it is abandoned; nil if another timeout applies.
     func blockingTimeLimit(isTurn: Bool) -> Duration?
     /// Called on the shard after it has moved to a new thread because this code was blocking the old one.
-    func detached()
-    /// Called on the shard as soon as this code traps. `lost` follows after symbolization.
-    func trapped()
+    func didDetach()
+    /// Called on the shard as soon as this code traps. `didLoseThread` follows after symbolization.
+    func didTrap()
     /// Called on the shard, on its new thread, when this code has trapped or exceeded `blockingTimeLimit`.
-    func lost(_ loss: ThreadLoss, isTurn: Bool)
+    func didLoseThread(_ loss: ThreadLoss, isTurn: Bool)
 }
 
 extension UserCode {
-    func detached() {}
-    func trapped() {}
+    func didDetach() {}
+    func didTrap() {}
 }
 
 /// The reason why a thread in user code was abandoned.
@@ -71,7 +71,7 @@ struct UserCodeCall {
     var isTurn = false
 
     /// Retains the actor, and the code's executor if that is a different object. The caller releases both.
-    func keep() -> (actor: Unmanaged<AnyObject>, other: Unmanaged<AnyObject>?) {
+    func retainOwners() -> (actor: Unmanaged<AnyObject>, other: Unmanaged<AnyObject>?) {
         let actor: AnyObject = userCode.blamedActor
         return (Unmanaged.passRetained(actor), userCode === actor ? nil : Unmanaged.passRetained(userCode))
     }

@@ -72,7 +72,7 @@ extension RunCore {
     var openOperations: [ActiveOperation] {
         guard !forks.isEmpty, forks.count <= ActiveOperation.countMax else { return [] }
         // Exclude finished forks, which a replay reenters only to register compensations.
-        let open = forks.filter { history.recorded(at: $0.key) == nil }.sorted { $0.key.index < $1.key.index }
+        let open = forks.filter { history.recordedOperation(at: $0.key) == nil }.sorted { $0.key.index < $1.key.index }
         guard !open.isEmpty else { return [] }
         var operations = open.map { node, fork in
             ActiveOperation(
@@ -104,7 +104,7 @@ extension RunCore {
 
     private var unrecordedWaits: [ActiveOperation] {
         waits.sorted { $0.key < $1.key }.compactMap { _, wait in
-            guard history.recorded(at: wait.node) == nil else { return nil }
+            guard history.recordedOperation(at: wait.node) == nil else { return nil }
             switch wait.goal {
             case .message: return ActiveOperation(.next, at: history.path(of: wait.node), .waiting)
             case .room: return ActiveOperation(.wait, at: history.path(of: wait.node), .waiting)

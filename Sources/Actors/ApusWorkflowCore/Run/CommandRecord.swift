@@ -12,7 +12,7 @@ package struct CommandRecord: Hashable, Sendable {
     /// When the command was performed, in microseconds since 1970.
     package var time: UInt64
     /// The self-reported name of the requester, or empty if none was given.
-    package var by: String
+    package var requester: String
     /// The command's name, such as `recover`.
     package var command: String
     /// A human-readable description of the result.
@@ -20,7 +20,7 @@ package struct CommandRecord: Hashable, Sendable {
 
     package init(time: UInt64, by: String, command: String, outcome: String) {
         self.time = time
-        self.by = Self.truncated(by)
+        self.requester = Self.truncated(by)
         self.command = Self.truncated(command)
         self.outcome = Self.truncated(outcome, to: Self.outcomeBytesMax)
     }
@@ -37,7 +37,7 @@ package struct CommandRecord: Hashable, Sendable {
 
     func write(to writer: inout ByteWriter) {
         writer.varint(time)
-        for text in [by, command, outcome] { writer.string(text) }
+        for text in [requester, command, outcome] { writer.string(text) }
     }
 
     static func read(_ reader: inout ByteReader) throws(WireError) -> CommandRecord {
@@ -50,25 +50,25 @@ package struct CommandRecord: Hashable, Sendable {
 
 extension RunRecord {
     /// Appends an audit entry, and drops the oldest entries if a limit is exceeded.
-    package mutating func note(_ record: CommandRecord) {
-        steering.append(record)
-        if steering.count > CommandRecord.countMax {
-            steering.removeFirst(steering.count - CommandRecord.countMax)
+    package mutating func addCommand(_ record: CommandRecord) {
+        recentCommands.append(record)
+        if recentCommands.count > CommandRecord.countMax {
+            recentCommands.removeFirst(recentCommands.count - CommandRecord.countMax)
         }
         // The record is rewritten whenever the run's status changes, so it must stay small.
-        while steering.reduce(0, { $0 + $1.outcome.utf8.count }) > 2 * CommandRecord.outcomeBytesMax {
-            steering.removeFirst()
+        while recentCommands.reduce(0, { $0 + $1.outcome.utf8.count }) > 2 * CommandRecord.outcomeBytesMax {
+            recentCommands.removeFirst()
         }
     }
 
     /// Returns a copy with a new status. The audit entries are preserved.
-    package func turned(
+    package func transitioned(
         to status: StoredRunStatus, since: UInt64, detail: String = "", failure: FailureRecord? = nil
     ) -> RunRecord {
         var next = self
-        (next.status, next.since, next.detail, next.failure) = (status, since, detail, failure)
+        (next.status, next.statusChangedAt, next.detail, next.failure) = (status, since, detail, failure)
         (next.openOperations, next.diagnosis) = ([], RunDiagnosis())
-        if status.hasEnded { (next.crashWakes, next.pendingCommand) = (0, nil) }
+        if status.hasEnded { (next.crashWakeCount, next.pendingCommand) = (0, nil) }
         if status != .completed { next.output = nil }
         return next
     }

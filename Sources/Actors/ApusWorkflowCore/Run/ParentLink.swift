@@ -3,34 +3,34 @@ import ApusBase
 /// Identifies the `start` operation that began a child run. The child stores it.
 package struct ParentLink: Hashable, Sendable {
     /// A hash of the parent actor's identity. It does not change with a rewind or a restart.
-    package var actor: UInt64
+    package var actorHash: UInt64
     /// A hash of the operation's path.
-    package var operation: UInt64
+    package var operationHash: UInt64
     /// A hash of the run's identity and the operation's path. It changes after a rewind or a restart.
-    package var execution: UInt64
+    package var executionHash: UInt64
 
     /// - Parameters:
     ///   - actor: bytes that name the parent actor.
     ///   - run: bytes that name the current execution of its run.
     package init(actor: [UInt8], run: [UInt8], path: HistoryPath) {
-        self.actor = XXH64.hash(actor)
-        operation = StableNames.seed(run: [], path: path, count: 0)
-        execution = StableNames.seed(run: run, path: path, count: 0)
+        self.actorHash = XXH64.hash(actor)
+        operationHash = StableNames.seed(run: [], path: path, count: 0)
+        executionHash = StableNames.seed(run: run, path: path, count: 0)
     }
 
     /// Whether this is the same operation as `earlier`, executed again after a rewind or a restart.
     package func repeats(_ earlier: ParentLink) -> Bool {
-        actor == earlier.actor && operation == earlier.operation && execution != earlier.execution
+        actorHash == earlier.actorHash && operationHash == earlier.operationHash && executionHash != earlier.executionHash
     }
 
     func write(to writer: inout ByteWriter) {
-        for hash in [actor, operation, execution] { writer.fixed(hash) }
+        for hash in [actorHash, operationHash, executionHash] { writer.fixed(hash) }
     }
 
     init(from reader: inout ByteReader) throws(WireError) {
-        actor = try reader.fixed()
-        operation = try reader.fixed()
-        execution = try reader.fixed()
+        actorHash = try reader.fixed()
+        operationHash = try reader.fixed()
+        executionHash = try reader.fixed()
     }
 }
 

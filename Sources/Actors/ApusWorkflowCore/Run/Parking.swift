@@ -13,7 +13,7 @@ package struct Parking: Hashable, Sendable {
     /// A human-readable description of the fault, or of who parked the actor.
     package var reason: String
     /// When the actor was parked, in microseconds since 1970.
-    package var since: UInt64
+    package var parkedAt: UInt64
     /// Whether this represents an undeliverable schedule or message rather than a parked actor. Such values
     /// are never stored.
     package private(set) var isStall: Bool = false
@@ -28,13 +28,13 @@ package struct Parking: Hashable, Sendable {
     package init(cause: Cause, reason: String, since: UInt64) {
         self.cause = cause
         self.reason = reason
-        self.since = since
+        self.parkedAt = since
     }
 
     func write(to writer: inout ByteWriter) {
         writer.byte(cause.rawValue)
         writer.string(reason)
-        writer.varint(since)
+        writer.varint(parkedAt)
     }
 
     static func read(_ reader: inout ByteReader) throws(WireError) -> Parking {

@@ -29,22 +29,22 @@ struct RunActivity {
 
     private(set) var status = StoredRunStatus.running
     private(set) var detail = ""
-    private(set) var since: UInt64
+    private(set) var startedAt: UInt64
     private(set) var diagnosis = RunDiagnosis()
 
     init(
         steps: [RunCore.Ticket: StepProgress], waits: [RunCore.Ticket: RunCore.Wait],
         forks: [WorkflowCore.Node: Fork], history: WorkflowCore
     ) {
-        since = history.replayTime()
+        startedAt = history.replayTime()
         let activeBranches = Self.activeBranches(steps, waits)
         if let main = activeBranches.first {
-            (status, since) = (Self.status(of: main), Self.start(of: main))
+            (status, startedAt) = (Self.status(of: main), Self.startTime(of: main))
             detail = Self.text(of: main, history)
             let focus = activeBranches.first { $0.failure != nil } ?? main
             (diagnosis.step, diagnosis.error) = (history.path(of: focus.node).name, focus.failure?.abridged)
         }
-        if activeBranches.count > 1 { list(activeBranches, history) }
+        if activeBranches.count > 1 { listWaits(activeBranches, history) }
         for case .wait(let wait, _) in activeBranches
         where diagnosis.awaitedRuns.count < RunDiagnosis.countMax {
             if case .answer(let target, needsRun: true) = wait.goal { diagnosis.awaitedRuns.append(target) }
@@ -70,11 +70,11 @@ struct RunActivity {
 
     /// Returns when an activity started. A retried step uses its first attempt, to show how long it has been
     /// failing.
-    private static func start(of activeBranch: ActiveBranch) -> UInt64 {
+    private static func startTime(of activeBranch: ActiveBranch) -> UInt64 {
         switch activeBranch {
         case .attempt(let step): step.countedAttempts > 1 ? step.startedAt : step.attemptStartedAt
         case .wait(let wait, let step?) where wait.goal == .retry && step.startedAt > 0: step.startedAt
-        case .wait(let wait, _): wait.since
+        case .wait(let wait, _): wait.startedAt
         }
     }
 
@@ -97,23 +97,23 @@ struct RunActivity {
         }
     }
 
-    private mutating func list(_ activeBranches: [ActiveBranch], _ history: WorkflowCore) {
+    private mutating func listWaits(_ activeBranches: [ActiveBranch], _ history: WorkflowCore) {
         diagnosis.waits = activeBranches.prefix(RunDiagnosis.countMax).map { activeBranch in
             let place = activeBranch.step == nil ? " at \"\(history.path(of: activeBranch.node))\"" : ""
             return (Self.text(of: activeBranch, history) + place).prefix(bytes: RunDiagnosis.textBytesMax)
         }
-        diagnosis.omittedWaits = UInt64(activeBranches.count - diagnosis.waits.count)
+        diagnosis.omittedWaitCount = UInt64(activeBranches.count - diagnosis.waits.count)
     }
 
     private mutating func listFailedBranches(of forks: [WorkflowCore.Node: Fork], _ history: WorkflowCore) {
         // Exclude finished forks, which a replay reenters only to register compensations.
-        let open = forks.filter { $0.value.hasFailedBranch && history.recorded(at: $0.key) == nil }
+        let open = forks.filter { $0.value.hasFailedBranch && history.recordedOperation(at: $0.key) == nil }
         for (node, fork) in open.sorted(by: { $0.key.index < $1.key.index }) {
             for case (let branch, .failed(let failure)?) in zip(
                 history.enteredBranches(of: node), fork.outcomes)
             {
                 guard diagnosis.failedBranches.count < RunDiagnosis.countMax else {
-                    diagnosis.omittedBranches += 1
+                    diagnosis.omittedBranchCount += 1
                     continue
                 }
                 let path = history.path(of: branch).description.prefix(bytes: RunDiagnosis.textBytesMax)

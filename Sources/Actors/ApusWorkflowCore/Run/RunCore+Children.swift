@@ -40,7 +40,7 @@ extension RunCore {
     }
 
     /// Unregisters a child that has finished.
-    package mutating func forget(child: String) {
+    package mutating func remove(child: String) {
         stopExpecting(child: child)
         guard let place = record.children.firstIndex(of: child) else { return }
         if place >= unlinkedChildCount { record.linkedChildCount -= 1 }
@@ -61,7 +61,7 @@ extension RunCore {
     ///   it, so idempotency keys are unchanged if the parent starts the child again after a restore.
     package mutating func link(to parent: ParentLink, isNew: Bool) {
         (record.parent, isChanged) = (parent, true)
-        if isNew { record.lineage.origin = parent.execution }
+        if isNew { record.lineage.origin = parent.executionHash }
     }
 }
 

@@ -2,14 +2,14 @@ import ApusBase
 
 /// Parking and quarantine, which stop all of an actor's code from running.
 extension RunCore {
-    /// The number of strikes within `strikeSpan` at which an actor is quarantined.
+    /// The number of strikes within `strikeWindow` at which an actor is quarantined.
     package static let strikesMax = 3
-    private static let strikeSpan = Duration.seconds(3_600)
+    private static let strikeWindow = Duration.seconds(3_600)
 
     /// Records that the actor's code trapped or blocked a thread.
     /// - Returns: whether the actor has reached the strike limit.
-    package mutating func strike(_ reason: String, at time: Timestamp) -> Bool {
-        record.strikes.removeAll { Timestamp(rawValue: $0.time) + Self.strikeSpan < time }
+    package mutating func addStrike(_ reason: String, at time: Timestamp) -> Bool {
+        record.strikes.removeAll { Timestamp(rawValue: $0.time) + Self.strikeWindow < time }
         record.strikes.append(Strike(time: time.rawValue, reason: reason))
         isChanged = true
         return record.strikes.count >= Self.strikesMax

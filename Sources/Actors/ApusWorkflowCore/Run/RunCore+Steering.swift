@@ -10,7 +10,7 @@ extension RunCore {
     }
 
     /// The decision on a command.
-    package enum Verdict: Hashable, Sendable {
+    package enum CommandDecision: Hashable, Sendable {
         case perform
         /// The cancellation must compensate steps first.
         case compensateFirst
@@ -21,7 +21,7 @@ extension RunCore {
         case impossible(String)
     }
 
-    package func verdict(on command: Command) -> Verdict {
+    package func decision(for command: Command) -> CommandDecision {
         let status = record.status
         switch command {
         case .pause where status.hasEnded || status.isSuspended:
@@ -33,19 +33,19 @@ extension RunCore {
                 "the run has reached the limit of \(RunLineage.rewindsMax) rewinds; restart it instead")
         case .pause, .rewind, .restart:
             return runningUnretryableStep.map { .stepInProgress(step: $0) } ?? .perform
-        case .cancel(let rollback): return verdictOnCancel(rollback: rollback)
+        case .cancel(let rollback): return cancelDecision(rollback: rollback)
         case .cancelByRun(let rollback):
-            let verdict = verdictOnCancel(rollback: rollback)
+            let verdict = cancelDecision(rollback: rollback)
             if case .impossible = verdict { return .compensateFirst }
             return verdict
         }
     }
 
-    private func verdictOnCancel(rollback: Bool) -> Verdict {
+    private func cancelDecision(rollback: Bool) -> CommandDecision {
         let status = record.status
         guard !status.hasEnded else { return .noChange("the run is already \(status.name)") }
         // A run that is paused or stalled during its rollback can still be cancelled without compensation.
-        if record.pendingCommand == nil, let failure = unwinding ?? record.failure,
+        if record.pendingCommand == nil, let failure = rollbackCause ?? record.failure,
             rollback || !status.isSuspended
         {
             let cause = failure.isCancellation ? "was cancelled" : "has failed"
@@ -57,8 +57,8 @@ extension RunCore {
     }
 
     /// Adds a management command to the run's audit trail.
-    package mutating func note(_ steering: CommandRecord) {
-        record.note(steering)
+    package mutating func addCommand(_ steering: CommandRecord) {
+        record.addCommand(steering)
         isChanged = true
     }
 }

@@ -11,7 +11,7 @@ extension RunCore {
         case attemptAfter(HistoryEntry)
         /// Wait for the retry delay. The step's ticket is in `waits`.
         case wait(HistoryEntry?)
-        /// Wait until the partition's ownership is settled, and then call `release`.
+        /// Wait until the partition's ownership is settled, and then call `releaseHeldSteps`.
         case hold(HistoryEntry?)
         /// Wait for the step's limit and for node capacity, and then call `admit`.
         case queue(HistoryEntry?)
@@ -27,7 +27,7 @@ extension RunCore {
     /// The crash limit that applies while other branches of the run make progress.
     static let branchCrashesMax = HistoryEntry.failuresMax
     /// The failure type recorded for a crash. It is not the name of a Swift type.
-    package static let processDied = "ProcessDied"
+    package static let crashFailureType = "ProcessDied"
 
     // MARK: Before an attempt
 
@@ -45,7 +45,7 @@ extension RunCore {
         step.isRenamed = isRenamed
         steps[ticket] = step
         // Fast path for the common case: a new step that can start immediately.
-        if !isHeld, !needsPermit, step.attempts == 0, !step.recordsStart, history.crashes(at: scope) == 0 {
+        if !isHeld, !needsPermit, step.attempts == 0, !step.recordsStart, history.crashCount(at: scope) == 0 {
             return (ticket, .attempt)
         }
         return (ticket, proceed(ticket, isHeld: isHeld, needsPermit: needsPermit, at: time))
@@ -55,7 +55,7 @@ extension RunCore {
     package mutating func reopenForCommit(_ node: Node, in scope: Node, _ retry: RetryPolicy) -> Ticket {
         let ticket = newTicket()
         steps[ticket] = StepProgress(
-            at: node, in: scope, retry, isRollback: false, recorded: history.recorded(at: node))
+            at: node, in: scope, retry, isRollback: false, recorded: history.recordedOperation(at: node))
         return ticket
     }
 
@@ -76,7 +76,7 @@ extension RunCore {
             // A single-attempt step records its start, so a recorded attempt here means that it was
             // interrupted.
             guard step.countedAttempts == 0 else { return failAfterCrash(ticket, at: time) }
-        } else if history.crashes(at: step.scope) > 0, let end = noteCrash(ticket, at: time) {
+        } else if history.crashCount(at: step.scope) > 0, let end = recordCrash(ticket, at: time) {
             return end
         }
         return begin(ticket, isHeld: isHeld, at: time)
@@ -91,14 +91,14 @@ extension RunCore {
     private mutating func begin(_ ticket: Ticket, isHeld: Bool, at time: Timestamp) -> StepDecision? {
         guard var step = steps[ticket] else { return nil }
         guard !isHeld else {
-            heldSteps += 1
+            heldStepCount += 1
             step.phase = .held
             steps[ticket] = step
-            return .hold(step.hasUnrecordedCrash ? noteRetry(step, as: ticket, at: time) : nil)
+            return .hold(step.hasUnrecordedCrash ? recordRetry(step, as: ticket, at: time) : nil)
         }
         // Queue before recording the start, so that a crash while queued does not count as an attempt.
         guard !step.needsPermit else {
-            return .queue(step.hasUnrecordedCrash ? noteRetry(step, as: ticket, at: time) : nil)
+            return .queue(step.hasUnrecordedCrash ? recordRetry(step, as: ticket, at: time) : nil)
         }
         if step.recordsStart {
             // The effect must not run twice, or must be compensated even if the process crashes during it.
@@ -106,13 +106,13 @@ extension RunCore {
             step.phase = .committing
             steps[ticket] = step
             let operation = step.operation(.started, attempts: step.attempts + 1)
-            return .attemptAfter(note(operation, at: step.node, time))
+            return .attemptAfter(recordOperation(operation, at: step.node, time))
         }
         guard step.hasUnrecordedCrash else { return .attempt }
         // Commit the crash count first. If the next process does not find this record, it knows that the new
         // attempt never started, and does not count it.
         step.phase = .committing
-        return .attemptAfter(noteRetry(step, as: ticket, at: time))
+        return .attemptAfter(recordRetry(step, as: ticket, at: time))
     }
 
     /// Records that the process exited while the step may have been running. Regardless of the cause, this is
@@ -121,15 +121,15 @@ extension RunCore {
     /// Only one crash is added: any earlier process that reached the step has already recorded the crash
     /// before it.
     /// - Returns: `.quarantine` after too many crashes, or nil if the step may be retried.
-    private mutating func noteCrash(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
+    private mutating func recordCrash(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
         guard var step = steps[ticket] else { return nil }
         step.attempts += 1
         step.interruptions += 1
         step.hasUnrecordedCrash = true
         step.attemptStartedAt = time.rawValue
-        step.note(Self.crashFailure(during: step.attempts), at: time)
+        step.recordFailure(Self.crashFailure(during: step.attempts), at: time)
         steps[ticket] = step
-        let row = step.failures.reversed().prefix { $0.failure.type == Self.processDied }.map(\.endedAt)
+        let row = step.failures.reversed().prefix { $0.failure.type == Self.crashFailureType }.map(\.endedAt)
         guard row.count >= Self.stepCrashesMax,
             row.count >= Self.branchCrashesMax
                 || !history.hasProgressed(since: row[Self.stepCrashesMax - 1])
@@ -138,25 +138,25 @@ extension RunCore {
             """
             quarantined: the process crashed \(row.count) times in a row during step \
             "\(history.path(of: step.node))"
-            """, noteRetry(step, as: ticket, at: time))
+            """, recordRetry(step, as: ticket, at: time))
     }
 
     private mutating func failAfterCrash(_ ticket: Ticket, at time: Timestamp) -> StepDecision? {
         guard let attempts = steps[ticket]?.attempts else { return nil }
         let crashFailure = Self.crashFailure(during: attempts)
         steps[ticket]?.attemptStartedAt = time.rawValue
-        steps[ticket]?.note(crashFailure, at: time)
+        steps[ticket]?.recordFailure(crashFailure, at: time)
         return .fail(crashFailure, timedOut: false)
     }
 
     private static func crashFailure(during attempt: UInt64) -> FailureRecord {
         FailureRecord(
-            type: processDied,
+            type: crashFailureType,
             message: "the process exited during attempt \(attempt); its outcome is unknown")
     }
 
     /// Records that another attempt is due.
-    private mutating func noteRetry(
+    private mutating func recordRetry(
         _ step: StepProgress, as ticket: Ticket, at time: Timestamp, until next: Timestamp? = nil
     ) -> HistoryEntry {
         var step = step
@@ -164,12 +164,12 @@ extension RunCore {
         step.retryAt = (next ?? time).rawValue
         steps[ticket] = step
         let state = StepState.retrying(at: step.retryAt, interruptions: step.interruptions)
-        return note(step.operation(state), at: step.node, time)
+        return recordOperation(step.operation(state), at: step.node, time)
     }
 
     /// Starts the held steps, because this node keeps the partition.
-    package mutating func release(at time: Timestamp) -> [(ticket: Ticket, move: StepDecision)] {
-        heldSteps = 0
+    package mutating func releaseHeldSteps(at time: Timestamp) -> [(ticket: Ticket, move: StepDecision)] {
+        heldStepCount = 0
         return steps.filter { $0.value.phase == .held }.keys.sorted().compactMap { ticket in
             steps[ticket]?.phase = .due
             return begin(ticket, isHeld: false, at: time).map { (ticket, $0) }
@@ -177,7 +177,7 @@ extension RunCore {
     }
 
     /// Marks the step as waiting for a commit before its attempt starts.
-    package mutating func awaitCommit(_ ticket: Ticket) { steps[ticket]?.phase = .committing }
+    package mutating func markCommitting(_ ticket: Ticket) { steps[ticket]?.phase = .committing }
 
     /// Call this when the record that an attempt waits for is committed.
     /// - Returns: false if the attempt must not start, because the step is held or was abandoned.
@@ -185,7 +185,7 @@ extension RunCore {
         guard steps[ticket]?.phase == .committing else { return false }
         if isHeld {
             steps[ticket]?.phase = .held
-            heldSteps += 1
+            heldStepCount += 1
         }
         return !isHeld
     }
@@ -227,28 +227,28 @@ extension RunCore {
         after delay: Duration? = nil, chance: () -> Double, at time: Timestamp
     ) -> StepDecision? {
         endAttempt(ticket)
-        steps[ticket]?.note(failure, at: time)
+        steps[ticket]?.recordFailure(failure, at: time)
         guard let step = steps[ticket] else { return nil }
         guard !isFinal, !step.isExhausted, !isTimeout || step.retry.retryOnTimeout else {
             return .fail(failure, timedOut: isTimeout)
         }
         let next = time + (delay ?? step.retry.delay(after: step.countedAttempts, chance: chance()))
-        let entry = noteRetry(step, as: ticket, at: time, until: next)
+        let entry = recordRetry(step, as: ticket, at: time, until: next)
         _ = wait(for: .retry, at: step.scope, until: next.rawValue, as: ticket)
         return .wait(entry)
     }
 
     /// Finishes the step, and returns the entry to store.
     package mutating func end(_ ticket: Ticket, _ state: StepState, at time: Timestamp) -> HistoryEntry? {
-        guard let step = forget(step: ticket) else { return nil }
-        return note(step.operation(state), at: step.node, time)
+        guard let step = remove(step: ticket) else { return nil }
+        return recordOperation(step.operation(state), at: step.node, time)
     }
 
     /// Stops tracking a step and its retry wait.
     @discardableResult
-    mutating func forget(step ticket: Ticket) -> StepProgress? {
+    mutating func remove(step ticket: Ticket) -> StepProgress? {
         guard let step = steps.removeValue(forKey: ticket) else { return nil }
-        if step.phase == .held { heldSteps -= 1 }
+        if step.phase == .held { heldStepCount -= 1 }
         if !waits.isEmpty { waits[ticket] = nil }
         return step
     }
@@ -264,8 +264,8 @@ extension RunCore {
         let isCrashUncounted = history.hasUncountedCrash && !hasReplayedAllBranches
         let entries = interruptSteps(under: .root, at: time, isFinal: isFinal)
         // Steps that the replay has not reached yet count the crash in the run's next execution (W13).
-        let crashes = isCrashUncounted ? max(1, record.crashWakes) : 0
-        if crashes != record.crashWakes { (record.crashWakes, isChanged) = (crashes, true) }
+        let crashes = isCrashUncounted ? max(1, record.crashWakeCount) : 0
+        if crashes != record.crashWakeCount { (record.crashWakeCount, isChanged) = (crashes, true) }
         return entries
     }
 
@@ -277,7 +277,7 @@ extension RunCore {
         tickets(under: scope).compactMap { ticket in
             guard let step = steps[ticket], let operation = interruption(of: step, at: time, isFinal)
             else { return nil }
-            return note(operation, at: step.node, time)
+            return recordOperation(operation, at: step.node, time)
         }
     }
 
@@ -296,7 +296,7 @@ extension RunCore {
     package mutating func removeUnusedRollbacks(under scope: Node) -> [UInt64] {
         tickets(under: scope).flatMap { ticket -> [UInt64] in
             guard let node = steps[ticket]?.node,
-                case .step(.retrying, attempts: 0, _, _)? = history.recorded(at: node),
+                case .step(.retrying, attempts: 0, _, _)? = history.recordedOperation(at: node),
                 let rollback = history.rollback(of: node)
             else { return [] }
             return history.removeRollback(rollback)
@@ -314,7 +314,7 @@ extension RunCore {
         var step = step
         switch step.phase {
         case .running where isFinal || !step.isSingleAttempt:
-            step.note(
+            step.recordFailure(
                 FailureRecord(
                     type: FailureRecord.interrupted,
                     message: "the node abandoned attempt \(step.attempts); its outcome is unknown"),
@@ -323,7 +323,7 @@ extension RunCore {
             step.interruptions += 1
         case .held, .committing:
             // The history records a started attempt, but the effect did not run.
-            guard case .step(.started, _, _, _)? = history.recorded(at: step.node) else { return nil }
+            guard case .step(.started, _, _, _)? = history.recordedOperation(at: step.node) else { return nil }
             step.startedAt = 0
         default: return nil
         }
@@ -334,12 +334,12 @@ extension RunCore {
     package var hasUnreachedCrashSite: Bool {
         guard history.hasUncountedCrash else { return false }
         let waitingForForks = Set(forks.keys.map { history.branch(of: $0).index })
-        return history.rootProgress.crashes > 0 && !waitingForForks.contains(0)
-            || history.branches.contains { $0.value.crashes > 0 && !waitingForForks.contains($0.key) }
+        return history.rootProgress.crashCount > 0 && !waitingForForks.contains(0)
+            || history.branches.contains { $0.value.crashCount > 0 && !waitingForForks.contains($0.key) }
     }
 
     /// The number of running attempts.
-    package var attempts: Int { steps.values.count { $0.phase == .running } }
+    package var runningAttemptCount: Int { steps.values.count { $0.phase == .running } }
 
     /// The path of a running step that cannot be retried, if there is one.
     package var runningUnretryableStep: HistoryPath? {

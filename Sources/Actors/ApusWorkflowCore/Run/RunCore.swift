@@ -31,7 +31,7 @@ package struct RunCore: ~Copyable, Sendable {
         /// The operation that waits.
         package var node: Node
         /// When the wait began, in microseconds since 1970.
-        package var since: UInt64
+        package var startedAt: UInt64
         /// When the wait times out, in microseconds since 1970, or nil if it has no timeout.
         package var deadline: UInt64?
     }
@@ -44,16 +44,16 @@ package struct RunCore: ~Copyable, Sendable {
     /// Whether the current execution has been stopped.
     package private(set) var isClosed = false
     /// The failure that caused the rollback in progress.
-    package private(set) var unwinding: FailureRecord?
+    package private(set) var rollbackCause: FailureRecord?
     /// Steps that have not ended, by their tickets.
     package internal(set) var steps: [Ticket: StepProgress] = [:]
     package internal(set) var waits: [Ticket: Wait] = [:]
     /// The unfinished joins and races.
     package private(set) var forks: [Node: Fork] = [:]
     /// The number of steps that wait for the partition's ownership to be settled.
-    var heldSteps = 0
+    var heldStepCount = 0
     /// Whether a replay is pending for a reason other than a crash.
-    private var isDue: Bool
+    private var needsReplay: Bool
     /// Whether the run has crashed the process too often. A request wakes its actor, but a restart does not.
     private var isQuarantined: Bool
     /// Whether a crashed process may have started steps that are not in the history. It is cleared once all
@@ -65,18 +65,18 @@ package struct RunCore: ~Copyable, Sendable {
     package init(startedAt time: Timestamp) {
         record = RunRecord(status: .running, since: time.rawValue, startedAt: time.rawValue)
         history = record.emptyHistory
-        (isDue, isQuarantined, isChanged) = (false, false, true)
+        (needsReplay, isQuarantined, isChanged) = (false, false, true)
     }
 
     /// Creates a run from its stored record and wake time. The history is loaded separately.
     package init(_ record: RunRecord, wake: WakeTime) {
         self.record = record
-        if wake == .interrupted, !record.status.hasEnded { self.record.crashWakes += 1 }
-        isDue = wake != .interrupted
+        if wake == .interrupted, !record.status.hasEnded { self.record.crashWakeCount += 1 }
+        needsReplay = wake != .interrupted
         isQuarantined = record.status == .stalled && wake == .never
         history = record.emptyHistory
-        history.noteCrashes(self.record.crashWakes)
-        followsCrash = self.record.crashWakes > 0
+        history.setCrashCount(self.record.crashWakeCount)
+        followsCrash = self.record.crashWakeCount > 0
     }
 
     package mutating func newTicket() -> Ticket {
@@ -86,12 +86,12 @@ package struct RunCore: ~Copyable, Sendable {
 
     /// Records an operation in the history.
     /// - Returns: the entry to store.
-    package mutating func note(
+    package mutating func recordOperation(
         _ operation: HistoryOperation, at node: Node, _ time: Timestamp
     ) -> HistoryEntry {
-        if record.crashWakes > 0 {
+        if record.crashWakeCount > 0 {
             // The run made progress, so the count of consecutive crashes restarts.
-            (record.crashWakes, isChanged) = (0, true)
+            (record.crashWakeCount, isChanged) = (0, true)
         }
         return history.record(operation, at: node, time: time.rawValue)
     }
@@ -100,32 +100,32 @@ package struct RunCore: ~Copyable, Sendable {
 
     /// Starts an execution from the top. Recorded operations return their recorded results (W2, W5).
     package mutating func begin() {
-        isDue = false
+        needsReplay = false
         guard record.status == .rollingBack || record.failure != nil else {
             record.status = .running
             return
         }
         // The replay only registers the compensations of completed steps, and starts nothing new.
-        (unwinding, record.status) = (record.failure, .rollingBack)
-        history.replayOnly()
+        (rollbackCause, record.status) = (record.failure, .rollingBack)
+        history.restrictToReplay()
     }
 
     /// The operations that were pending when an execution or its branches were closed.
-    package struct Waiting: Sendable {
+    package struct PendingOperations: Sendable {
         package var steps: [Ticket]
         package var waits: [Ticket]
         package var forks: [Node]
     }
 
     /// Stops the current execution, and returns its pending operations (W45).
-    package mutating func close() -> Waiting {
+    package mutating func close() -> PendingOperations {
         isClosed = true
-        defer { (steps, waits, forks, heldSteps) = ([:], [:], [:], 0) }
-        return Waiting(steps: Array(steps.keys), waits: Array(waits.keys), forks: Array(forks.keys))
+        defer { (steps, waits, forks, heldStepCount) = ([:], [:], [:], 0) }
+        return PendingOperations(steps: Array(steps.keys), waits: Array(waits.keys), forks: Array(forks.keys))
     }
 
     /// Requests a new execution, now or in the actor's next activation.
-    package mutating func scheduleReplay() { isDue = true }
+    package mutating func scheduleReplay() { needsReplay = true }
 
     /// Resets the replay state for a new execution.
     package mutating func reopen() {
@@ -137,7 +137,7 @@ package struct RunCore: ~Copyable, Sendable {
     package mutating func restore(_ entries: [HistoryEntry]) {
         history = record.emptyHistory
         history.restore(all: entries)
-        history.noteCrashes(record.crashWakes)
+        history.setCrashCount(record.crashWakeCount)
     }
 
     // MARK: Waits
@@ -148,7 +148,7 @@ package struct RunCore: ~Copyable, Sendable {
     ) -> Ticket {
         let ticket = ticket ?? newTicket()
         let since = history.replayTime(in: history.branch(of: node))
-        waits[ticket] = Wait(goal: goal, node: node, since: since, deadline: deadline)
+        waits[ticket] = Wait(goal: goal, node: node, startedAt: since, deadline: deadline)
         history.resetCrashCount(at: node)
         if followsCrash, steps.isEmpty, isWaiting { followsCrash = false }
         return ticket
@@ -170,7 +170,7 @@ package struct RunCore: ~Copyable, Sendable {
 
     /// Returns the next time at which a wait times out or can receive a delayed message.
     /// - Parameter visible: returns when the next message in the given queues becomes available.
-    package func nextEvent(visible: ([String]) -> UInt64?) -> UInt64? {
+    package func nextEventTime(visible: ([String]) -> UInt64?) -> UInt64? {
         var next: UInt64?
         for wait in waits.values {
             var time = wait.deadline
@@ -191,9 +191,9 @@ package struct RunCore: ~Copyable, Sendable {
     }
 
     /// Records the outcome of a branch that returned or threw.
-    package mutating func settle(
+    package mutating func finishBranch(
         _ branch: Int, of fork: Node, _ outcome: BranchOutcome
-    ) -> [Fork.Effect] { forks[fork]?.settle(branch, outcome) ?? [] }
+    ) -> [Fork.Effect] { forks[fork]?.finishBranch(branch, outcome) ?? [] }
 
     /// Ends a join or race, and closes the branches that are still running.
     package mutating func end(fork: Node) {
@@ -202,33 +202,33 @@ package struct RunCore: ~Copyable, Sendable {
     }
 
     /// Removes and returns the pending operations of closed branches.
-    package mutating func closeBranches() -> Waiting {
-        let over = Waiting(
+    package mutating func closeBranches() -> PendingOperations {
+        let over = PendingOperations(
             steps: steps.filter { !history.isOpen($0.value.scope) }.map(\.key),
             waits: waits.filter { !history.isOpen($0.value.node) }.map(\.key),
             forks: forks.keys.filter { !history.isOpen($0) })
-        for ticket in over.steps { forget(step: ticket) }
+        for ticket in over.steps { remove(step: ticket) }
         for ticket in over.waits { waits[ticket] = nil }
         for fork in over.forks { forks[fork] = nil }
         return over
     }
 
     /// The number of active branches. Code that waits for a join or race is not counted itself.
-    private var activeBranches: Int { forks.values.reduce(1) { $0 + $1.running - 1 } }
+    private var activeBranchCount: Int { forks.values.reduce(1) { $0 + $1.runningCount - 1 } }
 
     /// Whether every active branch is suspended in a wait.
-    package var isWaiting: Bool { waits.count == activeBranches }
+    package var isWaiting: Bool { waits.count == activeBranchCount }
 
     /// Whether every active branch is suspended in a wait or a running step.
-    package var isQuiescent: Bool { waits.count + attempts == activeBranches }
+    package var isQuiescent: Bool { waits.count + runningAttemptCount == activeBranchCount }
 
     /// Whether no step is open and all active branches but one are waiting.
-    package var hasOneBusyBranch: Bool { steps.isEmpty && waits.count + 1 == activeBranches }
+    package var hasOneBusyBranch: Bool { steps.isEmpty && waits.count + 1 == activeBranchCount }
 
     /// Whether the replay has reached a step or a wait in every active branch.
     var hasReplayedAllBranches: Bool {
         let atSteps = steps.keys.count { waits[$0] == nil }
-        return waits.count + atSteps >= activeBranches
+        return waits.count + atSteps >= activeBranchCount
     }
 
     // MARK: Status
@@ -238,29 +238,29 @@ package struct RunCore: ~Copyable, Sendable {
     ///   - stored: the currently stored wake time.
     ///   - isLeaving: whether the execution is about to be stopped gracefully.
     ///   - visible: returns when the next message in the given queues becomes available, or 0 for now.
-    package func wake(
+    package func wakeTime(
         after stored: WakeTime, isLeaving: Bool = false, visible: ([String]) -> UInt64? = { _ in nil }
     ) -> WakeTime {
         if record.parking != nil || record.status.hasEnded || record.status == .paused { return .never }
-        if isDue { return .atOnce }
+        if needsReplay { return .atOnce }
         if record.status == .stalled { return isQuarantined ? .never : .nextStart }
         // A closed execution has no waits left, but an earlier record stored its wake time.
         if isClosed { return stored }
         if isWaiting {
-            guard let next = nextEvent(visible: visible) else { return .never }
+            guard let next = nextEventTime(visible: visible) else { return .never }
             return next == 0 ? .atOnce : .at(next)
         }
         // Held steps have not started an attempt, so a crash would not interrupt them.
-        return isLeaving || heldSteps > 0 && waits.count + heldSteps == activeBranches
+        return isLeaving || heldStepCount > 0 && waits.count + heldStepCount == activeBranchCount
             ? .atOnce : .interrupted
     }
 
     /// Updates the record's status, detail and time from the current activity (W80).
-    package mutating func describe() {
+    package mutating func updateStatus() {
         guard !record.status.hasEnded, !record.status.isSuspended else { return }
         let activity = RunActivity(steps: steps, waits: waits, forks: forks, history: history)
-        record.status = unwinding == nil ? activity.status : .rollingBack
-        (record.detail, record.since) = (activity.detail, activity.since)
+        record.status = rollbackCause == nil ? activity.status : .rollingBack
+        (record.detail, record.statusChangedAt) = (activity.detail, activity.startedAt)
         (record.openOperations, record.diagnosis) = (openOperations, activity.diagnosis)
     }
 }
@@ -275,7 +275,7 @@ extension RunCore {
 
     /// Ends the run permanently (W6).
     package mutating func end(_ status: StoredRunStatus, _ failure: FailureRecord?, at time: Timestamp) {
-        turn(to: status, at: time, failure: failure)
+        transition(to: status, at: time, failure: failure)
         if status == .failed, let failure { record.diagnosis = RunDiagnosis(of: failure, in: history) }
         isClosed = true
         // Release the dictionary's capacity.
@@ -283,14 +283,14 @@ extension RunCore {
     }
 
     /// Starts the rollback of a run whose code has failed.
-    package mutating func unwind(because failure: FailureRecord) {
-        (unwinding, record.status, record.failure, isChanged) = (failure, .rollingBack, failure, true)
+    package mutating func beginRollback(because failure: FailureRecord) {
+        (rollbackCause, record.status, record.failure, isChanged) = (failure, .rollingBack, failure, true)
         record.diagnosis = RunDiagnosis()
     }
 
     /// Ends the run after its rollback.
-    package mutating func endUnwinding(at time: Timestamp) {
-        guard let failure = unwinding else { return }
+    package mutating func endRollback(at time: Timestamp) {
+        guard let failure = rollbackCause else { return }
         end(failure.isCancellation ? .cancelled : .failed, failure, at: time)
     }
 
@@ -298,39 +298,39 @@ extension RunCore {
     /// process (W13), so restarts and ownership changes do not wake it.
     package mutating func stall(_ reason: String, isQuarantined: Bool, at time: Timestamp) {
         let isNew = record.detail != reason
-        let since = isNew ? time : Timestamp(rawValue: record.since)
-        turn(to: .stalled, at: since, detail: reason, failure: unwinding)
-        (self.isQuarantined, isDue) = (isQuarantined, false)
+        let since = isNew ? time : Timestamp(rawValue: record.statusChangedAt)
+        transition(to: .stalled, at: since, detail: reason, failure: rollbackCause)
+        (self.isQuarantined, needsReplay) = (isQuarantined, false)
     }
 
     /// Prevents the code from running in this activation. A later activation may resume it.
-    package mutating func stay() { (isClosed, isDue) = (true, false) }
+    package mutating func deferExecution() { (isClosed, needsReplay) = (true, false) }
 
     /// Pauses the run. `why` is a human-readable note that names the requester.
     package mutating func pause(_ why: String, at time: Timestamp) {
-        turn(to: .paused, at: time, detail: why, failure: unwinding ?? record.failure)
+        transition(to: .paused, at: time, detail: why, failure: rollbackCause ?? record.failure)
     }
 
     package mutating func resume(at time: Timestamp) {
-        turn(to: record.failure == nil ? .running : .rollingBack, at: time, failure: record.failure)
+        transition(to: record.failure == nil ? .running : .rollingBack, at: time, failure: record.failure)
     }
 
     /// Cancels the run with a rollback.
     package mutating func cancelWithRollback(_ why: String, at time: Timestamp) {
-        let failure = FailureRecord(type: FailureRecord.cancellation, message: why)
-        turn(to: .rollingBack, at: time, failure: failure)
+        let failure = FailureRecord(type: FailureRecord.cancellationType, message: why)
+        transition(to: .rollingBack, at: time, failure: failure)
         // Earlier crashes must not count against the compensations.
-        (record.crashWakes, record.pendingCommand) = (0, nil)
+        (record.crashWakeCount, record.pendingCommand) = (0, nil)
     }
 
     /// Postpones a rewind or a restart: the code replays the history to compensate the interrupted steps.
     package mutating func postpone(_ command: PendingCommand, _ why: String, at time: Timestamp) {
-        turn(to: .rollingBack, at: time, failure: FailureRecord(type: command.name, message: why))
-        (record.crashWakes, record.pendingCommand) = (0, command)
+        transition(to: .rollingBack, at: time, failure: FailureRecord(type: command.name, message: why))
+        (record.crashWakeCount, record.pendingCommand) = (0, command)
     }
 
     /// Sets the digest of the run's input, before the run has a history.
-    package mutating func digest(input: [UInt8]) {
+    package mutating func setDigest(input: [UInt8]) {
         record.inputDigest = InputDigest.empty.adding(input)
         history = record.emptyHistory
     }
@@ -338,16 +338,16 @@ extension RunCore {
     /// Applies the history changes of a recovery or rewind, and resumes the run.
     package mutating func apply(_ recovery: RunRecovery, at time: Timestamp) {
         restore(recovery.applied(to: history.entries))
-        unwinding = nil
+        rollbackCause = nil
         let isUndoing = recovery.isRollback || record.status == .stalled && record.failure != nil
-        turn(
+        transition(
             to: isUndoing ? .rollingBack : .running, at: time, failure: isUndoing ? record.failure : nil)
     }
 
     /// Records a rewind, so that subsequent operations get new idempotency keys. `apply` changes the history.
-    package mutating func noteRewind() {
+    package mutating func recordRewind() {
         record.lineage.rewind(to: history.nextSequence)
-        (record.failure, record.crashWakes, record.pendingCommand) = (nil, 0, nil)
+        (record.failure, record.crashWakeCount, record.pendingCommand) = (nil, 0, nil)
     }
 
     /// Restarts the run with an empty history and a new identity.
@@ -355,25 +355,25 @@ extension RunCore {
     package mutating func restart(at time: Timestamp) -> [HistoryEntry] {
         let before = history.entries
         record.lineage.restart(after: record, at: time.rawValue, from: history.nextSequence)
-        unwinding = nil
-        turn(to: .running, at: time)
-        (record.startedAt, record.crashWakes, record.pendingCommand) = (time.rawValue, 0, nil)
+        rollbackCause = nil
+        transition(to: .running, at: time)
+        (record.startedAt, record.crashWakeCount, record.pendingCommand) = (time.rawValue, 0, nil)
         restore([])
         return before
     }
 
-    private mutating func turn(
+    private mutating func transition(
         to status: StoredRunStatus, at time: Timestamp, detail: String = "", failure: FailureRecord? = nil
     ) {
-        record = record.turned(to: status, since: time.rawValue, detail: detail, failure: failure)
+        record = record.transitioned(to: status, since: time.rawValue, detail: detail, failure: failure)
         isChanged = true
     }
 }
 
 extension FailureRecord {
     /// The failure type that represents a cancellation. It cannot be the name of a Swift type.
-    fileprivate static let cancellation = "cancelled by hand"
+    fileprivate static let cancellationType = "cancelled by hand"
 
     /// Whether this represents a cancellation instead of an error.
-    package var isCancellation: Bool { type == Self.cancellation }
+    package var isCancellation: Bool { type == Self.cancellationType }
 }

@@ -21,9 +21,9 @@ package struct RunDiagnosis: Hashable, Sendable {
     package var error: FailureRecord?
     /// The running steps and the waits, if there are several.
     package var waits: [String] = []
-    package var omittedWaits: UInt64 = 0
+    package var omittedWaitCount: UInt64 = 0
     package var failedBranches: [FailedBranch] = []
-    package var omittedBranches: UInt64 = 0
+    package var omittedBranchCount: UInt64 = 0
     /// The addresses of the actors whose runs this run waits for.
     package var awaitedRuns: [String] = []
 
@@ -62,8 +62,8 @@ package struct RunDiagnosis: Hashable, Sendable {
             writer.string(branch.path)
             branch.failure.write(to: &writer)
         }
-        writer.varint(omittedWaits)
-        writer.varint(omittedBranches)
+        writer.varint(omittedWaitCount)
+        writer.varint(omittedBranchCount)
     }
 
     init(from reader: inout ByteReader) throws(WireError) {
@@ -77,7 +77,7 @@ package struct RunDiagnosis: Hashable, Sendable {
             let path = try reader.string()
             failedBranches.append(FailedBranch(path: path, failure: try FailureRecord.read(&reader)))
         }
-        (omittedWaits, omittedBranches) = (try reader.varint(), try reader.varint())
+        (omittedWaitCount, omittedBranchCount) = (try reader.varint(), try reader.varint())
         guard !isEmpty else { throw .invalid("the diagnosis of a run is empty") }
     }
 }

@@ -8,7 +8,7 @@ package struct RunFacts: Hashable, Sendable {
     /// The name of a `StoredRunStatus`, or `parked` or `quarantined`.
     package var status: String
     /// When the run entered this status, in microseconds since 1970.
-    package var since: UInt64
+    package var statusChangedAt: UInt64
     /// The name of the current or failed operation; empty if there is none.
     package var step = ""
     /// The error that keeps the run from progressing, or that ended it.
@@ -16,11 +16,11 @@ package struct RunFacts: Hashable, Sendable {
     /// The address of the actor whose run started this run as its child.
     package var parent: String?
 
-    package init(status: String, since: UInt64) { (self.status, self.since) = (status, since) }
+    package init(status: String, since: UInt64) { (self.status, self.statusChangedAt) = (status, since) }
 
     /// The facts of a parked actor, whatever its run was doing.
     package init(_ parking: Parking) {
-        self.init(status: parking.statusName, since: parking.since)
+        self.init(status: parking.statusName, since: parking.parkedAt)
         let type =
             parking.isStall ? "Undeliverable" : parking.cause == .quarantined ? "Quarantined" : "Parked"
         error = FailureRecord(type: type, message: parking.reason).abridged
@@ -32,7 +32,7 @@ package struct RunFacts: Hashable, Sendable {
         if let parking = parking ?? run.parking {
             self.init(parking)
         } else {
-            self.init(status: run.status.name, since: run.since)
+            self.init(status: run.status.name, since: run.statusChangedAt)
             error = Self.error(of: run)
         }
         parent = run.links.parent

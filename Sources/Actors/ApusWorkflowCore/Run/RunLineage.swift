@@ -3,7 +3,7 @@ import ApusBase
 /// Tracks the restarts and rewinds of an actor's run, so that repeated steps get new idempotency keys.
 package struct RunLineage: Hashable, Sendable {
     /// A summary of the run before the last restart.
-    package struct Previous: Hashable, Sendable {
+    package struct PreviousRun: Hashable, Sendable {
         package var status: StoredRunStatus
         /// Microseconds since 1970.
         package var startedAt: UInt64
@@ -18,10 +18,10 @@ package struct RunLineage: Hashable, Sendable {
     package static let rewindsMax = 64
 
     /// The number of restarts.
-    package var restarts: UInt64 = 0
+    package var restartCount: UInt64 = 0
     /// The sequence number of the current run's first entry. Earlier entries belong to the previous run.
     package var firstSequence: UInt64 = 1
-    package private(set) var previous: Previous?
+    package private(set) var previous: PreviousRun?
     /// For each rewind, the sequence number of the first entry after it.
     package private(set) var rewinds: [UInt64] = []
     /// A value that replaces the actor ID in the run's idempotency keys (W8, W11). For a restored actor, it
@@ -33,7 +33,7 @@ package struct RunLineage: Hashable, Sendable {
     /// The previous run's lineage, from which that run's idempotency keys are derived.
     package var previousLineage: RunLineage {
         var lineage = RunLineage()
-        lineage.restarts = restarts - min(restarts, 1)
+        lineage.restartCount = restartCount - min(restartCount, 1)
         lineage.rewinds = previous?.rewinds ?? []
         lineage.origin = origin
         return lineage
@@ -51,7 +51,7 @@ package struct RunLineage: Hashable, Sendable {
     }
 
     /// Returns the run's identity extended by a step's rewind count, as input to its idempotency key.
-    package func stepName(_ run: [UInt8], _ sequence: UInt64?) -> [UInt8] {
+    package func stepKeySeed(_ run: [UInt8], _ sequence: UInt64?) -> [UInt8] {
         guard !rewinds.isEmpty, case let generation = generation(of: sequence), generation > 0 else {
             return run
         }
@@ -66,16 +66,16 @@ package struct RunLineage: Hashable, Sendable {
 
     /// Records a restart. `sequence` is the sequence number of the new run's first entry.
     package mutating func restart(after run: RunRecord, at time: UInt64, from sequence: UInt64) {
-        previous = Previous(
-            status: run.status, startedAt: run.startedAt, endedAt: run.status.hasEnded ? run.since : time,
+        previous = PreviousRun(
+            status: run.status, startedAt: run.startedAt, endedAt: run.status.hasEnded ? run.statusChangedAt : time,
             failure: run.failure, firstSequence: firstSequence, rewinds: rewinds)
-        restarts += 1
+        restartCount += 1
         firstSequence = sequence
         rewinds = []
     }
 
     func write(to writer: inout ByteWriter) {
-        writer.varint(restarts)
+        writer.varint(restartCount)
         writer.varint(firstSequence)
         Self.write(rewinds, to: &writer)
         writer.optional(previous) { writer, previous in
@@ -96,25 +96,25 @@ package struct RunLineage: Hashable, Sendable {
     private static func readRewinds(_ reader: inout ByteReader) throws(WireError) -> [UInt64] {
         var rewinds: [UInt64] = []
         for _ in 0..<(try reader.count("rewinds", limit: rewindsMax)) {
-            rewinds.append(try reader.varint().countable("an entry's sequence"))
+            rewinds.append(try reader.varint().validatedCounter("an entry's sequence"))
         }
         return rewinds
     }
 
     static func read(_ reader: inout ByteReader) throws(WireError) -> RunLineage {
         var lineage = RunLineage()
-        lineage.restarts = try reader.varint().countable("a run's restarts")
-        lineage.firstSequence = try reader.varint().countable("an entry's sequence")
+        lineage.restartCount = try reader.varint().validatedCounter("a run's restarts")
+        lineage.firstSequence = try reader.varint().validatedCounter("an entry's sequence")
         lineage.rewinds = try readRewinds(&reader)
         lineage.previous = try reader.optional { reader throws(WireError) in
             let raw = try reader.byte()
             guard let status = StoredRunStatus(rawValue: raw) else {
                 throw .unknown(what: "run status", value: UInt64(raw))
             }
-            return Previous(
+            return PreviousRun(
                 status: status, startedAt: try reader.varint(), endedAt: try reader.varint(),
                 failure: try reader.optional { reader throws(WireError) in try FailureRecord.read(&reader) },
-                firstSequence: try reader.varint().countable("an entry's sequence"),
+                firstSequence: try reader.varint().validatedCounter("an entry's sequence"),
                 rewinds: try readRewinds(&reader))
         }
         return lineage

@@ -33,10 +33,10 @@ package struct RunLinks: Hashable, Sendable {
 
 extension RunCore {
     /// Stores the address of the actor whose run started this run.
-    package mutating func note(parent: String) { (record.links.parent, isChanged) = (parent, true) }
+    package mutating func addLink(parent: String) { (record.links.parent, isChanged) = (parent, true) }
 
     /// Stores the address of a calling actor, unless it is known or the list is full.
-    package mutating func note(caller: @autoclosure () -> String) {
+    package mutating func addLink(caller: @autoclosure () -> String) {
         guard record.links.callers.count < RunLinks.callersMax else { return }
         let address = caller()
         guard !record.links.callers.contains(address) else { return }

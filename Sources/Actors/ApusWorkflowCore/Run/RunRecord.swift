@@ -31,20 +31,20 @@ package struct RunRecord: Hashable, Sendable {
 
     package var status: StoredRunStatus
     /// When the run entered this status, in microseconds since 1970.
-    package var since: UInt64
+    package var statusChangedAt: UInt64
     /// A human-readable description of the current wait, or of the reason for a stall.
     package var detail: String
     /// The error that failed the run or caused its rollback.
     package var failure: FailureRecord?
     /// The number of consecutive wakes after a crash, without progress in between (W13).
-    package var crashWakes: UInt64
+    package var crashWakeCount: UInt64
     package var startedAt: UInt64
     /// Set while the actor is parked. None of its code runs, regardless of `status`.
     package var parking: Parking?
     /// The recent occasions on which the actor's code trapped or blocked a thread, oldest first.
     package var strikes: [Strike]
     /// The recent management commands, oldest first.
-    package var steering: [CommandRecord]
+    package var recentCommands: [CommandRecord]
     /// The run's restarts and rewinds.
     package var lineage = RunLineage()
     /// The run's result as JSON, or nil if it has none.
@@ -73,14 +73,14 @@ package struct RunRecord: Hashable, Sendable {
         steering: [CommandRecord] = []
     ) {
         self.status = status
-        self.since = since
+        self.statusChangedAt = since
         self.detail = detail
         self.failure = failure
-        self.crashWakes = crashWakes
+        self.crashWakeCount = crashWakes
         self.startedAt = startedAt
         self.parking = parking
         self.strikes = strikes
-        self.steering = steering
+        self.recentCommands = steering
     }
 
     /// An empty history for this run.
@@ -89,7 +89,7 @@ package struct RunRecord: Hashable, Sendable {
     }
 
     package func encoded() -> [UInt8] {
-        var version: UInt8 = !steering.isEmpty ? 3 : parking != nil || !strikes.isEmpty ? 2 : 1
+        var version: UInt8 = !recentCommands.isEmpty ? 3 : parking != nil || !strikes.isEmpty ? 2 : 1
         if lineage != RunLineage() { version = 4 }
         if output != nil || !children.isEmpty { version = 5 }
         if lineage.origin != nil { version = 6 }
@@ -103,18 +103,18 @@ package struct RunRecord: Hashable, Sendable {
         var writer = ByteWriter(capacity: 48)
         writer.byte(version)
         writer.byte(status.rawValue)
-        writer.varint(since)
+        writer.varint(statusChangedAt)
         writer.string(detail)
         writer.optional(failure) { $1.write(to: &$0) }
-        writer.varint(crashWakes)
+        writer.varint(crashWakeCount)
         writer.varint(startedAt)
         guard version > 1 else { return writer.bytes }
         writer.optional(parking) { $1.write(to: &$0) }
         writer.varint(strikes.count)
         for strike in strikes { strike.write(to: &writer) }
         guard version > 2 else { return writer.bytes }
-        writer.varint(steering.count)
-        for record in steering { record.write(to: &writer) }
+        writer.varint(recentCommands.count)
+        for record in recentCommands { record.write(to: &writer) }
         guard version > 3 else { return writer.bytes }
         lineage.write(to: &writer)
         guard version > 4 else { return writer.bytes }
@@ -153,7 +153,7 @@ package struct RunRecord: Hashable, Sendable {
         let since = try reader.varint()
         let detail = try reader.string()
         let failure = try reader.optional { reader throws(WireError) in try FailureRecord.read(&reader) }
-        let crashWakes = try reader.varint().countable("a run's crashes")
+        let crashWakes = try reader.varint().validatedCounter("a run's crashes")
         let startedAt = try reader.varint()
         var parking: Parking?
         var strikes: [Strike] = []

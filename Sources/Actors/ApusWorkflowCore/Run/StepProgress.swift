@@ -53,7 +53,7 @@ package struct StepProgress: Hashable, Sendable {
             .rollback(let state, let attempts, let failures, let startedAt):
             (self.attempts, self.failures, self.startedAt) = (attempts, failures, startedAt)
             if case .retrying(let time, let cutOff) = state { (retryAt, interruptions) = (time, cutOff) }
-            // For a retryable step, `noteCrash` counts the interrupted attempt.
+            // For a retryable step, `recordCrash` counts the interrupted attempt.
             if state == .started, !isSingleAttempt { self.attempts -= min(1, attempts) }
         default: break
         }
@@ -87,7 +87,7 @@ package struct StepProgress: Hashable, Sendable {
 
     mutating func endAttempt() { (phase, deadline) = (.due, nil) }
 
-    mutating func note(_ failure: FailureRecord, at time: Timestamp) {
+    mutating func recordFailure(_ failure: FailureRecord, at time: Timestamp) {
         failures.append(
             AttemptRecord(startedAt: attemptStartedAt, endedAt: time.rawValue, failure: failure.withoutValue))
         if failures.count > HistoryEntry.failuresMax {

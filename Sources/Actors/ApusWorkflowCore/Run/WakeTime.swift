@@ -13,7 +13,7 @@ package enum WakeTime: Hashable, Sendable {
     package var isNow: Bool { self == .interrupted || self == .atOnce }
 
     /// The stored form: microseconds since 1970, with 0, 1 and `UInt64.max` reserved for the special cases.
-    package var stored: UInt64? {
+    package var storedValue: UInt64? {
         switch self {
         case .never: nil
         case .interrupted: 0

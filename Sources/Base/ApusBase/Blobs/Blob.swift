@@ -23,7 +23,7 @@ public struct Blob: Codable, Hashable, Sendable {
     }
 
     package static let bytesMax: Int = 16 << 30
-    package static let unknownType: String = "application/octet-stream"
+    package static let defaultContentType: String = "application/octet-stream"
 
     /// Creates a reference. It shortens a long name and replaces a malformed type, because both often come
     /// from a third party that cannot correct them.
@@ -32,7 +32,7 @@ public struct Blob: Codable, Hashable, Sendable {
         self.name = name?.isEmpty == true ? nil : name?.prefix(bytes: 1_024)
         let type = (contentType ?? "").split(whereSeparator: \.isWhitespace).joined(separator: " ")
         let isValid = type.contains("/") && type.utf8.allSatisfy { 0x20...0x7E ~= $0 }
-        self.contentType = isValid ? type.prefix(bytes: 255) : Self.unknownType
+        self.contentType = isValid ? type.prefix(bytes: 255) : Self.defaultContentType
     }
 
     /// Returns an identifier that cannot be guessed, so that nobody can forge a reference to the blob.

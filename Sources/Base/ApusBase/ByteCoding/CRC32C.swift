@@ -25,11 +25,11 @@ package enum CRC32C {
     /// Returns the checksum of `bytes`, continuing from `start`, the checksum of any preceding data.
     package static func checksum(_ bytes: UnsafeRawBufferPointer, continuing start: UInt32 = 0) -> UInt32 {
         hasInstruction
-            ? ~apus_crc32c(~start, bytes.baseAddress, bytes.count) : portable(bytes, continuing: start)
+            ? ~apus_crc32c(~start, bytes.baseAddress, bytes.count) : portableChecksum(bytes, continuing: start)
     }
 
     /// The table-based fallback for CPUs without a CRC instruction.
-    static func portable(_ bytes: UnsafeRawBufferPointer, continuing start: UInt32) -> UInt32 {
+    static func portableChecksum(_ bytes: UnsafeRawBufferPointer, continuing start: UInt32) -> UInt32 {
         tables.withUnsafeBufferPointer { table in
             var crc = ~start
             var index = 0

@@ -12,18 +12,18 @@ package enum OpenAPIText {
             let actor = "/actors/\(kind.name)/{key}"
             paths[actor] = actorPathItem(kind)
             for action in kind.actions {
-                paths["\(actor)/actions/\(ActorKey.percentEncoded(action.name))"] = call(action, of: kind)
+                paths["\(actor)/actions/\(ActorKey.percentEncoded(action.name))"] = actionPathItem(action, of: kind)
             }
             for queue in kind.queues {
-                paths["\(actor)/queues/\(ActorKey.percentEncoded(queue.name))"] = send(queue, of: kind)
+                paths["\(actor)/queues/\(ActorKey.percentEncoded(queue.name))"] = queuePathItem(queue, of: kind)
             }
             for event in kind.events {
-                paths["\(actor)/events/\(ActorKey.percentEncoded(event.name))"] = follow(event, of: kind)
+                paths["\(actor)/events/\(ActorKey.percentEncoded(event.name))"] = eventPathItem(event, of: kind)
             }
         }
         let document: JSONValue = [
             "openapi": "3.1.0", "info": ["title": "Actors", "version": "1"], "paths": .object(paths),
-            "components": ["schemas": ["Error": error]],
+            "components": ["schemas": ["Error": errorSchema]],
         ]
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted, .withoutEscapingSlashes]
@@ -40,7 +40,7 @@ package enum OpenAPIText {
 
     // MARK: Requests
 
-    private static let key: JSONValue = [
+    private static let keyParameter: JSONValue = [
         [
             "name": "key", "in": "path", "required": true, "schema": ["type": "string"],
             "description": "The parts of the actor's key, percent-encoded and separated by /",
@@ -54,24 +54,24 @@ package enum OpenAPIText {
         ])
         var make = operation("Create the actor if it does not exist", of: kind, response: actor)
         make["responses", "201"] = response("The actor was created", actor)
-        if let input = kind.input { make["requestBody"] = content(schema(input)) }
+        if let input = kind.input { make["requestBody"] = requestBody(schema(input)) }
         return [
-            "parameters": key, "get": operation("Describe the actor", of: kind, response: actor),
+            "parameters": keyParameter, "get": operation("Describe the actor", of: kind, response: actor),
             "put": make,
             "delete": operation(
                 "Destroy the actor and delete its data", of: kind, response: ["type": "object"]),
         ]
     }
 
-    private static func call(_ action: DeclaredKind.Member, of kind: DeclaredKind) -> JSONValue {
+    private static func actionPathItem(_ action: DeclaredKind.Member, of kind: DeclaredKind) -> JSONValue {
         let output = object([("output", action.output.map(schema) ?? ["type": "null"])])
         var call = operation("Call \(action.name)", of: kind, response: output)
         if action.isStream { call["responses", "200"] = eventStream(action.output.map(schema) ?? [:]) }
-        if let input = action.input { call["requestBody"] = content(schema(input), isRequired: true) }
-        return ["parameters": key, "post": call]
+        if let input = action.input { call["requestBody"] = requestBody(schema(input), isRequired: true) }
+        return ["parameters": keyParameter, "post": call]
     }
 
-    private static func send(_ queue: DeclaredKind.Member, of kind: DeclaredKind) -> JSONValue {
+    private static func queuePathItem(_ queue: DeclaredKind.Member, of kind: DeclaredKind) -> JSONValue {
         let body = object(
             [
                 ("body", queue.input.map(schema) ?? [:]), ("wait", ["type": "boolean"]),
@@ -84,14 +84,14 @@ package enum OpenAPIText {
                 ("response", queue.output.map(schema) ?? [:]),
             ], required: [])
         var send = operation("Send a message to \(queue.name)", of: kind, response: response)
-        send["requestBody"] = content(body, isRequired: true)
-        return ["parameters": key, "post": send]
+        send["requestBody"] = requestBody(body, isRequired: true)
+        return ["parameters": keyParameter, "post": send]
     }
 
-    private static func follow(_ event: DeclaredKind.Event, of kind: DeclaredKind) -> JSONValue {
+    private static func eventPathItem(_ event: DeclaredKind.Event, of kind: DeclaredKind) -> JSONValue {
         var follow = operation("Subscribe to \(event.name)", of: kind, response: [:])
         follow["responses", "200"] = eventStream(schema(event.payload))
-        return ["parameters": key, "get": follow]
+        return ["parameters": keyParameter, "get": follow]
     }
 
     private static func eventStream(_ schema: JSONValue) -> JSONValue {
@@ -117,13 +117,13 @@ package enum OpenAPIText {
         ["description": .string(description), "content": ["application/json": ["schema": schema]]]
     }
 
-    private static func content(_ schema: JSONValue, isRequired: Bool = false) -> JSONValue {
+    private static func requestBody(_ schema: JSONValue, isRequired: Bool = false) -> JSONValue {
         ["required": .boolean(isRequired), "content": ["application/json": ["schema": schema]]]
     }
 
     // MARK: Schemas
 
-    private static let error = object([
+    private static let errorSchema = object([
         (
             "error",
             object([

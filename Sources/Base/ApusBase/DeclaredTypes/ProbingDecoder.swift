@@ -2,7 +2,7 @@
 final class ShapeRecorder {
     let probe: TypeProbe
     let sample: ProbeSample
-    private var found: TypeShape?
+    private var recordedShape: TypeShape?
     private var fields: [TypeShape.Field]?
     /// Whether the type received a sample string or integer.
     private(set) var usedSample = false
@@ -24,12 +24,12 @@ final class ShapeRecorder {
 
     /// The recorded shape, or `unknown` if the type requested conflicting shapes.
     var shape: TypeShape {
-        if let fields { return found == nil ? .object(fields, isWhole: !isIncomplete) : .unknown }
-        return found ?? .unknown
+        if let fields { return recordedShape == nil ? .object(fields, isWhole: !isIncomplete) : .unknown }
+        return recordedShape ?? .unknown
     }
 
     func record(_ shape: TypeShape) {
-        found = found == nil || found == shape ? shape : .unknown
+        recordedShape = recordedShape == nil || recordedShape == shape ? shape : .unknown
     }
 
     func recordObject() { if fields == nil { fields = [] } }
@@ -47,7 +47,7 @@ final class ShapeRecorder {
     /// Probes a nested type, reports its shape, and returns a sample value of it.
     func value<Value: Decodable>(_ type: Value.Type, record: (TypeShape) -> Void) throws -> Value {
         decodeCallCount += 1
-        let finding = probe.inferShape(at: type)
+        let finding = probe.inferShape(of: type)
         guard decodeCallCount <= Self.decodeCallsMax, finding.shape != rejectedShape else { throw NoValue() }
         record(finding.shape)
         if let value = sampleValue(type) ?? finding.value { return value }
@@ -80,27 +80,27 @@ struct ProbingDecoder: Decoder {
     var userInfo: [CodingUserInfoKey: Any] { [:] }
 
     /// Limits recursion through nested decoders.
-    private func check() throws { if depth > 32 { throw NoValue() } }
+    private func checkDepth() throws { if depth > 32 { throw NoValue() } }
 
     /// A decoder for the next nesting level.
-    var inner: ProbingDecoder {
+    var nestedDecoder: ProbingDecoder {
         ProbingDecoder(recorder: ShapeRecorder(recorder.probe, recorder.sample), depth: depth + 1)
     }
 
     func container<Key>(keyedBy type: Key.Type) throws -> KeyedDecodingContainer<Key> {
-        try check()
+        try checkDepth()
         recorder.recordObject()
         return KeyedDecodingContainer(ProbingFields<Key>(decoder: self))
     }
 
     func unkeyedContainer() throws -> any UnkeyedDecodingContainer {
-        try check()
+        try checkDepth()
         recorder.record(.array(.unknown))
-        return ProbingElements(decoder: inner)
+        return ProbingElements(decoder: nestedDecoder)
     }
 
     func singleValueContainer() throws -> any SingleValueDecodingContainer {
-        try check()
+        try checkDepth()
         return ProbingValue(recorder: recorder)
     }
 }
@@ -134,31 +134,31 @@ private struct ProbingFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
     }
 
     func decodeIfPresent<Value: Decodable>(_ type: Value.Type, forKey key: Key) -> Value? {
-        recorder.record(key.stringValue, recorder.probe.inferShape(at: type).shape, isOptional: true)
+        recorder.record(key.stringValue, recorder.probe.inferShape(of: type).shape, isOptional: true)
         return nil
     }
 
-    private func inner(_ key: Key) -> ProbingDecoder {
+    private func fieldDecoder(_ key: Key) -> ProbingDecoder {
         recorder.record(key.stringValue, .unknown, isOptional: false)
-        let inner = decoder.inner
+        let inner = decoder.nestedDecoder
         recorder.nested = (key.stringValue, inner.recorder)
         return inner
     }
 
     func nestedContainer<Nested>(
         keyedBy type: Nested.Type, forKey key: Key
-    ) throws -> KeyedDecodingContainer<Nested> { try inner(key).container(keyedBy: type) }
+    ) throws -> KeyedDecodingContainer<Nested> { try fieldDecoder(key).container(keyedBy: type) }
 
     func nestedUnkeyedContainer(forKey key: Key) throws -> any UnkeyedDecodingContainer {
-        try inner(key).unkeyedContainer()
+        try fieldDecoder(key).unkeyedContainer()
     }
 
     func superDecoder() -> any Decoder {
         recorder.markIncomplete()
-        return decoder.inner
+        return decoder.nestedDecoder
     }
 
-    func superDecoder(forKey key: Key) -> any Decoder { inner(key) }
+    func superDecoder(forKey key: Key) -> any Decoder { fieldDecoder(key) }
 }
 
 /// An unkeyed container that appears empty.
@@ -176,14 +176,14 @@ private struct ProbingElements: UnkeyedDecodingContainer {
     }
 
     func nestedContainer<Nested>(keyedBy type: Nested.Type) throws -> KeyedDecodingContainer<Nested> {
-        try decoder.inner.container(keyedBy: type)
+        try decoder.nestedDecoder.container(keyedBy: type)
     }
 
     func nestedUnkeyedContainer() throws -> any UnkeyedDecodingContainer {
-        try decoder.inner.unkeyedContainer()
+        try decoder.nestedDecoder.unkeyedContainer()
     }
 
-    func superDecoder() -> any Decoder { decoder.inner }
+    func superDecoder() -> any Decoder { decoder.nestedDecoder }
 }
 
 private struct ProbingValue: SingleValueDecodingContainer {

@@ -35,29 +35,29 @@ package struct TypeProbe {
     ) -> TypeShape {
         var probe = TypeProbe()
         probe.hasDefaults = hasDefaults
-        return probe.inferShape(at: type).shape
+        return probe.inferShape(of: type).shape
     }
 
     /// Returns the type's shape, or `unknown` if the type encodes differently than it decodes.
     package static func shape<Value: Codable>(of type: Value.Type) -> TypeShape {
-        let finding = TypeProbe().inferShape(at: type)
+        let finding = TypeProbe().inferShape(of: type)
         guard let value = finding.value else { return finding.shape }
         let encoder = JSONEncoder()
         encoder.dateEncodingStrategy = .iso8601
         guard let bytes = try? encoder.encode([value]),
             case .array(let written) = try? JSONDecoder().decode(JSONValue.self, from: bytes),
-            written.allSatisfy(finding.shape.fits)
+            written.allSatisfy(finding.shape.matches)
         else { return .unknown }
         return finding.shape
     }
 
-    func inferShape<Value: Decodable>(at type: Value.Type) -> ProbeResult<Value> {
+    func inferShape<Value: Decodable>(of type: Value.Type) -> ProbeResult<Value> {
         if let builtInTypes = Self.builtInTypes[ObjectIdentifier(type)] {
             let shape: TypeShape = hasDefaults == nil ? builtInTypes.shape : .formatted("\(type)")
             return ProbeResult(shape: shape, value: builtInTypes.value as? Value)
         }
         if let container = type as? any ProbedContainer.Type {
-            let found = container.find(by: self)
+            let found = container.inferShape(using: self)
             return ProbeResult(shape: found.shape, value: found.value as? Value)
         }
         guard !enclosingTypes.contains(ObjectIdentifier(type)), enclosingTypes.count < 32 else {
@@ -197,33 +197,33 @@ package struct ProbeSample: Sendable {
 
 /// An optional or a collection, whose shape follows from its element type.
 private protocol ProbedContainer {
-    static func find(by probe: TypeProbe) -> (shape: TypeShape, value: Any)
+    static func inferShape(using probe: TypeProbe) -> (shape: TypeShape, value: Any)
 }
 
 extension Optional: ProbedContainer where Wrapped: Decodable {
-    fileprivate static func find(by probe: TypeProbe) -> (shape: TypeShape, value: Any) {
-        (.optional(probe.inferShape(at: Wrapped.self).shape), Self.none as Any)
+    fileprivate static func inferShape(using probe: TypeProbe) -> (shape: TypeShape, value: Any) {
+        (.optional(probe.inferShape(of: Wrapped.self).shape), Self.none as Any)
     }
 }
 
 extension Array: ProbedContainer where Element: Decodable {
-    fileprivate static func find(by probe: TypeProbe) -> (shape: TypeShape, value: Any) {
-        (.array(probe.inferShape(at: Element.self).shape), [Element]())
+    fileprivate static func inferShape(using probe: TypeProbe) -> (shape: TypeShape, value: Any) {
+        (.array(probe.inferShape(of: Element.self).shape), [Element]())
     }
 }
 
 extension Set: ProbedContainer where Element: Decodable {
-    fileprivate static func find(by probe: TypeProbe) -> (shape: TypeShape, value: Any) {
-        (.array(probe.inferShape(at: Element.self).shape), Set<Element>())
+    fileprivate static func inferShape(using probe: TypeProbe) -> (shape: TypeShape, value: Any) {
+        (.array(probe.inferShape(of: Element.self).shape), Set<Element>())
     }
 }
 
 extension Dictionary: ProbedContainer where Key: Decodable, Value: Decodable {
-    fileprivate static func find(by probe: TypeProbe) -> (shape: TypeShape, value: Any) {
+    fileprivate static func inferShape(using probe: TypeProbe) -> (shape: TypeShape, value: Any) {
         // Other key types are encoded as an array of alternating keys and values.
         let isObject =
             Key.self == String.self || Key.self == Int.self || Key.self is any CodingKeyRepresentable.Type
-        return (isObject ? .map(probe.inferShape(at: Value.self).shape) : .array(.unknown), [Key: Value]())
+        return (isObject ? .map(probe.inferShape(of: Value.self).shape) : .array(.unknown), [Key: Value]())
     }
 }
 

@@ -30,7 +30,7 @@ package indirect enum TypeShape: Hashable, Sendable {
     case object([Field], isWhole: Bool)
 
     /// Whether the value matches this shape.
-    func fits(_ json: JSONValue) -> Bool {
+    func matches(_ json: JSONValue) -> Bool {
         switch (self, json) {
         case (.unknown, _), (.optional, .null), (.boolean, .boolean), (.number, .number), (.string, .string):
             true
@@ -38,12 +38,12 @@ package indirect enum TypeShape: Hashable, Sendable {
         case (.integer, .integer), (.integer, .large), (.number, .integer), (.number, .large): true
         case (.integer, .number(let value)): value.rounded() == value
         case (.literals(let texts), .string(let text)): texts.contains(text)
-        case (.optional(let shape), _): shape.fits(json)
-        case (.array(let shape), .array(let elements)): elements.allSatisfy(shape.fits)
-        case (.map(let shape), .object(let members)): members.values.allSatisfy(shape.fits)
+        case (.optional(let shape), _): shape.matches(json)
+        case (.array(let shape), .array(let elements)): elements.allSatisfy(shape.matches)
+        case (.map(let shape), .object(let members)): members.values.allSatisfy(shape.matches)
         case (.object(let fields, let isWhole), .object(let members)):
             fields.allSatisfy { field in
-                members[field.name].map { field.shape.fits($0) || field.isOptional && $0 == .null }
+                members[field.name].map { field.shape.matches($0) || field.isOptional && $0 == .null }
                     ?? field.isOptional
             } && (!isWhole || members.keys.allSatisfy { name in fields.contains { $0.name == name } })
         default: false

@@ -71,14 +71,14 @@ public struct ActorKey: Hashable, Comparable, Sendable, CustomStringConvertible 
     /// Creates a key. Throws if `parts` violates the limits on keys.
     public init(_ parts: [String]) throws(AddressError) {
         self.init(unchecked: parts)
-        if let fault { throw fault }
+        if let validationError { throw validationError }
     }
 
-    /// Creates a key without validation. The caller must check `fault` before using the key.
+    /// Creates a key without validation. The caller must check `validationError` before using the key.
     package init(unchecked parts: [String]) { self.parts = parts }
 
     /// The limit that the key violates (A1), or nil if the key is valid.
-    package var fault: AddressError? {
+    package var validationError: AddressError? {
         guard 1...Self.partsMax ~= parts.count else { return .keyPartCount(parts.count) }
         let long = parts.firstIndex { $0.utf8.count > Self.partBytesMax }
         return long.map { .keyPartTooLong(index: $0, bytes: parts[$0].utf8.count) }

@@ -15,7 +15,7 @@ struct BoundCollection: Hashable, Sendable {
     /// The byte offset of the collection's `?` placeholder in the statement.
     var offset = 0
     /// The index of the collection's JSON text in the statement's parameters.
-    var parameter = 0
+    var parameterIndex = 0
     let content: Content
 
     init(_ content: Content) { self.content = content }
@@ -57,8 +57,8 @@ struct InListExpansion {
     private(set) var parameters: [SQLValue] = []
     /// The collections outside `IN` lists. They may still be expanded if this SQL is embedded in another
     /// statement.
-    private(set) var remaining: [BoundCollection] = []
-    private(set) var problem: String?
+    private(set) var unexpanded: [BoundCollection] = []
+    private(set) var bindingError: String?
 
     init(of sql: SQL, _ collections: [BoundCollection]) {
         let source = Array(sql.text.utf8)
@@ -69,12 +69,12 @@ struct InListExpansion {
         var removedComma = -1
         for var collection in collections {
             text += source[copied..<collection.offset]
-            parameters += sql.parameters[bound..<collection.parameter]
-            (copied, bound) = (collection.offset, collection.parameter)
+            parameters += sql.parameters[bound..<collection.parameterIndex]
+            (copied, bound) = (collection.offset, collection.parameterIndex)
             let found = positions[collection.offset]
             guard let found, let elements = elements(of: collection, at: found.position) else {
-                (collection.offset, collection.parameter) = (text.count, parameters.count)
-                if collection.content != .bytes { remaining.append(collection) }
+                (collection.offset, collection.parameterIndex) = (text.count, parameters.count)
+                if collection.content != .bytes { unexpanded.append(collection) }
                 continue
             }
             let marks = Array(repeating: "?", count: elements.count).joined(separator: ", ")
@@ -96,10 +96,10 @@ struct InListExpansion {
     private mutating func elements(of collection: BoundCollection, at position: Position) -> [SQLValue]? {
         switch (collection.content, position) {
         case (.elements(let elements), _): return elements
-        case (.unexpandable(let reason), _): problem = "cannot expand a value into an IN list: \(reason)"
+        case (.unexpandable(let reason), _): bindingError = "cannot expand a value into an IN list: \(reason)"
         case (.bytes, .inList(isAlone: false)): break
         case (.bytes, _):
-            problem = "[UInt8] is ambiguous in an IN list; use Data for one BLOB, or [Int] for numbers"
+            bindingError = "[UInt8] is ambiguous in an IN list; use Data for one BLOB, or [Int] for numbers"
         }
         return nil
     }

@@ -70,7 +70,7 @@ package enum DatabaseDocuments {
     }
 
     /// A chunk of a database file that is being exported or imported.
-    package struct Piece: Codable, Sendable {
+    package struct Chunk: Codable, Sendable {
         /// The byte offset in the file.
         package var offset: Int
         /// The size of the whole file.
@@ -88,7 +88,7 @@ package enum DatabaseDocuments {
     }
 
     /// A request for the chunk at an offset.
-    package struct Place: Codable, Sendable {
+    package struct ChunkRequest: Codable, Sendable {
         package var offset: Int
         /// Whether the node should keep the current version readable while the actor continues to write.
         package var snapshot: Bool?
@@ -107,7 +107,7 @@ package enum DatabaseDocuments {
     }
 
     /// The maximum chunk size.
-    package static let pieceBytesMax = 384 << 10
+    package static let chunkBytesMax = 384 << 10
 }
 
 /// A blob is encoded as `{"base64": "…"}`. Other values use the corresponding JSON type.

@@ -12,7 +12,7 @@ public struct SQL: ExpressibleByStringInterpolation, Hashable, Sendable, CustomS
     /// The values that are bound to the statement's placeholders, in order.
     public private(set) var parameters: [SQLValue]
     /// The first binding error. Interpolation cannot throw, so it is thrown when the statement runs.
-    package private(set) var problem: String?
+    package private(set) var bindingError: String?
     /// Interpolated collections that are still bound as JSON.
     private var collections: [BoundCollection] = []
 
@@ -34,8 +34,8 @@ public struct SQL: ExpressibleByStringInterpolation, Hashable, Sendable, CustomS
         let expansion = InListExpansion(of: self, collections)
         text = String(decoding: expansion.text, as: UTF8.self)
         parameters = expansion.parameters
-        collections = expansion.remaining
-        problem = problem ?? expansion.problem
+        collections = expansion.unexpanded
+        bindingError = bindingError ?? expansion.bindingError
     }
 
     private mutating func bind<Value: Encodable>(_ value: Value) {
@@ -51,7 +51,7 @@ public struct SQL: ExpressibleByStringInterpolation, Hashable, Sendable, CustomS
             parameters.append(stored)
         } catch {
             parameters.append(.null)
-            problem = problem ?? SQLValue.explain(error)
+            bindingError = bindingError ?? SQLValue.errorMessage(error)
         }
         text += "?"
     }
@@ -60,7 +60,7 @@ public struct SQL: ExpressibleByStringInterpolation, Hashable, Sendable, CustomS
     private mutating func append(_ collection: BoundCollection) {
         var moved = collection
         moved.offset += text.utf8.count
-        moved.parameter += parameters.count
+        moved.parameterIndex += parameters.count
         collections.append(moved)
     }
 
@@ -97,7 +97,7 @@ public struct SQL: ExpressibleByStringInterpolation, Hashable, Sendable, CustomS
             for collection in piece.collections { sql.append(collection) }
             sql.text += piece.text
             sql.parameters += piece.parameters
-            sql.problem = sql.problem ?? piece.problem
+            sql.bindingError = sql.bindingError ?? piece.bindingError
         }
     }
 

@@ -45,21 +45,21 @@ package enum SQLDate {
         var rest = Substring(text)
         skipSpaces(&rest)
         while rest.last == " " { rest.removeLast() }
-        guard let year = number(&rest, 4), skip("-", &rest), let month = number(&rest, 2),
-            skip("-", &rest), let day = number(&rest, 2), (1...12).contains(month),
+        guard let year = readNumber(&rest, 4), skip("-", &rest), let month = readNumber(&rest, 2),
+            skip("-", &rest), let day = readNumber(&rest, 2), (1...12).contains(month),
             day >= 1, case let date = GregorianDay(year: year, month: month, day: day),
-            GregorianDay(days: date.days) == date
+            GregorianDay(days: date.daysSince1970) == date
         else { return nil }
         // Count whole seconds from `Date`'s epoch, 2001, so that the fraction is rounded only once.
-        var (seconds, fraction) = ((date.days - 11_323) * 86_400, 0.0)
+        var (seconds, fraction) = ((date.daysSince1970 - 11_323) * 86_400, 0.0)
         guard !rest.isEmpty else { return Date(timeIntervalSinceReferenceDate: Double(seconds)) }
-        guard skip(" ", &rest) || skip("T", &rest) || skip("t", &rest), let hour = number(&rest, 2),
+        guard skip(" ", &rest) || skip("T", &rest) || skip("t", &rest), let hour = readNumber(&rest, 2),
             hour < 24,
-            skip(":", &rest), let minute = number(&rest, 2), minute < 60
+            skip(":", &rest), let minute = readNumber(&rest, 2), minute < 60
         else { return nil }
         seconds += hour * 3600 + minute * 60
         if skip(":", &rest) {
-            guard let second = number(&rest, 2), second < 60 else { return nil }
+            guard let second = readNumber(&rest, 2), second < 60 else { return nil }
             seconds += second
             if skip(".", &rest) || skip(",", &rest) {
                 let digits = rest.prefix { $0.isASCII && $0.isNumber }
@@ -87,9 +87,9 @@ package enum SQLDate {
             if rest.isEmpty { return 0 }
         }
         let isWest = skip("-", &rest) || skip("\u{2212}", &rest)
-        guard isWest || skip("+", &rest), let hours = number(&rest, 2) else { return nil }
+        guard isWest || skip("+", &rest), let hours = readNumber(&rest, 2) else { return nil }
         let hasMinutes = skip(":", &rest) || rest.first?.isNumber == true
-        guard let minutes = hasMinutes ? number(&rest, 2) : 0, minutes < 60, hours * 60 + minutes <= 14 * 60
+        guard let minutes = hasMinutes ? readNumber(&rest, 2) : 0, minutes < 60, hours * 60 + minutes <= 14 * 60
         else { return nil }
         // Go appends the zone's abbreviation, as in `+0200 CEST`. The numeric offset is authoritative.
         let isNamed =
@@ -112,7 +112,7 @@ package enum SQLDate {
         return true
     }
 
-    private static func number(_ rest: inout Substring, _ width: Int) -> Int? {
+    private static func readNumber(_ rest: inout Substring, _ width: Int) -> Int? {
         let digits = rest.prefix(width)
         guard digits.count == width, digits.allSatisfy({ $0.isASCII && $0.isNumber }) else { return nil }
         rest = rest.dropFirst(width)

@@ -45,7 +45,7 @@ extension SQLRow {
         for row in rows {
             do { result.append(try row.decode(type)) } catch {
                 throw DatabaseError(
-                    .value, "row \(result.count + 1): \(SQLValue.explain(error))", statement: sql.text)
+                    .value, "row \(result.count + 1): \(SQLValue.errorMessage(error))", statement: sql.text)
             }
         }
         return result

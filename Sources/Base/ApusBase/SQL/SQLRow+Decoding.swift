@@ -8,12 +8,12 @@ extension SQLRow {
         if values.count == 1, case .text(let json) = values[0], try isDocument(json, for: type, use) {
             do { return try onlyValue(as: type) } catch {
                 // A dictionary can also hold the row itself, with the JSON as its one value.
-                guard use.isFound, let row = try? fromColumns.get() else { throw error }
+                guard use.hasMatch, let row = try? fromColumns.get() else { throw error }
                 return row
             }
         }
         // Without this check, a type with only optional properties would silently decode as all nil.
-        if !use.isFound, !use.missing.isEmpty, case .success = fromColumns {
+        if !use.hasMatch, !use.missingProperties.isEmpty, case .success = fromColumns {
             let text = "no column matches a property of \(type); the columns are \(quotedColumns)"
             throw DecodingError.typeMismatch(type, .init(codingPath: [], debugDescription: text))
         }
@@ -24,12 +24,12 @@ extension SQLRow {
     private func isDocument(_ json: String, for type: any Any.Type, _ use: ColumnUse) throws -> Bool {
         guard json.utf8.first(where: { $0 > 0x20 }) == UInt8(ascii: "{"), type != [String: SQLValue].self
         else { return false }
-        if !use.isFound || use.isEnumerated { return true }
+        if !use.hasMatch || use.isEnumerated { return true }
         // The column has the name of a property. The JSON may belong to that property or to the whole value.
-        guard !use.missing.isEmpty,
+        guard !use.missingProperties.isEmpty,
             let members = try? SQLValue.decodeDocument([String: AnyMember].self, from: json).keys,
-            members.contains(where: use.missing.contains),
-            members.allSatisfy({ use.missing.contains($0) || $0 == columns[0] })
+            members.contains(where: use.missingProperties.contains),
+            members.allSatisfy({ use.missingProperties.contains($0) || $0 == columns[0] })
         else { return false }
         let text = """
             the column \(quotedColumns) could be a property of \(type) or the whole value as JSON; rename it \
@@ -66,9 +66,9 @@ private final class ColumnUse {
     /// Whether the decoder listed all columns, as a dictionary's decoder does.
     var isEnumerated = false
     /// Whether any column matched a property.
-    var isFound = false
+    var hasMatch = false
     /// Properties without a column.
-    var missing: [String] = []
+    var missingProperties: [String] = []
 }
 
 /// Accepts any JSON value, so that the member names of an object can be read.
@@ -128,7 +128,7 @@ private struct Columns<Key: CodingKey>: KeyedDecodingContainerProtocol {
 
     private func find(_ key: Key) -> SQLValue? {
         let value = row.value(forProperty: key.stringValue)
-        if value == nil { use.missing.append(key.stringValue) } else { use.isFound = true }
+        if value == nil { use.missingProperties.append(key.stringValue) } else { use.hasMatch = true }
         return value
     }
 

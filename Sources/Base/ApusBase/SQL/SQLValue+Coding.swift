@@ -11,7 +11,7 @@ extension SQLValue {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         encoder.dateEncodingStrategy = .custom { date, encoder in
-            guard let text = SQLDate.text(of: date) else { throw unstorable(date) }
+            guard let text = SQLDate.text(of: date) else { throw unstorableError(date) }
             var container = encoder.singleValueContainer()
             try container.encode(text)
         }
@@ -40,7 +40,7 @@ extension SQLValue {
         if Value.self == Int.self, let number = value as? Int { return (.integer(Int64(number)), nil) }
         if Value.self == String.self, let text = value as? String { return (.text(text), nil) }
         if let scalar = value as? any SQLScalar {
-            guard let stored = scalar.sqlValue else { throw unstorable(value) }
+            guard let stored = scalar.sqlValue else { throw unstorableError(value) }
             return (stored, nil)
         }
         let encoder = ScalarEncoder()
@@ -63,18 +63,18 @@ extension SQLValue {
         default: break
         }
         if let scalar = type as? any SQLScalar.Type {
-            guard let value = scalar.init(self) as? Value else { throw mismatch(type, path) }
+            guard let value = scalar.init(self) as? Value else { throw mismatchError(type, path) }
             return value
         }
         let decoder = ScalarDecoder(self, path: path)
         do { return try Value(from: decoder) } catch {
             guard decoder.isDocument else { throw error }
-            guard case .text(let text) = self else { throw mismatch(type, path) }
+            guard case .text(let text) = self else { throw mismatchError(type, path) }
             return try Self.decodeDocument(type, from: text)
         }
     }
 
-    func mismatch(_ type: any Any.Type, _ path: [any CodingKey]) -> DecodingError {
+    func mismatchError(_ type: any Any.Type, _ path: [any CodingKey]) -> DecodingError {
         let place = path.first.map { "the column \"\($0.stringValue)\"" } ?? "the column"
         var text = "\(place) contains \(typeName), which cannot be decoded as \(type)"
         if type == Date.self, let number = Double(self), let reason = SQLDate.ambiguity(ofUnixTime: number) {
@@ -83,12 +83,12 @@ extension SQLValue {
         return .typeMismatch(type, .init(codingPath: path, debugDescription: text))
     }
 
-    static func unstorable<Value>(_ value: Value) -> EncodingError {
+    static func unstorableError<Value>(_ value: Value) -> EncodingError {
         .invalidValue(value, .init(codingPath: [], debugDescription: "\(value) cannot be stored by SQLite"))
     }
 
     /// Formats an encoding or decoding error for users.
-    package static func explain(_ error: any Error) -> String {
+    package static func errorMessage(_ error: any Error) -> String {
         func text(_ description: String, _ path: [any CodingKey]) -> String {
             let path = path.map(\.stringValue).joined(separator: ".")
             return description + (path.isEmpty ? "" : " (at \(path))")

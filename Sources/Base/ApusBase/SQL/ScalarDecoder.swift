@@ -15,12 +15,12 @@ final class ScalarDecoder: Decoder, SingleValueDecodingContainer {
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) throws -> KeyedDecodingContainer<Key> {
         isDocument = true
-        throw value.mismatch([String: Any].self, codingPath)
+        throw value.mismatchError([String: Any].self, codingPath)
     }
 
     func unkeyedContainer() throws -> any UnkeyedDecodingContainer {
         isDocument = true
-        throw value.mismatch([Any].self, codingPath)
+        throw value.mismatchError([Any].self, codingPath)
     }
 
     func decodeNil() -> Bool { value == .null }

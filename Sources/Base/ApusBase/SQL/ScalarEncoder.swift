@@ -1,7 +1,7 @@
 /// Encodes a single value, such as a raw-value enum. If the type requests a keyed or unkeyed container, this
 /// sets `isDocument`, and the caller retries with `JSONEncoder`.
 final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
-    private struct IsDocument: Error {}
+    private struct DocumentDetected: Error {}
 
     let codingPath: [any CodingKey] = []
     let userInfo: [CodingUserInfoKey: Any] = [:]
@@ -32,8 +32,8 @@ final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
         let encoder: ScalarEncoder
         var codingPath: [any CodingKey] { [] }
 
-        func encodeNil(forKey key: Key) throws { throw IsDocument() }
-        func encode<Value: Encodable>(_ value: Value, forKey key: Key) throws { throw IsDocument() }
+        func encodeNil(forKey key: Key) throws { throw DocumentDetected() }
+        func encode<Value: Encodable>(_ value: Value, forKey key: Key) throws { throw DocumentDetected() }
         func nestedContainer<Other: CodingKey>(
             keyedBy type: Other.Type, forKey key: Key
         ) -> KeyedEncodingContainer<Other> { encoder.container(keyedBy: type) }
@@ -50,8 +50,8 @@ final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
         var codingPath: [any CodingKey] { [] }
         var count: Int { 0 }
 
-        func encodeNil() throws { throw IsDocument() }
-        func encode<Value: Encodable>(_ value: Value) throws { throw IsDocument() }
+        func encodeNil() throws { throw DocumentDetected() }
+        func encode<Value: Encodable>(_ value: Value) throws { throw DocumentDetected() }
         func nestedContainer<Other: CodingKey>(
             keyedBy type: Other.Type
         ) -> KeyedEncodingContainer<Other> { encoder.container(keyedBy: type) }

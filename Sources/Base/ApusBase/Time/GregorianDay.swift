@@ -25,7 +25,7 @@ package struct GregorianDay: Hashable, Sendable {
 
     /// The number of days since 1970-01-01. Excess days roll over into the next month, and month 13 is
     /// January of the next year.
-    package var days: Int {
+    package var daysSince1970: Int {
         let year = month <= 2 ? self.year - 1 : self.year
         let era = (year >= 0 ? year : year - 399) / 400
         let yearOfEra = year - era * 400
@@ -34,5 +34,5 @@ package struct GregorianDay: Hashable, Sendable {
     }
 
     /// The day of the week, from 0 (Sunday) to 6.
-    package var weekday: Int { ((days + 4) % 7 + 7) % 7 }
+    package var weekday: Int { ((daysSince1970 + 4) % 7 + 7) % 7 }
 }

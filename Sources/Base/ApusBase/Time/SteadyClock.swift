@@ -10,20 +10,20 @@ package struct SteadyClock: Hashable, Sendable {
     static let windowMicros: UInt64 = 1_000_000
 
     private var anchor: ClockReading
-    private var last: UInt64
+    private var lastMicros: UInt64
 
     package init(_ reading: ClockReading) {
         anchor = reading
-        last = reading.wall.rawValue
+        lastMicros = reading.wall.rawValue
     }
 
     /// Returns the reading with its wall clock time smoothed.
-    package mutating func steady(_ reading: ClockReading) -> ClockReading {
+    package mutating func smooth(_ reading: ClockReading) -> ClockReading {
         let elapsed = reading.monotonic > anchor.monotonic ? reading.monotonic - anchor.monotonic : 0
         let drift = elapsed / 100 * Self.driftPercent
         let expected = anchor.wall.rawValue + elapsed
-        last = max(last, min(max(reading.wall.rawValue, expected - drift), expected + drift))
-        let steady = ClockReading(wall: Timestamp(rawValue: last), monotonic: reading.monotonic)
+        lastMicros = max(lastMicros, min(max(reading.wall.rawValue, expected - drift), expected + drift))
+        let steady = ClockReading(wall: Timestamp(rawValue: lastMicros), monotonic: reading.monotonic)
         if elapsed >= Self.windowMicros { anchor = steady }
         return steady
     }

@@ -12,13 +12,13 @@ struct AnnualRule: ZoneRules, Hashable {
         func daysSince1970(in year: Int) -> Int {
             switch self {
             case .julian(let day) where day >= 60:
-                return GregorianDay(year: year, month: 3, day: day - 59).days
-            case .julian(let day): return GregorianDay(year: year, month: 1, day: day).days
-            case .ordinal(let day): return GregorianDay(year: year, month: 1, day: day + 1).days
+                return GregorianDay(year: year, month: 3, day: day - 59).daysSince1970
+            case .julian(let day): return GregorianDay(year: year, month: 1, day: day).daysSince1970
+            case .ordinal(let day): return GregorianDay(year: year, month: 1, day: day + 1).daysSince1970
             case .weekday(let month, let week, let weekday):
                 let first = GregorianDay(year: year, month: month, day: 1)
-                let day = first.days + (weekday - first.weekday + 7) % 7 + (week - 1) * 7
-                return day < GregorianDay(year: year, month: month + 1, day: 1).days ? day : day - 7
+                let day = first.daysSince1970 + (weekday - first.weekday + 7) % 7 + (week - 1) * 7
+                return day < GregorianDay(year: year, month: month + 1, day: 1).daysSince1970 ? day : day - 7
             }
         }
     }
@@ -36,24 +36,24 @@ struct AnnualRule: ZoneRules, Hashable {
         var end: Transition
     }
 
-    private let standard: Int
+    private let standardOffset: Int
     private var daylight: Daylight?
 
     init(_ text: ArraySlice<UInt8>) throws(WireError) {
         var scanner = Scanner(rest: text)
         try scanner.skipAbbreviation()
         // POSIX counts hours west of Greenwich as positive.
-        standard = -(try scanner.seconds(hoursMax: 24))
+        standardOffset = -(try scanner.readSeconds(hoursMax: 24))
         if scanner.rest.isEmpty { return }
         try scanner.skipAbbreviation()
-        var offset = standard + 3600
-        if scanner.rest.first != UInt8(ascii: ",") { offset = -(try scanner.seconds(hoursMax: 24)) }
-        daylight = Daylight(offset: offset, start: try scanner.transition(), end: try scanner.transition())
+        var offset = standardOffset + 3600
+        if scanner.rest.first != UInt8(ascii: ",") { offset = -(try scanner.readSeconds(hoursMax: 24)) }
+        daylight = Daylight(offset: offset, start: try scanner.readTransition(), end: try scanner.readTransition())
         guard scanner.rest.isEmpty else { throw Scanner.malformed }
     }
 
     func offset(at time: Int) -> Int {
-        transitions(around: time).last { $0.time <= time }?.offset ?? standard
+        transitions(around: time).last { $0.time <= time }?.offset ?? standardOffset
     }
 
     func transition(after time: Int) -> Int? { transitions(around: time).first { $0.time > time }?.time }
@@ -67,8 +67,8 @@ struct AnnualRule: ZoneRules, Hashable {
         // The sort is stable: where daylight time lasts all year, its start overrides the previous end.
         return (year - 2...year + 2).flatMap { year -> [(time: Int, offset: Int)] in
             [
-                (instant(daylight.start, year, from: standard), daylight.offset),
-                (instant(daylight.end, year, from: daylight.offset), standard),
+                (instant(daylight.start, year, from: standardOffset), daylight.offset),
+                (instant(daylight.end, year, from: daylight.offset), standardOffset),
             ]
         }.sorted { $0.time < $1.time }
     }
@@ -80,40 +80,40 @@ private struct Scanner {
     var rest: ArraySlice<UInt8>
 
     mutating func skipAbbreviation() throws(WireError) {
-        let isQuoted = take("<")
+        let isQuoted = consume("<")
         let name = rest.prefix { isQuoted ? $0 != UInt8(ascii: ">") : 0x61...0x7A ~= $0 | 0x20 }
         rest = rest.dropFirst(name.count)
-        guard !name.isEmpty, !isQuoted || take(">") else { throw Self.malformed }
+        guard !name.isEmpty, !isQuoted || consume(">") else { throw Self.malformed }
     }
 
-    mutating func seconds(hoursMax: Int) throws(WireError) -> Int {
-        let isNegative = !take("+") && take("-")
-        var seconds = try number(in: 0...hoursMax) * 3600
-        if take(":") {
-            seconds += try number(in: 0...59) * 60
-            if take(":") { seconds += try number(in: 0...59) }
+    mutating func readSeconds(hoursMax: Int) throws(WireError) -> Int {
+        let isNegative = !consume("+") && consume("-")
+        var seconds = try readNumber(in: 0...hoursMax) * 3600
+        if consume(":") {
+            seconds += try readNumber(in: 0...59) * 60
+            if consume(":") { seconds += try readNumber(in: 0...59) }
         }
         return isNegative ? -seconds : seconds
     }
 
-    mutating func transition() throws(WireError) -> AnnualRule.Transition {
-        guard take(",") else { throw Self.malformed }
+    mutating func readTransition() throws(WireError) -> AnnualRule.Transition {
+        guard consume(",") else { throw Self.malformed }
         let day: AnnualRule.Day
-        if take("M") {
-            let month = try number(in: 1...12)
-            guard take(".") else { throw Self.malformed }
-            let week = try number(in: 1...5)
-            guard take(".") else { throw Self.malformed }
-            day = .weekday(month: month, week: week, weekday: try number(in: 0...6))
-        } else if take("J") {
-            day = .julian(try number(in: 1...365))
+        if consume("M") {
+            let month = try readNumber(in: 1...12)
+            guard consume(".") else { throw Self.malformed }
+            let week = try readNumber(in: 1...5)
+            guard consume(".") else { throw Self.malformed }
+            day = .weekday(month: month, week: week, weekday: try readNumber(in: 0...6))
+        } else if consume("J") {
+            day = .julian(try readNumber(in: 1...365))
         } else {
-            day = .ordinal(try number(in: 0...365))
+            day = .ordinal(try readNumber(in: 0...365))
         }
-        return AnnualRule.Transition(day: day, seconds: take("/") ? try seconds(hoursMax: 167) : 7200)
+        return AnnualRule.Transition(day: day, seconds: consume("/") ? try readSeconds(hoursMax: 167) : 7200)
     }
 
-    private mutating func number(in range: ClosedRange<Int>) throws(WireError) -> Int {
+    private mutating func readNumber(in range: ClosedRange<Int>) throws(WireError) -> Int {
         let digits = rest.prefix(3).prefix { 0x30...0x39 ~= $0 }
         rest = rest.dropFirst(digits.count)
         let value = digits.reduce(0) { $0 * 10 + Int($1 - 0x30) }
@@ -121,7 +121,7 @@ private struct Scanner {
         return value
     }
 
-    private mutating func take(_ character: Unicode.Scalar) -> Bool {
+    private mutating func consume(_ character: Unicode.Scalar) -> Bool {
         guard rest.first == UInt8(ascii: character) else { return false }
         rest.removeFirst()
         return true

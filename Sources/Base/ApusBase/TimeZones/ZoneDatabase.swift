@@ -20,7 +20,7 @@ package final class ZoneDatabase: Sendable {
     /// The maximum number of cached zones, which is several times the number of real zones.
     private static let zonesMax = 4_096
     /// Files in the zone directory that do not name a place, or whose meaning differs between machines.
-    private static let excluded: Set<String> = ["localtime", "posixrules", "factory", "posix", "right"]
+    private static let excludedNames: Set<String> = ["localtime", "posixrules", "factory", "posix", "right"]
 
     private let cache: Mutex<Cache>
 
@@ -92,7 +92,7 @@ package final class ZoneDatabase: Sendable {
             !part.isEmpty
                 && part.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "_+-".contains($0)) }
         }
-        guard isPlain, !excluded.contains(parts[0].lowercased()) else { return nil }
+        guard isPlain, !excludedNames.contains(parts[0].lowercased()) else { return nil }
         for directory in directories {
             guard let path = path(of: parts, in: directory), let handle = FileHandle(forReadingAtPath: path),
                 let data = try? handle.read(upToCount: ZoneFile.bytesMax),

@@ -4,7 +4,7 @@ package struct ZoneFile: ZoneRules, Hashable {
     package static let bytesMax = 64 << 10
 
     /// The transition times, in strictly ascending order.
-    private var times: [Int] = []
+    private var transitionTimes: [Int] = []
     /// The offset before the first transition, then the offset after each transition.
     private var offsets: [Int] = []
     /// The rule that applies after the last transition.
@@ -31,18 +31,18 @@ package struct ZoneFile: ZoneRules, Hashable {
     private mutating func readBlock(_ input: inout Input, _ header: Header, timeBytes: Int) throws(WireError)
     {
         var block = Input(rest: try input.take(header.blockBytes(timeBytes: timeBytes)))
-        guard header.leapSeconds == 0 else { throw .invalid("a zone file with leap seconds") }
-        for _ in 0..<header.transitions {
-            let time = try block.signed(timeBytes)
-            guard time > times.last ?? -(1 << 60), time < 1 << 60 else {
+        guard header.leapSecondCount == 0 else { throw .invalid("a zone file with leap seconds") }
+        for _ in 0..<header.transitionCount {
+            let time = try block.readSigned(timeBytes)
+            guard time > transitionTimes.last ?? -(1 << 60), time < 1 << 60 else {
                 throw .invalid("a transition time in a zone file")
             }
-            times.append(time)
+            transitionTimes.append(time)
         }
-        let indexes = try block.take(header.transitions)
+        let indexes = try block.take(header.transitionCount)
         var types: [Int] = []
-        for _ in 0..<header.types {
-            let offset = try block.signed(4)
+        for _ in 0..<header.typeCount {
+            let offset = try block.readSigned(4)
             guard -89_999...93_599 ~= offset else { throw .invalid("a UTC offset in a zone file") }
             types.append(offset)
             // Skip the daylight saving flag and the abbreviation index.
@@ -56,20 +56,20 @@ package struct ZoneFile: ZoneRules, Hashable {
 
     package func offset(at time: Int) -> Int {
         let count = transitionCount(through: time)
-        if count == times.count, let footer { return footer.offset(at: time) }
+        if count == transitionTimes.count, let footer { return footer.offset(at: time) }
         return offsets[count]
     }
 
     package func transition(after time: Int) -> Int? {
         let count = transitionCount(through: time)
-        return count < times.count ? times[count] : footer?.transition(after: time)
+        return count < transitionTimes.count ? transitionTimes[count] : footer?.transition(after: time)
     }
 
     private func transitionCount(through time: Int) -> Int {
-        var (low, high) = (0, times.count)
+        var (low, high) = (0, transitionTimes.count)
         while low < high {
             let middle = (low + high) / 2
-            if times[middle] <= time { low = middle + 1 } else { high = middle }
+            if transitionTimes[middle] <= time { low = middle + 1 } else { high = middle }
         }
         return low
     }
@@ -77,10 +77,10 @@ package struct ZoneFile: ZoneRules, Hashable {
 
 private struct Header {
     let hasSecondBlock: Bool
-    let indicators: Int
-    let leapSeconds: Int
-    let transitions: Int
-    let types: Int
+    let indicatorCount: Int
+    let leapSecondCount: Int
+    let transitionCount: Int
+    let typeCount: Int
     let abbreviationBytes: Int
 
     init(_ input: inout Input) throws(WireError) {
@@ -88,16 +88,16 @@ private struct Header {
             throw .invalid("the signature of a zone file")
         }
         hasSecondBlock = try input.take(16).first != 0
-        indicators = try input.count() + input.count()
-        leapSeconds = try input.count()
-        transitions = try input.count()
-        types = try input.count()
-        abbreviationBytes = try input.count()
+        indicatorCount = try input.readCount() + input.readCount()
+        leapSecondCount = try input.readCount()
+        transitionCount = try input.readCount()
+        typeCount = try input.readCount()
+        abbreviationBytes = try input.readCount()
     }
 
     func blockBytes(timeBytes: Int) -> Int {
-        transitions * (timeBytes + 1) + types * 6 + abbreviationBytes + leapSeconds * (timeBytes + 4)
-            + indicators
+        transitionCount * (timeBytes + 1) + typeCount * 6 + abbreviationBytes + leapSecondCount * (timeBytes + 4)
+            + indicatorCount
     }
 }
 
@@ -111,13 +111,13 @@ private struct Input {
         return rest.prefix(count)
     }
 
-    mutating func signed(_ byteCount: Int) throws(WireError) -> Int {
+    mutating func readSigned(_ byteCount: Int) throws(WireError) -> Int {
         let unused = 64 - 8 * byteCount
         return (try take(byteCount).reduce(0) { $0 << 8 | Int($1) } << unused) >> unused
     }
 
-    mutating func count() throws(WireError) -> Int {
-        let count = try signed(4)
+    mutating func readCount() throws(WireError) -> Int {
+        let count = try readSigned(4)
         guard 0...ZoneFile.bytesMax ~= count else { throw .invalid("a count in a zone file") }
         return count
     }

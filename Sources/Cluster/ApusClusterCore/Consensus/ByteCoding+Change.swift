@@ -13,8 +13,8 @@ extension ByteWriter {
         self.member(member)
     }
 
-    package mutating func refusal(_ refusal: Raft.Refusal) {
-        byte(RefusalTag(refusal).rawValue)
+    package mutating func rejection(_ refusal: Raft.Rejection) {
+        byte(RejectionTag(refusal).rawValue)
         if case .notLeader(let leader) = refusal { optional(leader) { $0.member($1) } }
     }
 }
@@ -31,9 +31,9 @@ extension ByteReader {
         }
     }
 
-    package mutating func refusal() throws(WireError) -> Raft.Refusal {
+    package mutating func rejection() throws(WireError) -> Raft.Rejection {
         let raw = try byte()
-        guard let tag = RefusalTag(rawValue: raw) else {
+        guard let tag = RejectionTag(rawValue: raw) else {
             throw .unknown(what: "refusal", value: UInt64(raw))
         }
         switch tag {
@@ -58,13 +58,13 @@ extension ByteReader {
 }
 
 /// The first byte of an encoded rejection. Never reuse a value.
-private enum RefusalTag: UInt8 {
+private enum RejectionTag: UInt8 {
     case notLeader = 1
     case commandTooLong, tooMuchUncommitted, tooManyReads, leadershipInTransfer, termNotCommitted
     case changeInFlight, notAMember, notAVoter, notALearner, learnerBehind, nodeIsAMember, tooManyMembers
     case isLeader, quorumSilent
 
-    init(_ refusal: Raft.Refusal) {
+    init(_ refusal: Raft.Rejection) {
         self =
             switch refusal {
             case .notLeader: .notLeader

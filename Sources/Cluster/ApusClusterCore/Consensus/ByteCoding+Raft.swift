@@ -34,7 +34,7 @@ extension ByteWriter {
 }
 
 extension ByteReader {
-    mutating func version(_ what: String, newest: UInt8) throws(WireError) {
+    mutating func checkVersion(_ what: String, newest: UInt8) throws(WireError) {
         let version = try byte()
         guard version == newest else {
             throw .version(what: what, found: UInt64(version), newest: UInt64(newest))

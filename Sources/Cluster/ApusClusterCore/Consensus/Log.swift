@@ -61,7 +61,7 @@ struct Log: Sendable {
     /// log contains `position`.
     ///
     /// Terms never decrease along a log, so local entries with a greater term than `position` cannot match.
-    func agreement(with position: Raft.Position, notBelow lowerBound: Raft.Index) -> Raft.Position {
+    func lastPossibleMatch(with position: Raft.Position, notBelow lowerBound: Raft.Index) -> Raft.Position {
         var index = min(position.index, last.index)
         while index > max(lowerBound, base.index), let term = term(at: index), term > position.term {
             index -= 1

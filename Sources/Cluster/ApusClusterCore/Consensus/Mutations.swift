@@ -4,9 +4,9 @@ package struct Mutations: OptionSet, Hashable, Sendable {
     package init(rawValue: UInt32) { self.rawValue = rawValue }
 
     /// Responses are sent before the state that they acknowledge is durable.
-    package static let answersBeforeWrite = Mutations(rawValue: 1 << 0)
+    package static let respondsBeforeWrite = Mutations(rawValue: 1 << 0)
     /// A leader counts itself toward the quorum for entries that it has not synced.
-    package static let countsOwnUnwritten = Mutations(rawValue: 1 << 1)
+    package static let countsUnsyncedEntries = Mutations(rawValue: 1 << 1)
     /// Entries of older terms are committed by counting (Raft, figure 8).
     package static let commitsOlderTerms = Mutations(rawValue: 1 << 2)
     /// A voter forgets that it voted in the term.
@@ -17,7 +17,7 @@ package struct Mutations: OptionSet, Hashable, Sendable {
     /// A leader does not step down when it loses contact with a quorum.
     package static let noCheckQuorum = Mutations(rawValue: 1 << 6)
     /// Voters process vote requests even though they have an active leader.
-    package static let heedsDisruption = Mutations(rawValue: 1 << 7)
+    package static let votesDespiteLeader = Mutations(rawValue: 1 << 7)
     /// A leader serves reads without confirming its leadership.
     package static let readsWithoutRound = Mutations(rawValue: 1 << 8)
     /// A leader serves reads before it has committed an entry in its term.
@@ -31,7 +31,7 @@ package struct Mutations: OptionSet, Hashable, Sendable {
     /// A follower truncates its log on an append whose entries it already has.
     package static let truncatesMatching = Mutations(rawValue: 1 << 13)
     /// A follower commits entries that are not known to match the leader's log.
-    package static let commitsUnproven = Mutations(rawValue: 1 << 14)
+    package static let commitsUnmatched = Mutations(rawValue: 1 << 14)
     /// The voters change without a check that the new quorum is reachable.
-    package static let changesUnasked = Mutations(rawValue: 1 << 15)
+    package static let changesWithoutQuorum = Mutations(rawValue: 1 << 15)
 }

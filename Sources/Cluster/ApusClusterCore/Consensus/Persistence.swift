@@ -3,21 +3,21 @@ struct Persistence: Sendable {
     private struct PendingWrite: Sendable {
         var number: UInt64
         /// The last log index that this write makes durable. A later truncation lowers it.
-        var last: Raft.Index
+        var lastIndex: Raft.Index
     }
 
     private struct HeldMessage: Sendable {
-        var after: UInt64
+        var requiredWrite: UInt64
         var message: Raft.Message
     }
 
     /// The end of the log on disk.
-    private(set) var durable: Raft.Index
+    private(set) var durableIndex: Raft.Index
     private var lastIssuedWrite: UInt64 = 0
     private var lastCompletedWrite: UInt64 = 0
     private var inFlight: [PendingWrite] = []
-    private var held: [HeldMessage] = []
-    /// The messages held back during the current event. They move to `held` once the event's write has been
+    private var heldMessages: [HeldMessage] = []
+    /// The messages held back during the current event. They move to `heldMessages` once the event's write has been
     /// assigned a number.
     private var newlyHeldMessages: [Raft.Message] = []
 
@@ -27,10 +27,10 @@ struct Persistence: Sendable {
     private var removeThrough: Raft.Index?
     private var unwrittenFrom: Raft.Index?
 
-    init(durable: Raft.Index) { self.durable = durable }
+    init(durable: Raft.Index) { self.durableIndex = durable }
 
     /// The number that the current event's write will have.
-    var nextNumber: UInt64 { lastIssuedWrite + 1 }
+    var nextWriteNumber: UInt64 { lastIssuedWrite + 1 }
 
     mutating func changeHardState() { hardStateChanged = true }
 
@@ -40,8 +40,8 @@ struct Persistence: Sendable {
     mutating func truncate(from index: Raft.Index) {
         removeFrom = min(removeFrom ?? index, index)
         if let from = unwrittenFrom, from >= index { unwrittenFrom = nil }
-        durable = min(durable, index - 1)
-        for place in inFlight.indices { inFlight[place].last = min(inFlight[place].last, index - 1) }
+        durableIndex = min(durableIndex, index - 1)
+        for place in inFlight.indices { inFlight[place].lastIndex = min(inFlight[place].lastIndex, index - 1) }
     }
 
     mutating func compact(through base: Raft.Index) {
@@ -50,7 +50,7 @@ struct Persistence: Sendable {
     }
 
     /// Records that a snapshot replaces the whole log.
-    mutating func install() {
+    mutating func installSnapshot() {
         truncate(from: 1)
         snapshotChanged = true
         removeThrough = nil
@@ -67,7 +67,7 @@ struct Persistence: Sendable {
         write.removeFrom = removeFrom
         write.removeThrough = removeThrough
         if let from = unwrittenFrom { write.entries = Array(log.entries(from...log.last.index)) }
-        inFlight.append(PendingWrite(number: lastIssuedWrite, last: log.last.index))
+        inFlight.append(PendingWrite(number: lastIssuedWrite, lastIndex: log.last.index))
         (hardStateChanged, snapshotChanged) = (false, false)
         (removeFrom, removeThrough, unwrittenFrom) = (nil, nil, nil)
         return write
@@ -80,7 +80,7 @@ struct Persistence: Sendable {
             "write \(number) was reported, but only \(lastIssuedWrite) were requested")
         lastCompletedWrite = max(lastCompletedWrite, number)
         while let first = inFlight.first, first.number <= number {
-            durable = first.last
+            durableIndex = first.lastIndex
             inFlight.removeFirst()
         }
     }
@@ -90,12 +90,12 @@ struct Persistence: Sendable {
     /// Returns the held messages whose writes are durable. Drops new messages if `heldMax` are already
     /// waiting.
     mutating func releaseMessages(heldMax: Int) -> [Raft.Message] {
-        for message in newlyHeldMessages where held.count < heldMax || lastCompletedWrite == lastIssuedWrite {
-            held.append(HeldMessage(after: lastIssuedWrite, message: message))
+        for message in newlyHeldMessages where heldMessages.count < heldMax || lastCompletedWrite == lastIssuedWrite {
+            heldMessages.append(HeldMessage(requiredWrite: lastIssuedWrite, message: message))
         }
         newlyHeldMessages = []
-        let count = held.firstIndex { $0.after > lastCompletedWrite } ?? held.count
-        defer { held.removeFirst(count) }
-        return held[..<count].map(\.message)
+        let count = heldMessages.firstIndex { $0.requiredWrite > lastCompletedWrite } ?? heldMessages.count
+        defer { heldMessages.removeFirst(count) }
+        return heldMessages[..<count].map(\.message)
     }
 }

@@ -15,10 +15,10 @@ struct Progress: Sendable {
         var snapshot: Raft.Snapshot
         /// The number of bytes that the follower has acknowledged.
         var offset = 0
-        var sent = false
+        var isChunkSent = false
         /// The number of heartbeats since the chunk was sent. The chunk is resent only after two heartbeats,
         /// because otherwise every heartbeat response would trigger a duplicate.
-        var heartbeats = 0
+        var heartbeatsSinceSend = 0
     }
 
     let member: Raft.Member
@@ -78,13 +78,13 @@ struct Progress: Sendable {
         }
     }
 
-    mutating func noteResponse(_ response: Raft.SnapshotResponse) {
+    mutating func handleResponse(_ response: Raft.SnapshotResponse) {
         guard case .snapshot(var transfer) = mode, response.position == transfer.snapshot.position,
             response.receivedBytes <= transfer.snapshot.state.count
         else { return }
-        guard response.receivedBytes > transfer.offset || transfer.heartbeats > 1 else { return }
+        guard response.receivedBytes > transfer.offset || transfer.heartbeatsSinceSend > 1 else { return }
         transfer.offset = response.receivedBytes
-        transfer.sent = false
+        transfer.isChunkSent = false
         mode = .snapshot(transfer)
     }
 }

@@ -37,7 +37,7 @@ extension Raft {
         /// Returns the configuration after a change, or the reason why the change is invalid.
         ///
         /// A change adds or removes at most one voter, so every old quorum overlaps every new quorum.
-        func applying(_ change: Change) -> Result<Configuration, Refusal> {
+        func applying(_ change: Change) -> Result<Configuration, Rejection> {
             var voters = voters
             var learners = learners
             switch change {

@@ -1,13 +1,13 @@
 /// The votes of one election.
 struct Ballot: Sendable {
-    var granted: [Raft.Member] = []
-    var rejected: [Raft.Member] = []
+    var votesFor: [Raft.Member] = []
+    var votesAgainst: [Raft.Member] = []
     /// The write that persists the candidate's own vote. The vote counts only after this write completes.
-    var write: UInt64 = 0
+    var selfVoteWrite: UInt64 = 0
 
-    mutating func note(_ member: Raft.Member, granted isGranted: Bool) {
-        guard !granted.contains(member), !rejected.contains(member) else { return }
-        if isGranted { granted.append(member) } else { rejected.append(member) }
+    mutating func recordVote(_ member: Raft.Member, granted isGranted: Bool) {
+        guard !votesFor.contains(member), !votesAgainst.contains(member) else { return }
+        if isGranted { votesFor.append(member) } else { votesAgainst.append(member) }
     }
 }
 
@@ -38,21 +38,21 @@ extension Raft {
         switch kind {
         case .preElection:
             role = .preCandidate
-            ballot.note(id, granted: true)
+            ballot.recordVote(id, granted: true)
             for member in others {
                 send(.preVote(last: log.last), to: member, term: term + 1, afterSync: false)
             }
         case .election, .transfer:
             role = .candidate
             updateHardState(term + 1, vote: id)
-            ballot.write = persistence.nextNumber
+            ballot.selfVoteWrite = persistence.nextWriteNumber
             // Request votes only after the candidate's own vote is durable. Otherwise it could restart,
             // campaign in the same term with a shorter log, and win with the votes from its first campaign.
             for member in others {
                 send(.vote(last: log.last, transfer: kind == .transfer), to: member, afterSync: true)
             }
         }
-        count()
+        tallyVotes()
     }
 
     private mutating func updateHardState(_ term: Term, vote: Member?) {
@@ -63,7 +63,7 @@ extension Raft {
     mutating func becomeFollower(_ newTerm: Term, leader newLeader: Member?) {
         if newTerm > term {
             updateHardState(newTerm, vote: nil)
-            incoming = nil
+            incomingSnapshot = nil
         }
         if role == .leader { resign(to: newLeader) }
         role = .follower
@@ -103,31 +103,31 @@ extension Raft {
     }
 
     mutating func receiveBallot(from member: Member, granted: Bool) {
-        ballot.note(member, granted: granted)
-        count()
+        ballot.recordVote(member, granted: granted)
+        tallyVotes()
     }
 
     /// Counts the votes, once per voter, and acts if the election is decided.
-    mutating func count() {
+    mutating func tallyVotes() {
         let voters = configuration.voters
-        let granted = voters.count { ballot.granted.contains($0) }
+        let granted = voters.count { ballot.votesFor.contains($0) }
         if granted >= configuration.quorum, !voters.isEmpty {
             switch role {
             case .preCandidate: campaign(.election)
             case .candidate: becomeLeader()
             case .follower, .leader: break
             }
-        } else if voters.count(where: { ballot.rejected.contains($0) }) > voters.count - configuration.quorum
+        } else if voters.count(where: { ballot.votesAgainst.contains($0) }) > voters.count - configuration.quorum
         {
             becomeFollower(term, leader: nil)
         }
     }
 
-    mutating func persisted(_ number: UInt64) {
+    mutating func writePersisted(_ number: UInt64) {
         persistence.complete(number)
-        if role == .candidate, number >= ballot.write {
-            ballot.note(id, granted: true)
-            count()
+        if role == .candidate, number >= ballot.selfVoteWrite {
+            ballot.recordVote(id, granted: true)
+            tallyVotes()
         }
     }
 }

@@ -29,7 +29,7 @@ extension Raft {
     }
 
     /// The reason why a request was rejected. A retry, later or on another node, may succeed.
-    package enum Refusal: Error, Hashable, Sendable {
+    package enum Rejection: Error, Hashable, Sendable {
         case notLeader(leader: Member?)
         case commandTooLong
         case tooMuchUncommitted

@@ -3,26 +3,26 @@ extension Raft {
         guard isConsecutive(append) else { return }
         var previous = append.previous
         var entries = append.entries[...]
-        if previous.index < commit {
+        if previous.index < commitIndex {
             // Every leader has all committed entries, so skip that prefix. Still verify the retained part,
             // because a leader that contradicts it is faulty.
-            let known = entries.prefix(Int(min(commit - previous.index, Index(entries.count))))
+            let known = entries.prefix(Int(min(commitIndex - previous.index, Index(entries.count))))
             for entry in known where log.term(at: entry.index).map({ $0 != entry.term }) ?? false {
                 fault = .committedEntryContradicted(entry.index)
                 return
             }
             entries = entries.dropFirst(known.count)
-            previous = Position(term: log.term(at: commit) ?? 0, index: commit)
+            previous = Position(term: log.term(at: commitIndex) ?? 0, index: commitIndex)
         }
         guard log.term(at: previous.index) == previous.term else {
-            let hint = log.agreement(with: previous, notBelow: commit)
+            let hint = log.lastPossibleMatch(with: previous, notBelow: commitIndex)
             return sendAppendResponse(
                 leader, .rejected(previous: append.previous.index, hint: hint), append.round)
         }
         add(entries)
         let match = previous.index + Index(entries.count)
-        let proven = mutations.contains(.commitsUnproven) ? log.last.index : match
-        commit = max(commit, min(append.commit, proven))
+        let proven = mutations.contains(.commitsUnmatched) ? log.last.index : match
+        commitIndex = max(commitIndex, min(append.commit, proven))
         sendAppendResponse(leader, .accepted(match: match), append.round)
     }
 

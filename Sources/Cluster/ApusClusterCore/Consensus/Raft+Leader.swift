@@ -6,15 +6,15 @@ struct Leadership: Sendable {
     var transfer: Handover?
     var change: PendingVoterChange?
     var heartbeatElapsed = 0
-    var heartbeatDue = false
+    var isHeartbeatDue = false
     /// The size of the entries that are not committed.
     var uncommittedBytes = 0
 
     /// A leadership transfer in progress.
     struct Handover: Sendable {
         var target: Raft.Member
-        var elapsed = 0
-        var sent = false
+        var elapsedTicks = 0
+        var hasSentTimeoutNow = false
     }
 
     /// A voter change that is deferred until a quorum of the new configuration has responded to a heartbeat.
@@ -24,7 +24,7 @@ struct Leadership: Sendable {
         /// The confirmation round that started with the request. A response to it shows that the member is
         /// still alive.
         var round: UInt64
-        var elapsed = 0
+        var elapsedTicks = 0
     }
 }
 
@@ -35,8 +35,8 @@ extension Raft {
         electionElapsed = 0
         leadership = Leadership()
         updateFollowers()
-        if commit < log.last.index {
-            leadership.uncommittedBytes = log.entries(commit + 1...log.last.index)
+        if commitIndex < log.last.index {
+            leadership.uncommittedBytes = log.entries(commitIndex + 1...log.last.index)
                 .reduce(0) { $0 + $1.costBytes }
         }
         appendAsLeader(.noop)
@@ -44,15 +44,15 @@ extension Raft {
 
     /// Rejects the pending reads and the pending voter change, and clears the leader state.
     mutating func resign(to newLeader: Member?) {
-        let tokens = leadership.reads.all + (leadership.change.map { [$0.token] } ?? [])
-        for token in tokens { refuse(token, .notLeader(leader: newLeader)) }
+        let tokens = leadership.reads.allTokens + (leadership.change.map { [$0.token] } ?? [])
+        for token in tokens { reject(token, .notLeader(leader: newLeader)) }
         leadership = Leadership()
     }
 
     mutating func tickLeader() {
         leadership.heartbeatElapsed += 1
         for place in leadership.followers.indices { leadership.followers[place].silentTicks += 1 }
-        if leadership.heartbeatElapsed >= settings.heartbeatTicks { leadership.heartbeatDue = true }
+        if leadership.heartbeatElapsed >= settings.heartbeatTicks { leadership.isHeartbeatDue = true }
         electionElapsed += 1
         if electionElapsed >= settings.electionTicks {
             electionElapsed = 0
@@ -64,13 +64,13 @@ extension Raft {
 
     /// Steps down if no quorum is responding. Such a leader cannot commit, and may have been replaced.
     private mutating func checkQuorum() {
-        if activeVoters() < configuration.quorum, !mutations.contains(.noCheckQuorum) {
+        if activeVoterCount() < configuration.quorum, !mutations.contains(.noCheckQuorum) {
             becomeFollower(term, leader: nil)
         }
     }
 
     /// Counts the voters that have responded within an election timeout, including the leader.
-    func activeVoters(without other: Member? = nil) -> Int {
+    func activeVoterCount(without other: Member? = nil) -> Int {
         1
             + leadership.followers.count {
                 $0.silentTicks <= settings.electionTicks && configuration.isVoter($0.member)
@@ -80,7 +80,7 @@ extension Raft {
 
     /// Whether an entry of the current term is committed. Only then is the leader's commit index known to be
     /// current.
-    var hasCommittedInTerm: Bool { log.term(at: commit) == term }
+    var hasCommittedInTerm: Bool { log.term(at: commitIndex) == term }
 
     @discardableResult
     mutating func appendAsLeader(_ payload: Entry.Payload) -> Position {
@@ -94,16 +94,16 @@ extension Raft {
         for proposal in proposals {
             let token = proposal.token
             if role != .leader {
-                refuse(token, .notLeader(leader: leader))
+                reject(token, .notLeader(leader: leader))
             } else if leadership.transfer != nil {
-                refuse(token, .leadershipInTransfer)
+                reject(token, .leadershipInTransfer)
             } else if proposal.command.count > settings.commandBytesMax {
-                refuse(token, .commandTooLong)
+                reject(token, .commandTooLong)
             } else if leadership.uncommittedBytes + proposal.command.count > settings.uncommittedBytesMax {
-                refuse(token, .tooMuchUncommitted)
+                reject(token, .tooMuchUncommitted)
             } else {
                 let position = appendAsLeader(.command(proposal.command))
-                output.accepted.append(Acceptance(token: token, position: position))
+                output.acceptances.append(Acceptance(token: token, position: position))
             }
         }
     }
@@ -119,13 +119,13 @@ extension Raft {
     /// Commits up to the last entry that a quorum of voters has synced. That entry must be from the current
     /// term, because an entry of an older term can still be overwritten (Raft, 5.4.2).
     private mutating func advanceCommit() {
-        let own = mutations.contains(.countsOwnUnwritten) ? log.last.index : persistence.durable
+        let own = mutations.contains(.countsUnsyncedEntries) ? log.last.index : persistence.durableIndex
         let others = leadership.followers.filter { configuration.isVoter($0.member) }.map(\.match)
         let index = (others + [own]).sorted(by: >)[configuration.quorum - 1]
-        guard index > commit, log.term(at: index) == term || mutations.contains(.commitsOlderTerms)
+        guard index > commitIndex, log.term(at: index) == term || mutations.contains(.commitsOlderTerms)
         else { return }
-        leadership.uncommittedBytes -= log.entries(commit + 1...index).reduce(0) { $0 + $1.costBytes }
-        commit = index
+        leadership.uncommittedBytes -= log.entries(commitIndex + 1...index).reduce(0) { $0 + $1.costBytes }
+        commitIndex = index
     }
 
     mutating func receive(_ response: AppendResponse, from member: Member) {
@@ -137,13 +137,13 @@ extension Raft {
             update(member, round: response.round) { $0.accept(match: match, logStart: start) }
             completeTransfer()
         case .rejected(let previous, let hint):
-            let agreement = log.agreement(with: hint, notBelow: 0).index
+            let agreement = log.lastPossibleMatch(with: hint, notBelow: 0).index
             update(member, round: response.round) { $0.reject(previous: previous, agreement: agreement) }
         }
     }
 
     mutating func receive(_ response: SnapshotResponse, from member: Member) {
-        update(member, round: response.round) { $0.noteResponse(response) }
+        update(member, round: response.round) { $0.handleResponse(response) }
     }
 
     private mutating func update(_ member: Member, round: UInt64, _ change: (inout Progress) -> Void) {

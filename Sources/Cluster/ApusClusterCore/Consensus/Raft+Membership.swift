@@ -8,22 +8,22 @@ extension Raft {
     /// A voter change also waits for a heartbeat response from the new quorum. The change takes effect when
     /// it is appended, and only the new quorum can commit it. If a required voter had just failed
     /// permanently, the group would be blocked forever, although the old configuration could have continued.
-    mutating func change(_ token: UInt64, _ change: Change) {
-        if let reason = rejection(to: change) { return refuse(token, reason) }
+    mutating func beginChange(_ token: UInt64, _ change: Change) {
+        if let reason = rejection(for: change) { return reject(token, reason) }
         switch configuration.applying(change) {
-        case .failure(let reason): refuse(token, reason)
+        case .failure(let reason): reject(token, reason)
         case .success(let next) where next.voters == configuration.voters || skipsQuorumCheck:
             appendConfiguration(token, next)
         case .success:
             leadership.reads.round += 1
-            leadership.heartbeatDue = true
+            leadership.isHeartbeatDue = true
             leadership.change = Leadership.PendingVoterChange(
                 token: token, change: change, round: leadership.reads.round)
         }
     }
 
     private var skipsQuorumCheck: Bool {
-        !mutations.isDisjoint(with: [.changesUnasked, .changesInParallel, .changesBeforeOwnTerm])
+        !mutations.isDisjoint(with: [.changesWithoutQuorum, .changesInParallel, .changesBeforeOwnTerm])
     }
 
     /// Appends the pending change once a quorum of the new voters has responded.
@@ -32,7 +32,7 @@ extension Raft {
         let answered = leadership.followers.count { next.isVoter($0.member) && $0.round >= pending.round }
         guard answered + 1 >= next.quorum else { return }
         leadership.change = nil
-        if let reason = rejection(to: pending.change) { return refuse(pending.token, reason) }
+        if let reason = rejection(for: pending.change) { return reject(pending.token, reason) }
         appendConfiguration(pending.token, next)
     }
 
@@ -45,25 +45,25 @@ extension Raft {
     }
 
     mutating func tickChange() {
-        leadership.change?.elapsed += 1
-        guard let pending = leadership.change, pending.elapsed > settings.electionTicks else { return }
+        leadership.change?.elapsedTicks += 1
+        guard let pending = leadership.change, pending.elapsedTicks > settings.electionTicks else { return }
         leadership.change = nil
-        refuse(pending.token, .quorumSilent)
+        reject(pending.token, .quorumSilent)
     }
 
     private mutating func appendConfiguration(_ token: UInt64, _ next: Configuration) {
         let position = appendAsLeader(.configuration(next))
         updateFollowers()
-        output.accepted.append(Acceptance(token: token, position: position))
+        output.acceptances.append(Acceptance(token: token, position: position))
     }
 
-    private func rejection(to change: Change) -> Refusal? {
+    private func rejection(for change: Change) -> Rejection? {
         guard role == .leader else { return .notLeader(leader: leader) }
         guard leadership.transfer == nil else { return .leadershipInTransfer }
         guard hasCommittedInTerm || mutations.contains(.changesBeforeOwnTerm) else {
             return .termNotCommitted
         }
-        let isFree = leadership.change == nil && log.configurationIndex <= commit
+        let isFree = leadership.change == nil && log.configurationIndex <= commitIndex
         guard isFree || mutations.contains(.changesInParallel) else { return .changeInFlight }
         switch change {
         case .addLearner: return nil
@@ -76,18 +76,18 @@ extension Raft {
             // Skip the liveness check under this test mutation, which needs the leader to act before any
             // follower has responded.
             let isTried = mutations.contains(.changesBeforeOwnTerm)
-            return isTried || activeVoters(without: member) > remaining / 2 ? nil : .quorumSilent
+            return isTried || activeVoterCount(without: member) > remaining / 2 ? nil : .quorumSilent
         case .promote(let member):
             // Promote only a learner that has caught up. A lagging voter would block commits if another voter
             // failed.
             guard let progress = leadership.followers.first(where: { $0.member == member }),
                 configuration.learners.contains(member)
             else { return .notALearner }
-            guard progress.match >= commit, progress.silentTicks <= settings.electionTicks else {
+            guard progress.match >= commitIndex, progress.silentTicks <= settings.electionTicks else {
                 return .learnerBehind
             }
             // The promotion may enlarge the quorum, which the active voters must still reach.
-            return activeVoters() + 1 > (configuration.voters.count + 1) / 2 ? nil : .quorumSilent
+            return activeVoterCount() + 1 > (configuration.voters.count + 1) / 2 ? nil : .quorumSilent
         }
     }
 }

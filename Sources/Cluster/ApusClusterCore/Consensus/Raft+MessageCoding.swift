@@ -39,7 +39,7 @@ extension Raft.Message {
     /// Decodes exactly one message. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> Self {
         var reader = ByteReader(bytes)
-        try reader.version("raft message", newest: version)
+        try reader.checkVersion("raft message", newest: version)
         let rawKind = try reader.byte()
         guard let kind = Kind(rawValue: rawKind) else {
             throw .unknown(what: "raft message", value: UInt64(rawKind))
@@ -47,12 +47,12 @@ extension Raft.Message {
         let from = try reader.member()
         let to = try reader.member()
         let term = try reader.number("term")
-        let body = try Self.body(kind, &reader)
+        let body = try Self.decodeBody(kind, &reader)
         try reader.finish()
         return Self(from: from, to: to, term: term, body: body)
     }
 
-    private static func body(_ kind: Kind, _ reader: inout ByteReader) throws(WireError) -> Body {
+    private static func decodeBody(_ kind: Kind, _ reader: inout ByteReader) throws(WireError) -> Body {
         switch kind {
         case .preVote: .preVote(last: try reader.position())
         case .preVoteResponse: .preVoteResponse(granted: try reader.bool())

@@ -19,10 +19,10 @@ extension Raft {
             guard role == .candidate else { return }
             receiveBallot(from: message.from, granted: granted)
         case .append(let append):
-            guard noteContact(message.from) else { return }
+            guard acceptLeader(message.from) else { return }
             receive(append, from: message.from)
         case .snapshot(let chunk):
-            guard noteContact(message.from) else { return }
+            guard acceptLeader(message.from) else { return }
             receive(chunk, from: message.from)
         case .appendResponse(let response):
             guard role == .leader else { return }
@@ -48,7 +48,7 @@ extension Raft {
         switch message.body {
         case .preVote, .vote(_, transfer: false):
             // A partitioned or removed member must not disrupt voters that have an active leader.
-            if hasActiveLeader, !mutations.contains(.heedsDisruption) { return false }
+            if hasActiveLeader, !mutations.contains(.votesDespiteLeader) { return false }
             if case .preVote = message.body { return true }
             becomeFollower(message.term, leader: nil)
         case .preVoteResponse(granted: true):
@@ -76,7 +76,7 @@ extension Raft {
 
     /// Accepts the sender as the leader of the current term. If this replica is the leader of that term,
     /// records a fault and returns false.
-    private mutating func noteContact(_ sender: Member) -> Bool {
+    private mutating func acceptLeader(_ sender: Member) -> Bool {
         if role == .leader {
             fault = .twoLeaders(term)
             return false

@@ -7,18 +7,18 @@ extension Raft {
         /// Messages to send immediately. A message that depends on a write appears only after that write is
         /// durable.
         package var messages: [Message] = []
-        /// Replaces the state machine's state, before anything in `committed` is applied.
-        package var restore: Snapshot?
+        /// Replaces the state machine's state, before anything in `committedEntries` is applied.
+        package var snapshotToRestore: Snapshot?
         /// Entries to apply in order. They are committed, and durable on this replica.
-        package var committed: [Entry] = []
-        /// The tokens of the reads that can be served after `committed` is applied.
+        package var committedEntries: [Entry] = []
+        /// The tokens of the reads that can be served after `committedEntries` is applied.
         package var reads: [UInt64] = []
         /// The log positions of accepted proposals and changes. Each succeeds if the entry committed at its
         /// index has its term, and fails otherwise.
-        package var accepted: [Acceptance] = []
-        package var refused: [Refused] = []
-        /// Whether the driver should send `compact` with the state after applying `committed`.
-        package var compactionDue = false
+        package var acceptances: [Acceptance] = []
+        package var rejections: [RejectedRequest] = []
+        /// Whether the driver should send `compact` with the state after applying `committedEntries`.
+        package var isCompactionDue = false
         /// If set, the replica has stopped permanently and the process must exit. The other fields are empty.
         package var fault: Fault?
 
@@ -32,9 +32,9 @@ extension Raft {
     }
 
     /// A proposal, read, change or transfer that was rejected or abandoned.
-    package struct Refused: Hashable, Sendable {
+    package struct RejectedRequest: Hashable, Sendable {
         package var token: UInt64
-        package var reason: Refusal
+        package var reason: Rejection
     }
 
     /// Evidence that a replica violated the protocol or lost acknowledged state. This replica stops so that

@@ -11,13 +11,13 @@ struct ReadQueue: Sendable {
     /// The number of the latest round.
     var round: UInt64 = 0
     var isRoundOpen = false
-    var waiting: [UInt64] = []
+    var waitingTokens: [UInt64] = []
     /// The reads of the open round, with the commit index at its start.
     var unconfirmed: [IndexedRead] = []
     var confirmed: [IndexedRead] = []
 
-    var all: [UInt64] { confirmed.map(\.token) + unconfirmed.map(\.token) + waiting }
-    var count: Int { waiting.count + unconfirmed.count + confirmed.count }
+    var allTokens: [UInt64] { confirmed.map(\.token) + unconfirmed.map(\.token) + waitingTokens }
+    var count: Int { waitingTokens.count + unconfirmed.count + confirmed.count }
 
     mutating func takeReady(applied: Raft.Index) -> [UInt64] {
         guard !confirmed.isEmpty else { return [] }
@@ -29,9 +29,9 @@ struct ReadQueue: Sendable {
 
 extension Raft {
     mutating func read(_ token: UInt64) {
-        guard role == .leader else { return refuse(token, .notLeader(leader: leader)) }
-        guard leadership.reads.count < settings.readsMax else { return refuse(token, .tooManyReads) }
-        leadership.reads.waiting.append(token)
+        guard role == .leader else { return reject(token, .notLeader(leader: leader)) }
+        guard leadership.reads.count < settings.readsMax else { return reject(token, .tooManyReads) }
+        leadership.reads.waitingTokens.append(token)
     }
 
     /// Completes the open confirmation round if possible, and starts the next.
@@ -40,15 +40,15 @@ extension Raft {
     /// leadership after the read arrived (Raft, section 8).
     mutating func advanceReads() {
         confirmRound()
-        guard !leadership.reads.isRoundOpen, !leadership.reads.waiting.isEmpty else { return }
+        guard !leadership.reads.isRoundOpen, !leadership.reads.waitingTokens.isEmpty else { return }
         guard hasCommittedInTerm || mutations.contains(.readsBeforeOwnTerm) else { return }
         leadership.reads.round += 1
         leadership.reads.isRoundOpen = true
-        leadership.reads.unconfirmed = leadership.reads.waiting.map {
-            ReadQueue.IndexedRead(token: $0, index: commit)
+        leadership.reads.unconfirmed = leadership.reads.waitingTokens.map {
+            ReadQueue.IndexedRead(token: $0, index: commitIndex)
         }
-        leadership.reads.waiting = []
-        leadership.heartbeatDue = true
+        leadership.reads.waitingTokens = []
+        leadership.isHeartbeatDue = true
         confirmRound()
     }
 

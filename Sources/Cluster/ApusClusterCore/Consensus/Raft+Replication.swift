@@ -1,8 +1,8 @@
 extension Raft {
     /// Sends each follower its missing entries, as far as flow control allows.
     mutating func replicate() {
-        let isHeartbeat = leadership.heartbeatDue
-        if isHeartbeat { (leadership.heartbeatDue, leadership.heartbeatElapsed) = (false, 0) }
+        let isHeartbeat = leadership.isHeartbeatDue
+        if isHeartbeat { (leadership.isHeartbeatDue, leadership.heartbeatElapsed) = (false, 0) }
         for followerIndex in leadership.followers.indices {
             if log.term(at: leadership.followers[followerIndex].next - 1) == nil {
                 beginSnapshot(followerIndex)
@@ -15,7 +15,7 @@ extension Raft {
     private mutating func sendPending(_ followerIndex: Int) -> Bool {
         switch leadership.followers[followerIndex].mode {
         case .snapshot(let transfer):
-            guard !transfer.sent else { return false }
+            guard !transfer.isChunkSent else { return false }
             sendChunk(followerIndex, transfer)
             return true
         case .probe(let sent):
@@ -43,7 +43,7 @@ extension Raft {
         }
         // There are no new entries. Send the new commit index, so that the follower can apply immediately.
         let follower = leadership.followers[followerIndex]
-        guard follower.commitSent < commit, follower.commitSent < follower.next - 1 else { return false }
+        guard follower.commitSent < commitIndex, follower.commitSent < follower.next - 1 else { return false }
         sendAppend(followerIndex, [])
         return true
     }
@@ -58,8 +58,8 @@ extension Raft {
         let follower = leadership.followers[followerIndex]
         let previous = Position(term: log.term(at: follower.next - 1) ?? 0, index: follower.next - 1)
         let append = Append(
-            previous: previous, entries: entries, commit: commit, round: leadership.reads.round)
-        leadership.followers[followerIndex].commitSent = min(commit, previous.index + Index(entries.count))
+            previous: previous, entries: entries, commit: commitIndex, round: leadership.reads.round)
+        leadership.followers[followerIndex].commitSent = min(commitIndex, previous.index + Index(entries.count))
         send(.append(append), to: follower.member, afterSync: false)
     }
 
@@ -67,7 +67,7 @@ extension Raft {
         guard case .snapshot(var transfer) = leadership.followers[followerIndex].mode else {
             return sendAppend(followerIndex, [])
         }
-        transfer.heartbeats += 1
+        transfer.heartbeatsSinceSend += 1
         leadership.followers[followerIndex].mode = .snapshot(transfer)
         send(
             .snapshot(chunk(of: transfer, bytes: [])), to: leadership.followers[followerIndex].member,
@@ -81,8 +81,8 @@ extension Raft {
 
     private mutating func sendChunk(_ followerIndex: Int, _ before: Progress.Transfer) {
         var transfer = before
-        transfer.sent = true
-        transfer.heartbeats = 0
+        transfer.isChunkSent = true
+        transfer.heartbeatsSinceSend = 0
         leadership.followers[followerIndex].mode = .snapshot(transfer)
         let state = transfer.snapshot.state
         let end = min(state.count, transfer.offset + settings.snapshotChunkBytes)

@@ -9,7 +9,7 @@ struct IncomingSnapshot: Sendable {
 extension Raft {
     /// Replaces the log up to `index` with a snapshot.
     mutating func compact(through index: Index, state: [UInt8]) {
-        guard index > snapshot.position.index, index <= applied, let term = log.term(at: index),
+        guard index > snapshot.position.index, index <= appliedIndex, let term = log.term(at: index),
             state.count <= settings.snapshotBytesMax
         else { return }
         snapshot = Snapshot(
@@ -18,43 +18,43 @@ extension Raft {
         log.compact(to: snapshot, retaining: settings.retainedEntries)
         persistence.compact(through: log.base.index)
         appliedBytes =
-            index < applied ? log.entries(index + 1...applied).reduce(0) { $0 + $1.costBytes } : 0
+            index < appliedIndex ? log.entries(index + 1...appliedIndex).reduce(0) { $0 + $1.costBytes } : 0
         isCompactionRequested = false
     }
 
     mutating func receive(_ chunk: SnapshotChunk, from leader: Member) {
         guard chunk.position.term <= term, chunk.stateBytes <= settings.snapshotBytesMax else { return }
-        guard chunk.position.index > commit else {
-            return sendAppendResponse(leader, .accepted(match: commit), chunk.round)
+        guard chunk.position.index > commitIndex else {
+            return sendAppendResponse(leader, .accepted(match: commitIndex), chunk.round)
         }
-        if incoming?.position != chunk.position || incoming?.stateBytes != chunk.stateBytes {
-            incoming = IncomingSnapshot(
+        if incomingSnapshot?.position != chunk.position || incomingSnapshot?.stateBytes != chunk.stateBytes {
+            incomingSnapshot = IncomingSnapshot(
                 position: chunk.position, configuration: chunk.configuration, stateBytes: chunk.stateBytes)
         }
-        let received = incoming?.state.count ?? 0
+        let received = incomingSnapshot?.state.count ?? 0
         if chunk.offset == received, chunk.bytes.count <= chunk.stateBytes - received {
-            incoming?.state += chunk.bytes
+            incomingSnapshot?.state += chunk.bytes
         }
-        if let complete = incoming, complete.state.count == complete.stateBytes {
+        if let complete = incomingSnapshot, complete.state.count == complete.stateBytes {
             install(complete)
             sendAppendResponse(leader, .accepted(match: chunk.position.index), chunk.round)
         } else {
             let response = SnapshotResponse(
-                position: chunk.position, receivedBytes: incoming?.state.count ?? 0, round: chunk.round)
+                position: chunk.position, receivedBytes: incomingSnapshot?.state.count ?? 0, round: chunk.round)
             send(.snapshotResponse(response), to: leader, afterSync: true)
         }
     }
 
     private mutating func install(_ complete: IncomingSnapshot) {
-        incoming = nil
-        commit = complete.position.index
+        incomingSnapshot = nil
+        commitIndex = complete.position.index
         // A log that contains the snapshot's last entry also has all earlier entries. Keep such a log,
         // because its later entries may be needed.
         guard log.term(at: complete.position.index) != complete.position.term else { return }
         snapshot = Snapshot(
             position: complete.position, configuration: complete.configuration, state: complete.state)
         log = Log(snapshot: snapshot, entries: [])
-        persistence.install()
+        persistence.installSnapshot()
         pendingRestore = snapshot
     }
 }

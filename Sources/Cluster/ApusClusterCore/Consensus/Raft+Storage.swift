@@ -74,7 +74,7 @@ extension Raft {
         }
 
         /// Verifies that the log has no gaps and that its terms are in order.
-        package func check() throws(Inconsistency) {
+        package func validate() throws(Inconsistency) {
             var previous = snapshot.position
             if let first = entries.first {
                 guard first.index <= previous.index + 1 else { throw .gap(before: first.index) }

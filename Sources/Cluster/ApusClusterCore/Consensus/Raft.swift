@@ -26,7 +26,7 @@ import ApusBase
 ///    handled in between.
 /// 2. Send `messages` immediately. They may be lost, duplicated or reordered. This type holds back any
 ///    message that depends on an unfinished write.
-/// 3. Pass `restore`, `committed` and `reads` to the state machine, in that order.
+/// 3. Pass `restore`, `committedEntries` and `reads` to the state machine, in that order.
 /// 4. Stop the process if `fault` is set or a write fails (R14). Other replicas may already have the entries
 ///    of a failed write, and a leader that continued could replace them within the same term.
 ///
@@ -48,15 +48,15 @@ package struct Raft: Sendable {
     /// The leader of the current term, if it is known.
     package internal(set) var leader: Member?
     /// The last index that is known to be committed.
-    package internal(set) var commit: Index
+    package internal(set) var commitIndex: Index
     /// The last index that has been passed to the state machine.
-    package internal(set) var applied: Index
+    package internal(set) var appliedIndex: Index
 
     var electionElapsed = 0
     var electionDeadline = 0
     var ballot = Ballot()
     var leadership = Leadership()
-    var incoming: IncomingSnapshot?
+    var incomingSnapshot: IncomingSnapshot?
     /// A received snapshot that is passed to the state machine once it is durable.
     var pendingRestore: Snapshot?
     var isCompactionRequested = false
@@ -73,7 +73,7 @@ package struct Raft: Sendable {
         // Heartbeats must be more frequent than election timeouts, because followers would otherwise depose
         // every leader. These values are not user input.
         precondition(settings.electionTicks > settings.heartbeatTicks && settings.heartbeatTicks > 0)
-        try state.check()
+        try state.validate()
         self.id = id
         self.settings = settings
         random = SplitMix64(seed: seed)
@@ -81,8 +81,8 @@ package struct Raft: Sendable {
         snapshot = state.snapshot
         log = Log(snapshot: state.snapshot, entries: state.entries)
         persistence = Persistence(durable: log.last.index)
-        commit = state.snapshot.position.index
-        applied = state.snapshot.position.index
+        commitIndex = state.snapshot.position.index
+        appliedIndex = state.snapshot.position.index
         restartElectionTimer()
     }
 
@@ -98,7 +98,7 @@ package struct Raft: Sendable {
     package var lastPosition: Position { log.last }
 
     /// The last index that is synced on this replica.
-    package var durableIndex: Index { persistence.durable }
+    package var durableIndex: Index { persistence.durableIndex }
 
     /// Returns the term of an entry, or nil if the entry is compacted or does not exist.
     package func term(at index: Index) -> Term? { log.term(at: index) }
@@ -111,16 +111,16 @@ package struct Raft: Sendable {
         case .message(let message): receive(message)
         case .propose(let proposals): propose(proposals)
         case .read(let token): read(token)
-        case .change(let token, let change): self.change(token, change)
+        case .change(let token, let change): self.beginChange(token, change)
         case .transfer(let token, let target): transfer(token, to: target)
         case .compact(let index, let state): compact(through: index, state: state)
-        case .persisted(let number): persisted(number)
+        case .persisted(let number): writePersisted(number)
         }
-        return finish()
+        return finishEvent()
     }
 
     /// Completes the current event and collects its output.
-    private mutating func finish() -> Output {
+    private mutating func finishEvent() -> Output {
         if role == .leader, fault == nil { advanceLeader() }
         emitCommitted()
         if fault != nil { return faultOutput() }
@@ -139,37 +139,37 @@ package struct Raft: Sendable {
     /// Outputs the entries that are committed and locally durable, so the state machine is never ahead of the
     /// log on disk.
     private mutating func emitCommitted() {
-        if let restore = pendingRestore, persistence.durable >= restore.position.index {
+        if let restore = pendingRestore, persistence.durableIndex >= restore.position.index {
             pendingRestore = nil
-            output.restore = restore
-            applied = restore.position.index
+            output.snapshotToRestore = restore
+            appliedIndex = restore.position.index
             (appliedBytes, isCompactionRequested) = (0, false)
         }
-        let end = min(commit, persistence.durable)
-        if pendingRestore == nil, applied < end {
-            output.committed = Array(log.entries(applied + 1...end))
-            applied = end
-            appliedBytes += output.committed.reduce(0) { $0 + $1.costBytes }
+        let end = min(commitIndex, persistence.durableIndex)
+        if pendingRestore == nil, appliedIndex < end {
+            output.committedEntries = Array(log.entries(appliedIndex + 1...end))
+            appliedIndex = end
+            appliedBytes += output.committedEntries.reduce(0) { $0 + $1.costBytes }
         }
         if appliedBytes > settings.compactionBytes, !isCompactionRequested {
             isCompactionRequested = true
-            output.compactionDue = true
+            output.isCompactionDue = true
         }
-        output.reads += leadership.reads.takeReady(applied: applied)
+        output.reads += leadership.reads.takeReady(applied: appliedIndex)
     }
 
     /// Queues a message. If `afterSync` is true, the message is held until all writes so far are durable,
     /// including this event's.
     mutating func send(_ body: Message.Body, to member: Member, term: Term? = nil, afterSync: Bool) {
         let message = Message(from: id, to: member, term: term ?? self.term, body: body)
-        if afterSync, !mutations.contains(.answersBeforeWrite) {
+        if afterSync, !mutations.contains(.respondsBeforeWrite) {
             persistence.hold(message)
         } else {
             output.messages.append(message)
         }
     }
 
-    mutating func refuse(_ token: UInt64, _ reason: Refusal) {
-        output.refused.append(Refused(token: token, reason: reason))
+    mutating func reject(_ token: UInt64, _ reason: Rejection) {
+        output.rejections.append(RejectedRequest(token: token, reason: reason))
     }
 }

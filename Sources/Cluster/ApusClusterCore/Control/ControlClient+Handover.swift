@@ -23,7 +23,7 @@ struct HandoverProgress {
 
     var handover: Handover
     var state = State.draining
-    var ticks = 0
+    var elapsedTicks = 0
     /// The grace period that running steps have requested, in ticks.
     var delayTicks = 0
 }
@@ -75,22 +75,22 @@ extension ControlClient {
         guard let progress = handovers[partition], progress.handover.epoch == epoch else { return }
         if case .proposed = progress.state { return }
         handovers[partition]?.state = .proposed
-        handovers[partition]?.ticks = 0
+        handovers[partition]?.elapsedTicks = 0
         sendRequest(.handover(partition), .commands([progress.handover.command]), &effects)
     }
 
     mutating func tickHandovers(_ effects: inout [Effect]) {
         for partition in handovers.keys.sorted() {
             guard var progress = handovers[partition] else { continue }
-            progress.ticks += 1
+            progress.elapsedTicks += 1
             handovers[partition] = progress
             switch progress.state {
-            case .draining where progress.ticks >= max(Self.gracePeriodTicks, progress.delayTicks):
+            case .draining where progress.elapsedTicks >= max(Self.gracePeriodTicks, progress.delayTicks):
                 handovers[partition]?.state = .interrupting
-                handovers[partition]?.ticks = 0
+                handovers[partition]?.elapsedTicks = 0
                 effects.append(.handOver(partition, progress.handover.epoch, .insist))
             case .interrupting, .proposed:
-                if progress.ticks >= Self.handoverTicks { cancelHandover(partition, &effects) }
+                if progress.elapsedTicks >= Self.handoverTicks { cancelHandover(partition, &effects) }
             case .draining: break
             }
         }
@@ -98,7 +98,7 @@ extension ControlClient {
 
     /// Updates the handovers after a map change. A handover is complete once its epoch has ended. Any other
     /// change to the partition invalidates the leader's request and cancels it.
-    mutating func followHandovers(_ effects: inout [Effect]) {
+    mutating func updateHandovers(_ effects: inout [Effect]) {
         for partition in handovers.keys.sorted() {
             guard let handover = handovers[partition]?.handover, let entry = map?[partition] else { continue }
             if entry.epoch != handover.epoch || entry.owner != instance {

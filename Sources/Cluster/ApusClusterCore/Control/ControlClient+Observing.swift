@@ -13,10 +13,10 @@ extension ControlClient {
     ///   - seemsDown: Returns whether the failure detector suspects a process. This detects a stalled
     ///     process, whose connections stay open.
     package mutating func observe(
-        silences: [Heartbeat.Silence], isLinked: (NodeID) -> Bool, seemsDown: (NodeID, Incarnation) -> Bool
+        silences: [Heartbeat.OverdueNode], isLinked: (NodeID) -> Bool, seemsDown: (NodeID, Incarnation) -> Bool
     ) {
-        self.silences = silences
-        complaints = []
+        self.overdueNodes = silences
+        unreachableNodes = []
         guard let map, let instance else { return }
         var stillLost: [NodeID: UInt64] = [:]
         for node in map.nodes where node.isUp && node.id != instance.node {
@@ -27,7 +27,7 @@ extension ControlClient {
                 isLost = ticks - since >= Self.unreachableAfterTicks
             }
             guard isLost || seemsDown(node.id, node.incarnation) else { continue }
-            complaints.append(.init(node: node.id, incarnation: node.incarnation))
+            unreachableNodes.append(.init(node: node.id, incarnation: node.incarnation))
         }
         disconnectedSince = stillLost
     }

@@ -39,7 +39,7 @@ package struct ControlClient: Sendable {
         /// Registration is complete, and the local map shows this incarnation as up (R12).
         case registered(NodeIncarnation)
         /// The control plane rejects this process. It must report the reason and stop.
-        case refused(Refusal)
+        case refused(CommandRejection)
         case mapChanged
         /// A voter's update conflicts with the local map. The process must stop (I9).
         case contradiction(String)
@@ -76,7 +76,7 @@ package struct ControlClient: Sendable {
     static let mapTimeoutTicks = 60
     /// The ticks without a successful reply after which this node considers itself cut off. This allows for
     /// an election and for timeouts at several voters.
-    static let cutOffTicks = 200
+    static let isolationTicks = 200
     /// The heartbeat interval in ticks. Clusters with more than `largeClusterThreshold` nodes use
     /// `largeClusterHeartbeatTicks` instead, to limit the load on the voters.
     static let heartbeatTicks: UInt64 = 5
@@ -87,26 +87,26 @@ package struct ControlClient: Sendable {
 
     package private(set) var registration: Registration
     package private(set) var follower = MapFollower()
-    private var voterSelector: VoterChoice
+    private var voterSelector: VoterSelector
     package private(set) var phase = Phase.registering
     private var nextID: UInt64
-    private var waiting: [UInt64: PendingRequest] = [:]
+    private var pendingRequests: [UInt64: PendingRequest] = [:]
 
     /// The process's condition, as reported in heartbeats. The start of a shutdown is reported at the next
     /// tick.
     package var condition = Heartbeat.Condition() {
-        didSet { if condition.isLeaving, !oldValue.isLeaving { isUrgent = true } }
+        didSet { if condition.isLeaving, !oldValue.isLeaving { isHeartbeatUrgent = true } }
     }
     /// Whether the process is stalled. A stalled process sends no heartbeats (D35).
     package var isStalled = false
     /// The nodes that this node cannot reach, for the next heartbeat.
-    package var complaints: [Heartbeat.Complaint] = []
+    package var unreachableNodes: [Heartbeat.UnreachableNode] = []
     /// The nodes whose heartbeats this voter is missing, for the next heartbeat.
-    package var silences: [Heartbeat.Silence] = []
+    package var overdueNodes: [Heartbeat.OverdueNode] = []
     var ticks: UInt64 = 0
     /// The ticks since the last successful reply from the leader, or from a voter in contact with it.
     package private(set) var silentTicks = 0
-    private var isUrgent = false
+    private var isHeartbeatUrgent = false
     /// Partitions that this process is about to hand over.
     var handovers: [PartitionID: HandoverProgress] = [:]
     /// The disconnected nodes, with the tick at which each disconnection was first observed.
@@ -125,12 +125,12 @@ package struct ControlClient: Sendable {
     /// processes.
     package init(registration: Registration, voters: [ControlPeer], seed: UInt64) {
         self.registration = registration
-        voterSelector = VoterChoice(voters)
+        voterSelector = VoterSelector(voters)
         nextID = seed << 24
     }
 
     /// Whether this node has lost contact with a majority of the voters.
-    package var isCutOff: Bool { silentTicks >= Self.cutOffTicks }
+    package var isIsolated: Bool { silentTicks >= Self.isolationTicks }
 
     package var instance: NodeIncarnation? { if case .up(let instance) = phase { instance } else { nil } }
 
@@ -138,7 +138,7 @@ package struct ControlClient: Sendable {
 
     /// Whether any proposed commands still await their outcome.
     package var isProposing: Bool {
-        waiting.values.contains {
+        pendingRequests.values.contains {
             switch $0.purpose {
             case .command, .leaderCheck: true
             default: false
@@ -154,8 +154,8 @@ package struct ControlClient: Sendable {
         switch event {
         case .tick: tick(&effects)
         case .reply(let reply, let peer): receive(reply, peer, &effects)
-        case .applied(let map): follow([.snapshot(map)], &effects)
-        case .elected(let leader): voterSelector.elected(leader)
+        case .applied(let map): applyUpdates([.snapshot(map)], &effects)
+        case .elected(let leader): voterSelector.setLeader(leader)
         case .incarnationPersisted:
             guard case .persisting(let instance, let version) = phase else { break }
             phase = .confirming(instance, version)
@@ -172,11 +172,11 @@ package struct ControlClient: Sendable {
 
     private mutating func tick(_ effects: inout [Effect]) {
         silentTicks += 1
-        beat(&effects)
+        sendHeartbeat(&effects)
         tickHandovers(&effects)
-        for id in waiting.keys.sorted() {
-            waiting[id]?.ticksLeft -= 1
-            guard let request = waiting[id] else { continue }
+        for id in pendingRequests.keys.sorted() {
+            pendingRequests[id]?.ticksLeft -= 1
+            guard let request = pendingRequests[id] else { continue }
             if request.ticksLeft <= 0 {
                 abandonRequest(id, &effects)
             } else if request.peer == nil {
@@ -199,19 +199,19 @@ package struct ControlClient: Sendable {
         guard case .up = phase, let map = follower.map, !isStalled else { return false }
         let isLarge = map.nodes.count > Self.largeClusterThreshold
         let interval = isLarge ? Self.largeClusterHeartbeatTicks : Self.heartbeatTicks
-        return isUrgent || ticks.isMultiple(of: interval)
+        return isHeartbeatUrgent || ticks.isMultiple(of: interval)
     }
 
-    private mutating func beat(_ effects: inout [Effect]) {
+    private mutating func sendHeartbeat(_ effects: inout [Effect]) {
         guard case .up(let instance) = phase else { return }
         defer { ticks += 1 }
         guard isHeartbeatDue else { return }
-        isUrgent = false
+        isHeartbeatUrgent = false
         var condition = condition
         condition.isDelayingHandover = isDelayingHandover
         let heartbeat = Heartbeat(
-            instance: instance, condition: condition, complaints: complaints.sorted { $0.node < $1.node },
-            silences: silences)
+            instance: instance, condition: condition, complaints: unreachableNodes.sorted { $0.node < $1.node },
+            silences: overdueNodes)
         let request = ControlRequest(id: 0, body: .heartbeat(heartbeat))
         for voter in voterSelector.voters { effects.append(.send(request, to: voter)) }
     }
@@ -231,25 +231,25 @@ package struct ControlClient: Sendable {
         }
     }
 
-    private func isWaiting(for purpose: Purpose) -> Bool { waiting.values.contains { $0.purpose == purpose } }
+    private func isWaiting(for purpose: Purpose) -> Bool { pendingRequests.values.contains { $0.purpose == purpose } }
 
     mutating func sendRequest(
         _ purpose: Purpose, _ body: ControlRequest.Body, _ effects: inout [Effect]
     ) {
-        guard waiting.count < Self.queueMax, voterSelector.current != nil else {
+        guard pendingRequests.count < Self.queueMax, voterSelector.current != nil else {
             return fail(purpose, &effects)
         }
         let request = ControlRequest(id: nextID, body: body)
         nextID += 1
         // A map request is a long poll, so it has a longer timeout.
         let ticks = purpose == .map ? Self.mapTimeoutTicks : Self.replyTimeoutTicks
-        waiting[request.id] = PendingRequest(purpose: purpose, request: request, ticksLeft: ticks)
+        pendingRequests[request.id] = PendingRequest(purpose: purpose, request: request, ticksLeft: ticks)
         send(request.id, &effects)
     }
 
     private mutating func send(_ id: UInt64, _ effects: inout [Effect]) {
-        guard let request = waiting[id]?.request, let peer = voterSelector.current else { return }
-        waiting[id]?.peer = peer
+        guard let request = pendingRequests[id]?.request, let peer = voterSelector.current else { return }
+        pendingRequests[id]?.peer = peer
         effects.append(.send(request, to: peer))
     }
 
@@ -258,24 +258,24 @@ package struct ControlClient: Sendable {
     /// It goes to the hinted leader immediately, or else to the next voter at the next tick. Only the first
     /// hint is followed, because removed voters with outdated hints could redirect it in a loop.
     private mutating func redirect(_ id: UInt64, to leader: NodeID?, _ effects: inout [Effect]) {
-        let isFirst = waiting[id]?.wasRedirected == false
+        let isFirst = pendingRequests[id]?.wasRedirected == false
         let followsHint = isFirst && leader.map { voterSelector.choose($0) } == true
-        if !followsHint { voterSelector.switchVoter(from: waiting[id]?.peer) }
-        waiting[id]?.wasRedirected = true
-        waiting[id]?.peer = nil
+        if !followsHint { voterSelector.switchVoter(from: pendingRequests[id]?.peer) }
+        pendingRequests[id]?.wasRedirected = true
+        pendingRequests[id]?.peer = nil
         if followsHint { send(id, &effects) }
     }
 
     /// Abandons a request that got no reply. `tick` repeats registration and map requests; proposals are
     /// reported as unknown.
     private mutating func abandonRequest(_ id: UInt64, _ effects: inout [Effect]) {
-        guard let request = waiting.removeValue(forKey: id) else { return }
+        guard let request = pendingRequests.removeValue(forKey: id) else { return }
         voterSelector.switchVoter(from: request.peer)
         fail(request.purpose, &effects)
     }
 
     private mutating func abandonRequests(at peer: ControlPeer, _ effects: inout [Effect]) {
-        for id in waiting.keys.sorted() where waiting[id]?.peer == peer { abandonRequest(id, &effects) }
+        for id in pendingRequests.keys.sorted() where pendingRequests[id]?.peer == peer { abandonRequest(id, &effects) }
     }
 
     /// The voters that the map shows as down, except for the leader, which still responds after it is
@@ -297,7 +297,7 @@ package struct ControlClient: Sendable {
     }
 
     private mutating func receive(_ reply: ControlReply, _ peer: ControlPeer, _ effects: inout [Effect]) {
-        guard let request = waiting[reply.id] else { return }
+        guard let request = pendingRequests[reply.id] else { return }
         switch reply.body {
         case .map, .outcomes, .votersChanged: silentTicks = 0
         case .notLeader, .unavailable: break
@@ -307,17 +307,17 @@ package struct ControlClient: Sendable {
             // Ignore a late reply from an earlier recipient of this request.
             if request.peer == peer { redirect(reply.id, to: leader, &effects) }
         case .unavailable:
-            waiting[reply.id] = nil
+            pendingRequests[reply.id] = nil
             voterSelector.switchVoter(from: peer)
             fail(request.purpose, &effects)
         case .map(let updates):
-            waiting[reply.id] = nil
-            follow(updates, &effects)
+            pendingRequests[reply.id] = nil
+            applyUpdates(updates, &effects)
         case .votersChanged:
-            waiting[reply.id] = nil
+            pendingRequests[reply.id] = nil
             if case .voters(let token) = request.purpose { effects.append(.votersChanged(token: token)) }
         case .outcomes(let outcomes, let version):
-            waiting[reply.id] = nil
+            pendingRequests[reply.id] = nil
             handleOutcomes(outcomes, version, request.purpose, &effects)
         }
     }
@@ -356,10 +356,10 @@ package struct ControlClient: Sendable {
         }
     }
 
-    private mutating func follow(_ updates: [MapUpdate], _ effects: inout [Effect]) {
+    private mutating func applyUpdates(_ updates: [MapUpdate], _ effects: inout [Effect]) {
         let (before, downBefore) = (follower.version, downVoters)
         for update in updates {
-            if case .contradiction(let reason) = follower.follow(update) {
+            if case .contradiction(let reason) = follower.applyUpdate(update) {
                 phase = .stopped
                 return effects.append(.contradiction(reason))
             }
@@ -372,7 +372,7 @@ package struct ControlClient: Sendable {
             voterSelector.switchVoter(from: voter)
             abandonRequests(at: voter, &effects)
         }
-        followHandovers(&effects)
+        updateHandovers(&effects)
         completeRegistration(&effects)
         if case .up(let instance) = phase { stopIfIncarnationEnded(instance, &effects) }
     }

@@ -67,7 +67,7 @@ extension ControlReply {
             writer.optional(leader) { $0.varint($1.rawValue) }
         case .unavailable(let refusal):
             writer.byte(5)
-            writer.optional(refusal) { $0.refusal($1) }
+            writer.optional(refusal) { $0.rejection($1) }
         }
         return writer.bytes
     }
@@ -92,7 +92,7 @@ extension ControlReply {
                 try reader.optional { reader throws(WireError) in NodeID(rawValue: try reader.varint()) })
         case 5:
             body = .unavailable(
-                try reader.optional { reader throws(WireError) in try reader.refusal() })
+                try reader.optional { reader throws(WireError) in try reader.rejection() })
         case let kind: throw .unknown(what: "control reply", value: UInt64(kind))
         }
         try reader.finish()

@@ -40,7 +40,7 @@ package struct ControlReply: Hashable, Sendable {
         /// This voter is not the leader. Contains the leader, if it is known.
         case notLeader(NodeID?)
         /// The request could not be completed, and may or may not take effect.
-        case unavailable(Raft.Refusal?)
+        case unavailable(Raft.Rejection?)
     }
 
     package var id: UInt64

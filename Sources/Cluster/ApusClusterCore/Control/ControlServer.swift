@@ -48,7 +48,7 @@ package struct ControlServer: Sendable {
     package var checksSenders = true
     private var log = MapLog()
     private var nextToken: UInt64 = 1
-    private var pending: [UInt64: (peer: ControlPeer, id: UInt64)] = [:]
+    private var pendingByToken: [UInt64: (peer: ControlPeer, id: UInt64)] = [:]
     /// The term and token of each pending request, by log index.
     private var pendingByIndex: [Raft.Index: (term: Raft.Term, token: UInt64)] = [:]
     private var sessions = SessionTable()
@@ -67,15 +67,15 @@ package struct ControlServer: Sendable {
     package var isLeader: Bool { raft.role == .leader }
 
     /// The nodes whose heartbeats are overdue. Empty on a non-voter, which receives no heartbeats.
-    package var silences: [Heartbeat.Silence] { isVoter ? sessions.silences : [] }
+    package var overdueNodes: [Heartbeat.OverdueNode] { isVoter ? sessions.overdueNodes : [] }
 
     private var isVoter: Bool { raft.configuration.voters.contains(raft.id) }
 
     /// The nodes that should not own partitions, because they report that they are shutting down or
     /// unhealthy.
-    package var unfit: Set<NodeID> { sessions.unfit }
+    package var unfitNodes: Set<NodeID> { sessions.unfitNodes }
     /// The owners that wait for long steps before they hand a partition over.
-    package var delayingHandover: Set<NodeID> { sessions.delayingHandover }
+    package var nodesDelayingHandover: Set<NodeID> { sessions.nodesDelayingHandover }
 
     /// Returns this voter's evidence that nodes have failed.
     package func evidence() -> [NodeID: Evidence] {
@@ -90,7 +90,7 @@ package struct ControlServer: Sendable {
 
     /// Disables safety rules, for simulations.
     package mutating func disable(_ rules: DisabledRules, _ mutations: Mutations) {
-        state.disabled = rules
+        state.disabledRules = rules
         raft.mutations = mutations
     }
 
@@ -139,7 +139,7 @@ package struct ControlServer: Sendable {
             advance(raft.handle(.change(token: token, change)), &output)
         case .heartbeat(let heartbeat):
             // Accept a heartbeat only from the node that it describes.
-            if heartbeat.instance.node.rawValue == peer.rawValue { sessions.noteHeartbeat(heartbeat) }
+            if heartbeat.instance.node.rawValue == peer.rawValue { sessions.recordHeartbeat(heartbeat) }
         }
     }
 
@@ -150,12 +150,12 @@ package struct ControlServer: Sendable {
             reply(.notLeader(hasLeaderContact ? raft.leader?.node : nil), to: (peer, request.id), &output)
             return nil
         }
-        guard pending.count < Self.pendingMax, isSenderAllowed(request, from: peer) else {
+        guard pendingByToken.count < Self.pendingMax, isSenderAllowed(request, from: peer) else {
             reply(.unavailable(nil), to: (peer, request.id), &output)
             return nil
         }
         defer { nextToken += 1 }
-        pending[nextToken] = (peer, request.id)
+        pendingByToken[nextToken] = (peer, request.id)
         return nextToken
     }
 
@@ -180,40 +180,40 @@ package struct ControlServer: Sendable {
         if let write = step.write { output.writes.append(write) }
         output.messages += step.messages
         output.fault = step.fault ?? output.fault
-        for acceptance in step.accepted {
+        for acceptance in step.acceptances {
             pendingByIndex[acceptance.position.index] = (acceptance.position.term, acceptance.token)
         }
-        for refused in step.refused {
-            guard let requester = pending.removeValue(forKey: refused.token) else { continue }
+        for refused in step.rejections {
+            guard let requester = pendingByToken.removeValue(forKey: refused.token) else { continue }
             if case .notLeader(let leader) = refused.reason {
                 reply(.notLeader(leader?.node), to: requester, &output)
             } else {
                 reply(.unavailable(refused.reason), to: requester, &output)
             }
         }
-        if let snapshot = step.restore { restore(snapshot, &output) }
-        for entry in step.committed { apply(entry, &output) }
-        if step.compactionDue {
-            advance(raft.handle(.compact(through: raft.applied, state: state.encoded())), &output)
+        if let snapshot = step.snapshotToRestore { restore(snapshot, &output) }
+        for entry in step.committedEntries { apply(entry, &output) }
+        if step.isCompactionDue {
+            advance(raft.handle(.compact(through: raft.appliedIndex, state: state.encoded())), &output)
         }
         if output.hasMapChanged { notifyWatchers(&output) }
     }
 
     private mutating func restore(_ snapshot: Raft.Snapshot, _ output: inout Output) {
-        let disabled = state.disabled
+        let disabled = state.disabledRules
         do throws(WireError) { state = try ClusterState.decode(snapshot.state) } catch {
             if error.isUnknownFormat { output.unknownFormat = error }
             output.fault = .committedEntryContradicted(snapshot.position.index)
             return
         }
-        state.disabled = disabled
+        state.disabledRules = disabled
         if let map = state.map { log.append(.snapshot(map)) }
         output.hasMapChanged = true
     }
 
     private mutating func apply(_ entry: Raft.Entry, _ output: inout Output) {
         let place = pendingByIndex.removeValue(forKey: entry.index)
-        let requester = place.flatMap { pending.removeValue(forKey: $0.token) }
+        let requester = place.flatMap { pendingByToken.removeValue(forKey: $0.token) }
         let isOurs = place?.term == entry.term
         var outcome = ControlReply.Body.votersChanged
         if case .command(let bytes) = entry.payload {
@@ -237,11 +237,11 @@ package struct ControlServer: Sendable {
 
     /// Fails the pending requests after this node has lost leadership. Their outcome is unknown.
     private mutating func failPendingRequests(_ output: inout Output) {
-        guard !pending.isEmpty else { return }
-        for token in pending.keys.sorted() {
-            if let requester = pending[token] { reply(.unavailable(nil), to: requester, &output) }
+        guard !pendingByToken.isEmpty else { return }
+        for token in pendingByToken.keys.sorted() {
+            if let requester = pendingByToken[token] { reply(.unavailable(nil), to: requester, &output) }
         }
-        pending.removeAll()
+        pendingByToken.removeAll()
         pendingByIndex.removeAll()
     }
 

@@ -19,16 +19,16 @@ package struct FailoverTracker: Sendable {
 
     /// The partitions that this node has taken over from one lost owner.
     package struct Failover: Hashable, Sendable {
-        package var from: NodeID
+        package var previousOwner: NodeID
         package var cause: Cause
         package var partitions: [PartitionID]
         /// The time from the last contact with the previous owner until the map showed its loss.
-        package var detection: Duration
+        package var detectionTime: Duration
         /// The time from the last contact with the previous owner until all the partitions were served.
         package var duration: Duration
     }
 
-    private struct Loss: Sendable {
+    private struct OwnerFailure: Sendable {
         var owner: NodeIncarnation
         var cause: Cause
         var lastContact: Duration
@@ -42,41 +42,41 @@ package struct FailoverTracker: Sendable {
     /// silence.
     private static let responsiveWindow = Duration.seconds(1)
 
-    private let me: NodeID
+    private let localNode: NodeID
     private var owners: [NodeIncarnation?] = []
     private var lastContacts: [NodeID: Duration] = [:]
     /// The last contact before each node's latest disconnection.
     private var lastContactOnClosedLink: [NodeID: Duration] = [:]
     /// Partitions that have lost their owner, and that this node may still take over.
-    private var losses: [PartitionID: Loss] = [:]
-    private var unreported: [NodeIncarnation: (failover: Failover, since: Duration)] = [:]
+    private var ownerFailures: [PartitionID: OwnerFailure] = [:]
+    private var unreportedFailovers: [NodeIncarnation: (failover: Failover, since: Duration)] = [:]
 
-    package init(me: NodeID) { self.me = me }
+    package init(me: NodeID) { self.localNode = me }
 
-    package mutating func noteContact(from node: NodeID, at now: Duration) { lastContacts[node] = now }
+    package mutating func recordContact(from node: NodeID, at now: Duration) { lastContacts[node] = now }
 
-    package mutating func disconnected(from node: NodeID) {
+    package mutating func recordDisconnect(from node: NodeID) {
         lastContactOnClosedLink[node] = lastContacts[node]
     }
 
     /// Records the partitions that lost their owner in a new map. `isLinked` returns whether a node is
     /// connected.
-    package mutating func follow(_ map: ClusterMap, isLinked: (NodeID) -> Bool, at now: Duration) {
+    package mutating func applyMap(_ map: ClusterMap, isLinked: (NodeID) -> Bool, at now: Duration) {
         defer { owners = map.partitions.map(\.owner) }
         for (index, (before, state)) in zip(owners, map.partitions).enumerated() where before != state.owner {
             let partition = PartitionID(index)
-            if let before, losses[partition] == nil {
-                losses[partition] = loss(of: before, in: map, isLinked: isLinked(before.node), at: now)
+            if let before, ownerFailures[partition] == nil {
+                ownerFailures[partition] = ownerFailure(of: before, in: map, isLinked: isLinked(before.node), at: now)
             }
-            if let owner = state.owner, owner.node != me { losses[partition] = nil }
+            if let owner = state.owner, owner.node != localNode { ownerFailures[partition] = nil }
         }
     }
 
     /// Describes how the owner failed. Returns nil if the owner is still up, which means that it handed the
     /// partition over.
-    private func loss(
+    private func ownerFailure(
         of owner: NodeIncarnation, in map: ClusterMap, isLinked: Bool, at now: Duration
-    ) -> Loss? {
+    ) -> OwnerFailure? {
         guard let node = map[owner.node], node.instance != owner || !node.isUp else { return nil }
         let isResponding = lastContacts[owner.node].map { now - $0 < Self.responsiveWindow } ?? false
         let cause: Cause =
@@ -85,26 +85,26 @@ package struct FailoverTracker: Sendable {
                 .removed
             } else { .unresponsive }
         let contact = cause == .restarted ? lastContactOnClosedLink[owner.node] : lastContacts[owner.node]
-        return Loss(owner: owner, cause: cause, lastContact: contact ?? now, detectedAt: now)
+        return OwnerFailure(owner: owner, cause: cause, lastContact: contact ?? now, detectedAt: now)
     }
 
     /// Notes that this node has begun to serve a partition.
-    package mutating func served(_ partition: PartitionID, at now: Duration) {
-        guard let loss = losses.removeValue(forKey: partition) else { return }
+    package mutating func recordServing(_ partition: PartitionID, at now: Duration) {
+        guard let loss = ownerFailures.removeValue(forKey: partition) else { return }
         let first = Failover(
-            from: loss.owner.node, cause: loss.cause, partitions: [],
-            detection: loss.detectedAt - loss.lastContact, duration: .zero)
-        unreported[loss.owner, default: (first, now)].failover.partitions.append(partition)
-        unreported[loss.owner]?.failover.duration = now - loss.lastContact
+            previousOwner: loss.owner.node, cause: loss.cause, partitions: [],
+            detectionTime: loss.detectedAt - loss.lastContact, duration: .zero)
+        unreportedFailovers[loss.owner, default: (first, now)].failover.partitions.append(partition)
+        unreportedFailovers[loss.owner]?.failover.duration = now - loss.lastContact
     }
 
     /// Removes and returns the failovers that are complete, or that have waited too long for a partition.
     package mutating func takeFailovers(at now: Duration) -> [Failover] {
-        guard !unreported.isEmpty else { return [] }
-        let due = unreported.filter { owner, entry in
-            now - entry.since >= Self.reportDelay || !losses.values.contains { $0.owner == owner }
+        guard !unreportedFailovers.isEmpty else { return [] }
+        let due = unreportedFailovers.filter { owner, entry in
+            now - entry.since >= Self.reportDelay || !ownerFailures.values.contains { $0.owner == owner }
         }
-        for owner in due.keys { unreported[owner] = nil }
-        return due.values.map(\.failover).sorted { $0.from < $1.from }
+        for owner in due.keys { unreportedFailovers[owner] = nil }
+        return due.values.map(\.failover).sorted { $0.previousOwner < $1.previousOwner }
     }
 }

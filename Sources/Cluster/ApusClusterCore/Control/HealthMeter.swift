@@ -10,7 +10,7 @@ package struct HealthMeter: Sendable {
         .milliseconds($0)
     }
     /// The divisor of the moving averages, which keeps a single slow sync from dominating.
-    static let smoothing = 8
+    static let smoothingDivisor = 8
 
     /// The divisor by which the average sync latency decays in each idle tick. The decay is fast enough that
     /// a single slow sync does not keep the node unhealthy for `SessionTable.unhealthyTicks`.
@@ -21,15 +21,15 @@ package struct HealthMeter: Sendable {
 
     private var averageSyncLatency = Duration.zero
     private var averageLoopDelay = Duration.zero
-    private var waiting: Duration?
+    private var pendingSyncAge: Duration?
     /// The size of the records that wait to be synced, replicated or applied.
     package private(set) var backlogBytes = 0
 
     package init() {}
 
     /// Records the latency of a completed sync.
-    package mutating func synced(after duration: Duration) {
-        averageSyncLatency += (duration - averageSyncLatency) / Self.smoothing
+    package mutating func recordSync(latency duration: Duration) {
+        averageSyncLatency += (duration - averageSyncLatency) / Self.smoothingDivisor
     }
 
     /// Records the measurements of one tick.
@@ -40,19 +40,19 @@ package struct HealthMeter: Sendable {
     ///   - backlogBytes: The size of the records that wait to be synced, replicated or applied.
     package mutating func tick(late: Duration, waiting: Duration?, backlogBytes: Int = 0) {
         self.backlogBytes = backlogBytes
-        averageLoopDelay += (max(late, .zero) - averageLoopDelay) / Self.smoothing
-        self.waiting = waiting
+        averageLoopDelay += (max(late, .zero) - averageLoopDelay) / Self.smoothingDivisor
+        self.pendingSyncAge = waiting
         if waiting == nil { averageSyncLatency -= averageSyncLatency / Self.idleDecayDivisor }
     }
 
     /// The health score, from 0 (healthy) to 8.
     package var health: UInt8 {
-        let longest = max(averageSyncLatency, averageLoopDelay, waiting ?? .zero)
+        let longest = max(averageSyncLatency, averageLoopDelay, pendingSyncAge ?? .zero)
         let slowness = Self.latencyThresholds.count(where: { longest >= $0 })
         let fullness = min(
             Self.latencyThresholds.count, backlogBytes * Self.latencyThresholds.count / Self.backlogBytesMax)
         return UInt8(max(slowness, fullness))
     }
 
-    package var isStalled: Bool { waiting.map { $0 >= Self.stallThreshold } ?? false }
+    package var isStalled: Bool { pendingSyncAge.map { $0 >= Self.stallThreshold } ?? false }
 }

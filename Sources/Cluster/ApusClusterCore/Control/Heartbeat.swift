@@ -6,10 +6,10 @@ import ApusBase
 /// (`docs/internals/decisions/0015-who-is-down.md`).
 package struct Heartbeat: Hashable, Sendable {
     /// The maximum number of nodes in each list.
-    package static let namesMax = ClusterMap.nodesMax
+    package static let nodesMax = ClusterMap.nodesMax
 
     /// An incarnation that the sender cannot reach.
-    package struct Complaint: Hashable, Sendable {
+    package struct UnreachableNode: Hashable, Sendable {
         package var node: NodeID
         package var incarnation: Incarnation
 
@@ -20,7 +20,7 @@ package struct Heartbeat: Hashable, Sendable {
     }
 
     /// An incarnation whose heartbeats are overdue at the sending voter.
-    package struct Silence: Hashable, Sendable {
+    package struct OverdueNode: Hashable, Sendable {
         package var node: NodeID
         package var incarnation: Incarnation
         /// The number of ticks since the voter last received a heartbeat from this incarnation.
@@ -53,18 +53,18 @@ package struct Heartbeat: Hashable, Sendable {
 
     package var instance: NodeIncarnation
     package var condition: Condition
-    package var complaints: [Complaint]
+    package var unreachableNodes: [UnreachableNode]
     /// The nodes whose heartbeats are overdue at the sender. Empty unless the sender is a voter.
-    package var silences: [Silence]
+    package var overdueNodes: [OverdueNode]
 
     package init(
-        instance: NodeIncarnation, condition: Condition = Condition(), complaints: [Complaint] = [],
-        silences: [Silence] = []
+        instance: NodeIncarnation, condition: Condition = Condition(), complaints: [UnreachableNode] = [],
+        silences: [OverdueNode] = []
     ) {
         self.instance = instance
         self.condition = condition
-        self.complaints = complaints
-        self.silences = silences
+        self.unreachableNodes = complaints
+        self.overdueNodes = silences
     }
 }
 
@@ -76,13 +76,13 @@ extension ByteWriter {
         fixed(heartbeat.instance.store.low)
         byte(heartbeat.condition.health)
         byte((heartbeat.condition.isLeaving ? 1 : 0) | (heartbeat.condition.isDelayingHandover ? 2 : 0))
-        varint(heartbeat.complaints.count)
-        for complaint in heartbeat.complaints {
+        varint(heartbeat.unreachableNodes.count)
+        for complaint in heartbeat.unreachableNodes {
             varint(complaint.node.rawValue)
             varint(UInt64(complaint.incarnation.rawValue))
         }
-        varint(heartbeat.silences.count)
-        for silence in heartbeat.silences {
+        varint(heartbeat.overdueNodes.count)
+        for silence in heartbeat.overdueNodes {
             varint(silence.node.rawValue)
             varint(UInt64(silence.incarnation.rawValue))
             varint(silence.ticks)
@@ -104,13 +104,13 @@ extension ByteReader {
         guard flags <= 3 else { throw .unknown(what: "heartbeat flags", value: UInt64(flags)) }
         heartbeat.condition = Heartbeat.Condition(
             health: health, isLeaving: flags & 1 != 0, isDelayingHandover: flags & 2 != 0)
-        for _ in 0..<(try count("complaints", limit: Heartbeat.namesMax)) {
+        for _ in 0..<(try count("complaints", limit: Heartbeat.nodesMax)) {
             let (node, incarnation) = try nodeAndIncarnation()
-            heartbeat.complaints.append(.init(node: node, incarnation: incarnation))
+            heartbeat.unreachableNodes.append(.init(node: node, incarnation: incarnation))
         }
-        for _ in 0..<(try count("silences", limit: Heartbeat.namesMax)) {
+        for _ in 0..<(try count("silences", limit: Heartbeat.nodesMax)) {
             let (node, incarnation) = try nodeAndIncarnation()
-            heartbeat.silences.append(.init(node: node, incarnation: incarnation, ticks: try varint()))
+            heartbeat.overdueNodes.append(.init(node: node, incarnation: incarnation, ticks: try varint()))
         }
         return heartbeat
     }

@@ -7,7 +7,7 @@ package struct RouteIndex {
     /// The latest partition map, or nil if none has been published yet.
     package private(set) var map: ClusterMap?
     /// The last version in which an owner or an address changed.
-    package private(set) var changed = MapVersion(rawValue: 0)
+    package private(set) var lastChangeVersion = MapVersion(rawValue: 0)
     /// The first version that is tracked. Clients with an older version get the full map.
     private var firstTrackedVersion = MapVersion(rawValue: 0)
     /// The version of the last change, indexed by partition.
@@ -28,12 +28,12 @@ package struct RouteIndex {
                     continue
                 }
                 changedAt[index] = new.version
-                changed = new.version
+                lastChangeVersion = new.version
             }
-            if nodes != newNodes { changed = new.version }
+            if nodes != newNodes { lastChangeVersion = new.version }
         } else {
             firstTrackedVersion = new.version
-            changed = new.version
+            lastChangeVersion = new.version
             changedAt = Array(repeating: new.version, count: new.partitions.count)
         }
         nodes = newNodes
@@ -41,8 +41,8 @@ package struct RouteIndex {
     }
 
     /// Returns whether the routing has changed since `version`.
-    package func hasNews(after version: UInt64?) -> Bool {
-        map != nil && version.map { $0 < changed.rawValue } ?? true
+    package func hasChanges(after version: UInt64?) -> Bool {
+        map != nil && version.map { $0 < lastChangeVersion.rawValue } ?? true
     }
 
     /// Returns the routing changes since `version`, or the full map if `version` is nil or too old.

@@ -44,7 +44,7 @@ struct SessionTable: Sendable {
     }
 
     /// Records a heartbeat if it is from the node's current incarnation.
-    mutating func noteHeartbeat(_ heartbeat: Heartbeat) {
+    mutating func recordHeartbeat(_ heartbeat: Heartbeat) {
         guard var session = sessions[heartbeat.instance.node],
             session.incarnation == heartbeat.instance.incarnation
         else { return }
@@ -55,7 +55,7 @@ struct SessionTable: Sendable {
     }
 
     /// The nodes that should not own partitions, because they are shutting down or unhealthy.
-    var unfit: Set<NodeID> {
+    var unfitNodes: Set<NodeID> {
         Set(
             sessions.compactMap { node, session in
                 let isUnhealthy = session.unhealthySince.map { now - $0 >= Self.unhealthyTicks } ?? false
@@ -63,16 +63,16 @@ struct SessionTable: Sendable {
             })
     }
 
-    var delayingHandover: Set<NodeID> {
+    var nodesDelayingHandover: Set<NodeID> {
         Set(sessions.compactMap { $1.lastHeartbeat?.condition.isDelayingHandover == true ? $0 : nil })
     }
 
     /// The nodes whose heartbeats are overdue. This voter reports them in its own heartbeats.
-    var silences: [Heartbeat.Silence] {
+    var overdueNodes: [Heartbeat.OverdueNode] {
         sessions.compactMap { node, session in
             let ticks = now - session.lastContactAt
             guard ticks >= Self.reportAfterTicks else { return nil }
-            return Heartbeat.Silence(node: node, incarnation: session.incarnation, ticks: ticks)
+            return Heartbeat.OverdueNode(node: node, incarnation: session.incarnation, ticks: ticks)
         }.sorted { $0.node < $1.node }
     }
 
@@ -80,16 +80,16 @@ struct SessionTable: Sendable {
     /// Reports older than `reportLifetimeTicks` are ignored.
     func evidence(me: NodeID, voters: [NodeID], reportLifetimeTicks: UInt64) -> [NodeID: Evidence] {
         var evidence: [NodeID: Evidence] = [:]
-        for silence in silences where silence.node != me {
+        for silence in overdueNodes where silence.node != me {
             var found = Evidence(incarnation: silence.incarnation, silentTicks: [silence.ticks])
             for (node, session) in sessions where node != silence.node {
                 guard let lastHeartbeat = session.lastHeartbeat,
                     now - session.lastContactAt <= reportLifetimeTicks
                 else { continue }
-                let complaint = Heartbeat.Complaint(node: silence.node, incarnation: silence.incarnation)
-                if lastHeartbeat.complaints.contains(complaint) { found.reporters.append(node) }
+                let complaint = Heartbeat.UnreachableNode(node: silence.node, incarnation: silence.incarnation)
+                if lastHeartbeat.unreachableNodes.contains(complaint) { found.reporters.append(node) }
                 guard node != me, voters.contains(node),
-                    let reported = lastHeartbeat.silences.first(where: { $0.node == silence.node }),
+                    let reported = lastHeartbeat.overdueNodes.first(where: { $0.node == silence.node }),
                     reported.incarnation == silence.incarnation
                 else { continue }
                 found.silentTicks.append(reported.ticks)

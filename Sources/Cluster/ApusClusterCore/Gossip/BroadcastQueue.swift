@@ -4,7 +4,7 @@ import ApusBase
 /// sends the least transmitted first (SWIM, 4.1).
 struct BroadcastQueue: Sendable {
     private struct Entry: Comparable {
-        var rumour: GossipUpdate
+        var update: GossipUpdate
         var transmissions: Int
         /// The insertion order. It breaks ties in favor of newer updates.
         var order: UInt64
@@ -21,7 +21,7 @@ struct BroadcastQueue: Sendable {
 
     /// Queues an update, replacing any update about the same node.
     mutating func add(_ rumour: GossipUpdate) {
-        entries[rumour.node] = Entry(rumour: rumour, transmissions: 0, order: nextOrder)
+        entries[rumour.node] = Entry(update: rumour, transmissions: 0, order: nextOrder)
         nextOrder += 1
     }
 
@@ -32,7 +32,7 @@ struct BroadcastQueue: Sendable {
         guard !entries.isEmpty, count > 0 else { return [] }
         // Select the first `count` entries without sorting the queue, which can have one entry per node.
         var chosen: [Entry] = []
-        for entry in entries.values where entry.rumour.node != node {
+        for entry in entries.values where entry.update.node != node {
             if chosen.count >= count {
                 guard let last = chosen.last, entry < last else { continue }
                 chosen.removeLast()
@@ -42,9 +42,9 @@ struct BroadcastQueue: Sendable {
         }
         for entry in chosen {
             let sent = entry.transmissions + 1
-            entries[entry.rumour.node]?.transmissions = sent
-            if sent >= transmissionsMax { entries[entry.rumour.node] = nil }
+            entries[entry.update.node]?.transmissions = sent
+            if sent >= transmissionsMax { entries[entry.update.node] = nil }
         }
-        return chosen.map(\.rumour)
+        return chosen.map(\.update)
     }
 }

@@ -57,7 +57,7 @@ package struct Member: Hashable, Sendable {
 
     package internal(set) var status: MemberStatus
     /// The time of the last state change, on the clock that is passed to `Swim.handle`.
-    package internal(set) var since: Duration
+    package internal(set) var changedAt: Duration
     package internal(set) var meta = NodeMeta()
     /// Whether the node is in the partition map. Nodes known only through gossip are not selected for probes
     /// or gossip.

@@ -6,7 +6,7 @@ package struct MemberView: Hashable, Sendable {
     /// The incarnation to which the state applies.
     package var incarnation: Incarnation
     /// The wall-clock time of the last state change, for display.
-    package var since: Timestamp
+    package var changedAt: Timestamp
     /// The time since the last state change, on a monotonic clock.
     package var age: Duration
     /// The node's latest self-reported metadata.
@@ -31,11 +31,11 @@ extension Swim {
     ///   - wall: The current wall-clock time.
     package func views(now: Duration, wall: Timestamp) -> [NodeID: MemberView] {
         members.mapValues { member in
-            let age = max(.zero, now - member.since)
+            let age = max(.zero, now - member.changedAt)
             let micros = UInt64(age.wholeMicroseconds)
             return MemberView(
                 state: member.state, incarnation: member.incarnation,
-                since: Timestamp(rawValue: wall.rawValue > micros ? wall.rawValue - micros : 0), age: age,
+                changedAt: Timestamp(rawValue: wall.rawValue > micros ? wall.rawValue - micros : 0), age: age,
                 meta: member.meta, isListed: member.isListed, accusers: member.accusers)
         }
     }

@@ -11,14 +11,14 @@ package struct NodeMeta: Hashable, Sendable {
     /// The health score, from 0 (healthy) to 8.
     package var health: UInt8 { didSet { health = min(health, Self.healthMax) } }
     /// The size of the records that wait to be synced, replicated or applied, in KiB.
-    package var backlog: UInt32
+    package var backlogKiB: UInt32
     /// Whether the node's probes get no responses. It may be cut off, so its view of others is unreliable.
     package internal(set) var isIsolated = false
 
     package init(mapVersion: UInt64 = 0, health: UInt8 = 0, backlog: UInt32 = 0) {
         self.mapVersion = mapVersion
         self.health = min(health, Self.healthMax)
-        self.backlog = backlog
+        self.backlogKiB = backlog
     }
 
     /// Returns whether the change should be broadcast. Other changes spread only with the node's own

@@ -1,14 +1,14 @@
 /// The timer that limits how long a suspected node has to refute the suspicion.
 ///
-/// The timeout falls logarithmically from `longest` to `shortest` as other nodes confirm the suspicion. A
+/// The timeout falls logarithmically from `timeoutMax` to `timeoutMin` as other nodes confirm the suspicion. A
 /// single node with a bad connection therefore cannot quickly mark another as unreachable (Lifeguard, 4.2:
 /// "LHA-Suspicion").
 struct Suspicion: Hashable, Sendable {
     /// The start time, postponed by any time for which this process was suspended.
     var start: Duration
-    let shortest: Duration
-    let longest: Duration
-    /// The number of confirmations that reduces the timeout to `shortest`.
+    let timeoutMin: Duration
+    let timeoutMax: Duration
+    /// The number of confirmations that reduces the timeout to `timeoutMin`.
     let expectedConfirmations: Int
     private(set) var confirmations = 0
     /// The time at which this node sent its final probe, or nil if it has not yet. The suspect cannot be
@@ -18,19 +18,19 @@ struct Suspicion: Hashable, Sendable {
     init(start: Duration, clusterSize: Int, settings: SwimSettings) {
         self.start = start
         let factor = Double(settings.suspicionMultiplier) * max(1, Logarithm.decimal(clusterSize))
-        shortest = settings.probePeriod * factor
+        timeoutMin = settings.probePeriod * factor
         // Expect confirmations only if enough nodes exist besides the suspect and the first accuser.
         let wanted = settings.suspicionMultiplier - 2
         expectedConfirmations = clusterSize - 2 < wanted ? 0 : wanted
-        longest = shortest * Double(settings.suspicionMaxFactor)
+        timeoutMax = timeoutMin * Double(settings.suspicionMaxFactor)
     }
 
     var deadline: Duration {
         guard expectedConfirmations > 0, confirmations < expectedConfirmations else {
-            return start + shortest
+            return start + timeoutMin
         }
         let share = Logarithm.binary(confirmations + 1) / Logarithm.binary(expectedConfirmations + 1)
-        return start + longest - (longest - shortest) * share
+        return start + timeoutMax - (timeoutMax - timeoutMin) * share
     }
 
     mutating func confirm() { confirmations += 1 }

@@ -3,13 +3,13 @@ import ApusBase
 extension Swim {
     /// An input to the failure detector.
     package enum Event: Hashable, Sendable {
-        /// Approximately `SwimSettings.tick` has passed.
+        /// Approximately `SwimSettings.tickInterval` has passed.
         case tick
         /// A message whose sender the driver has authenticated.
         case message(SwimMessage)
         /// The nodes in the partition map, which may include this node. Previously listed nodes that are
         /// absent are removed.
-        case members([Listed])
+        case members([ListedNode])
         /// Updates the metadata that this node includes in every message.
         case facts(mapVersion: UInt64, health: UInt8, backlog: UInt32)
         /// A connection to the node has opened or closed. This triggers a probe.
@@ -19,7 +19,7 @@ extension Swim {
     }
 
     /// A node's entry in the partition map.
-    package struct Listed: Hashable, Sendable {
+    package struct ListedNode: Hashable, Sendable {
         package var node: NodeID
         /// The last incarnation that the node is known to have persisted, or 0.
         package var incarnation: Incarnation

@@ -2,28 +2,28 @@ import ApusBase
 
 extension Swim {
     /// Updates the members and their incarnations from the partition map.
-    mutating func follow(_ listed: [Listed]) {
-        let others = listed.filter { $0.node != me }
+    mutating func updateMembers(_ listed: [ListedNode]) {
+        let others = listed.filter { $0.node != localNode }
         let nodes = Set(others.map(\.node))
-        for node in roster where !nodes.contains(node) { forget(node) }
+        for node in roster where !nodes.contains(node) { removeMember(node) }
         var newcomers: [NodeID] = []
         for entry in others.sorted(by: { $0.node < $1.node }) {
             if members[entry.node]?.isListed != true { newcomers.append(entry.node) }
-            follow(entry)
+            updateMember(entry)
         }
         roster = nodes.sorted()
         for node in newcomers where members[node]?.isAliveOrSuspect == true { offerToActiveView(node) }
         for node in newcomers {
-            round.insert(node, at: Int.random(in: 0...round.count, using: &random))
+            probeOrder.insert(node, at: Int.random(in: 0...probeOrder.count, using: &random))
         }
         refreshActiveView()
     }
 
-    private mutating func follow(_ entry: Listed) {
+    private mutating func updateMember(_ entry: ListedNode) {
         // This status is not gossiped, because every node follows the map.
         let status = MemberStatus(entry.isUp ? .alive : .unreachable, entry.incarnation, 0)
         guard let member = members[entry.node] else {
-            members[entry.node] = Member(status: status, since: now, isListed: true)
+            members[entry.node] = Member(status: status, changedAt: now, isListed: true)
             // An initial status is not reported as a change.
             if !entry.isUp { unreachableNodes.append(entry.node) }
             return
@@ -40,12 +40,12 @@ extension Swim {
     }
 
     /// Removes all state about a node.
-    mutating func forget(_ node: NodeID) {
+    mutating func removeMember(_ node: NodeID) {
         members[node] = nil
         suspicions[node] = nil
         queue.remove(node)
         for list in [
-            \Swim.roster, \Swim.round, \Swim.unreachableNodes, \Swim.unlistedNodes, \Swim.activeView,
+            \Swim.roster, \Swim.probeOrder, \Swim.unreachableNodes, \Swim.unlistedNodes, \Swim.activeView,
         ] {
             self[keyPath: list].removeAll { $0 == node }
         }

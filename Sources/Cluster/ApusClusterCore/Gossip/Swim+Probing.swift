@@ -41,13 +41,13 @@ extension Swim {
     mutating func probeNext() {
         nextProbe = max(nextProbe + settings.probePeriod, now)
         probeOneUnreachable()
-        var tries = round.count
+        var tries = probeOrder.count
         while tries > 0 {
-            if nextProbeIndex >= round.count {
-                round.shuffle(using: &random)
+            if nextProbeIndex >= probeOrder.count {
+                probeOrder.shuffle(using: &random)
                 nextProbeIndex = 0
             }
-            let node = round[nextProbeIndex]
+            let node = probeOrder[nextProbeIndex]
             nextProbeIndex += 1
             tries -= 1
             guard members[node]?.isAliveOrSuspect == true else { continue }
@@ -104,7 +104,7 @@ extension Swim {
     }
 
     private mutating func startIndirectProbes(_ sequence: UInt64, _ probe: Probe) {
-        let count = probe.purpose == .recheck ? 0 : settings.helpers
+        let count = probe.purpose == .recheck ? 0 : settings.indirectProbeCount
         let helpers = pick(count, from: roster, besides: probe.target)
         probes[sequence]?.helpers = helpers
         for helper in helpers { send(.pingRequest(sequence, target: probe.target), to: helper) }
@@ -131,7 +131,7 @@ extension Swim {
     mutating func handleAck(_ sequence: UInt64, by sender: NodeID) {
         if let relay = relays[sequence], relay.target == sender {
             relays[sequence] = nil
-            let status = members[sender].map { rumour(about: sender, $0) }
+            let status = members[sender].map { gossipUpdate(about: sender, $0) }
             return send(.ack(relay.sequence), to: relay.requester, first: status)
         }
         guard let probe = probes[sequence],
@@ -158,7 +158,7 @@ extension Swim {
     // MARK: Indirect probes for other nodes
 
     mutating func relayPing(_ requester: NodeID, _ sequence: UInt64, _ target: NodeID) {
-        if target == me { return send(.ack(sequence), to: requester) }
+        if target == localNode { return send(.ack(sequence), to: requester) }
         guard members[target] != nil, relays.count < settings.relaysMax else {
             return send(.nack(sequence), to: requester)
         }

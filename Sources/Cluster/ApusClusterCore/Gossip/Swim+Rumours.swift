@@ -2,10 +2,10 @@ import ApusBase
 
 extension Swim {
     mutating func receive(_ message: SwimMessage) {
-        guard message.sender.node != me, !isLeaving, noteContact(message.sender) else { return }
+        guard message.sender.node != localNode, !isLeaving, recordContact(message.sender) else { return }
         let sender = message.sender.node
         let isExchange = message.body == .pull || message.body == .push
-        for rumour in message.rumours { learn(rumour, fromExchange: isExchange) }
+        for rumour in message.updates { apply(rumour, fromExchange: isExchange) }
         switch message.body {
         case .ping(let sequence): send(.ack(sequence), to: sender)
         case .ack(let sequence): handleAck(sequence, by: sender)
@@ -21,9 +21,9 @@ extension Swim {
 
     /// Records the sender's own status. Returns false if the sender is an outdated incarnation, whose message
     /// must be ignored.
-    private mutating func noteContact(_ sender: Presence) -> Bool {
+    private mutating func recordContact(_ sender: Presence) -> Bool {
         if let member = members[sender.node], sender.incarnation < member.incarnation { return false }
-        learn(sender.rumour, fromExchange: false)
+        apply(sender.gossipUpdate, fromExchange: false)
         return true
     }
 
@@ -32,14 +32,14 @@ extension Swim {
     /// Applies a membership update. `fromExchange` is true if the update is part of a full state exchange.
     /// Such an update may be stale, so `unreachable` is downgraded to `suspect`, which gives the member time
     /// to refute it.
-    mutating func learn(_ rumour: GossipUpdate, fromExchange: Bool) {
-        if rumour.node == me { return refute(against: rumour) }
+    mutating func apply(_ rumour: GossipUpdate, fromExchange: Bool) {
+        if rumour.node == localNode { return refute(against: rumour) }
         guard var member = members[rumour.node] else { return addUnlistedMember(rumour) }
         if case .alive(let meta) = rumour.content { mergeMetadata(meta, of: rumour, &member) }
         members[rumour.node] = member
         guard rumour.status > member.status else {
             if case .suspect(let accuser) = rumour.content, rumour.status == member.status {
-                confirm(rumour.node, by: accuser)
+                confirmSuspicion(rumour.node, by: accuser)
             } else if case .unreachable(let accuser) = rumour.content, rumour.status == member.status {
                 _ = members[rumour.node]?.add(accuser)
             }
@@ -53,7 +53,7 @@ extension Swim {
                 var status = rumour.status
                 status.state = .suspect
                 guard status > member.status else {
-                    return status == member.status ? confirm(rumour.node, by: accuser) : ()
+                    return status == member.status ? confirmSuspicion(rumour.node, by: accuser) : ()
                 }
                 return suspect(rumour.node, status, by: accuser)
             }
@@ -70,7 +70,7 @@ extension Swim {
         else { return }
         let needsBroadcast = meta.needsBroadcast(after: member.meta)
         member.meta = meta
-        // `learn` already forwards an update that supersedes the current status.
+        // `apply` already forwards an update that supersedes the current status.
         guard needsBroadcast, rumour.status <= member.status, member.state == .alive else { return }
         queue.add(
             GossipUpdate(
@@ -81,7 +81,7 @@ extension Swim {
     /// Records a node that is not, or not yet, in the partition map.
     private mutating func addUnlistedMember(_ rumour: GossipUpdate) {
         guard unlistedNodes.count < settings.unlistedMax else { return }
-        var member = Member(status: rumour.status, since: now, isListed: false)
+        var member = Member(status: rumour.status, changedAt: now, isListed: false)
         if case .alive(let meta) = rumour.content { member.meta = meta }
         members[rumour.node] = member
         unlistedNodes.append(rumour.node)
@@ -90,16 +90,16 @@ extension Swim {
 
     mutating func expireUnlisted() {
         guard !unlistedNodes.isEmpty else { return }
-        for node in unlistedNodes where members[node].map({ now - $0.since >= settings.unlistedAge }) ?? true
+        for node in unlistedNodes where members[node].map({ now - $0.changedAt >= settings.unlistedAgeMax }) ?? true
         {
-            forget(node)
+            removeMember(node)
         }
     }
 
     /// Sets a member's status, ends its suspicion timer, and reports the change.
     mutating func setStatus(_ status: MemberStatus, _ node: NodeID) {
         guard var member = members[node] else { return }
-        if status.state != member.state || status.incarnation != member.incarnation { member.since = now }
+        if status.state != member.state || status.incarnation != member.incarnation { member.changedAt = now }
         let wasThere = member.isAliveOrSuspect
         let isNewProcess = status.incarnation != member.incarnation
         if status.state < .unreachable || isNewProcess { member.accusers = [] }
@@ -124,10 +124,10 @@ extension Swim {
     /// Suspects a member after this node's own probe has failed.
     mutating func accuse(_ node: NodeID) {
         guard let member = members[node] else { return }
-        if member.state == .suspect { return confirm(node, by: me) }
+        if member.state == .suspect { return confirmSuspicion(node, by: localNode) }
         var status = member.status
         status.state = .suspect
-        suspect(node, status, by: me)
+        suspect(node, status, by: localNode)
         broadcastStatus(node)
     }
 
@@ -139,19 +139,19 @@ extension Swim {
     }
 
     /// Records an independent confirmation of a suspicion.
-    private mutating func confirm(_ node: NodeID, by accuser: NodeID) {
+    private mutating func confirmSuspicion(_ node: NodeID, by accuser: NodeID) {
         guard members[node]?.add(accuser) == true, let suspicion = suspicions[node],
             suspicion.confirmations < suspicion.expectedConfirmations
         else { return }
         suspicions[node]?.confirm()
         guard let member = members[node] else { return }
-        var rumour = rumour(about: node, member)
+        var rumour = gossipUpdate(about: node, member)
         rumour.content = .suspect(by: accuser)
-        if accuser != me || !isIsolated { queue.add(rumour) }
+        if accuser != localNode || !isIsolated { queue.add(rumour) }
     }
 
     mutating func expireSuspicions() {
-        let accuser = me
+        let accuser = localNode
         for node in suspicions.keys.sorted() {
             guard let suspicion = suspicions[node], let member = members[node] else { continue }
             guard let finalProbeSentAt = suspicion.finalProbeSentAt else {
@@ -178,10 +178,10 @@ extension Swim {
     /// only force healthy nodes to refute it (D25, D33).
     private mutating func broadcastStatus(_ node: NodeID) {
         guard !isIsolated, let member = members[node] else { return }
-        var rumour = rumour(about: node, member)
+        var rumour = gossipUpdate(about: node, member)
         switch member.state {
-        case .suspect: rumour.content = .suspect(by: me)
-        case .unreachable: rumour.content = .unreachable(by: me)
+        case .suspect: rumour.content = .suspect(by: localNode)
+        case .unreachable: rumour.content = .unreachable(by: localNode)
         case .alive, .left: break
         }
         queue.add(rumour)
@@ -201,8 +201,8 @@ extension Swim {
         case .suspect(let accuser), .unreachable(let accuser):
             presence.swimIncarnation = rumour.swimIncarnation + 1
             changeLocalHealth(by: 1)
-            queue.add(presence.rumour)
-            effects.append(.accused(by: accuser == me ? nil : accuser))
+            queue.add(presence.gossipUpdate)
+            effects.append(.accused(by: accuser == localNode ? nil : accuser))
         case .alive: presence.swimIncarnation = rumour.swimIncarnation
         case .left: break
         }

@@ -37,7 +37,7 @@ package struct Swim: Sendable {
     var relays: [UInt64: Relay] = [:]
     var nextSequence: UInt64
     /// The roster in probe order. `nextProbeIndex` is the index of the next node to probe.
-    var round: [NodeID] = []
+    var probeOrder: [NodeID] = []
     var nextProbeIndex = 0
     var nextProbe: Duration
     var nextGossip: Duration
@@ -67,7 +67,7 @@ package struct Swim: Sendable {
         lastResponseAt = now
     }
 
-    package var me: NodeID { presence.node }
+    package var localNode: NodeID { presence.node }
     package var isIsolated: Bool { presence.meta.isIsolated }
     /// The number of nodes in the partition map, including this node.
     package var clusterSize: Int { roster.count + 1 }
@@ -78,7 +78,7 @@ package struct Swim: Sendable {
         switch event {
         case .tick: tick()
         case .message(let message): receive(message)
-        case .members(let listed): follow(listed)
+        case .members(let listed): updateMembers(listed)
         case .facts(let mapVersion, let health, let backlog): updateMetadata(mapVersion, health, backlog)
         case .linkChanged(let node): probeAfterLinkChange(at: node)
         case .leave: leave()
@@ -92,7 +92,7 @@ package struct Swim: Sendable {
     private mutating func advance(to moment: Duration) {
         let silence = moment - now
         now = max(now, moment)
-        guard silence > settings.stallAfter else { return }
+        guard silence > settings.stallThreshold else { return }
         // Discard the pending probes: their timeouts would not indicate a failure of the peers.
         probes = [:]
         relays = [:]
@@ -128,16 +128,16 @@ package struct Swim: Sendable {
         var meta = presence.meta
         meta.mapVersion = mapVersion
         meta.health = health
-        meta.backlog = backlog
-        change(to: meta)
+        meta.backlogKiB = backlog
+        setMetadata(to: meta)
     }
 
-    mutating func change(to meta: NodeMeta) {
+    mutating func setMetadata(to meta: NodeMeta) {
         let old = presence.meta
         guard meta != old else { return }
         presence.meta = meta
         presence.meta.revision = old.revision + 1
-        if meta.needsBroadcast(after: old) { queue.add(presence.rumour) }
+        if meta.needsBroadcast(after: old) { queue.add(presence.gossipUpdate) }
     }
 
     private mutating func updateIsolation() {
@@ -147,7 +147,7 @@ package struct Swim: Sendable {
         guard isIsolated != self.isIsolated else { return }
         var meta = presence.meta
         meta.isIsolated = isIsolated
-        change(to: meta)
+        setMetadata(to: meta)
         effects.append(.isolationChanged(isIsolated))
     }
 
@@ -155,7 +155,7 @@ package struct Swim: Sendable {
         guard !isLeaving else { return }
         isLeaving = true
         let rumour = GossipUpdate(
-            node: me, incarnation: presence.incarnation, swimIncarnation: presence.swimIncarnation,
+            node: localNode, incarnation: presence.incarnation, swimIncarnation: presence.swimIncarnation,
             content: .left)
         let message = SwimMessage(sender: presence, body: .gossip, rumours: [rumour])
         for node in pick(2 * settings.gossipFanOut, from: activeView) {
@@ -175,22 +175,22 @@ package struct Swim: Sendable {
         if let first { rumours.append(first) }
         let included = Set(rumours.map(\.node))
         rumours += queue.take(
-            settings.rumoursPerMessage, transmissionsMax: transmissionsMax, besides: node
+            settings.updatesPerMessage, transmissionsMax: transmissionsMax, besides: node
         ).filter { !included.contains($0.node) }
         effects.append(.send(SwimMessage(sender: presence, body: body, rumours: rumours), to: node))
     }
 
     private func suspicion(about node: NodeID, _ member: Member) -> GossipUpdate? {
-        member.state == .alive || member.state == .left ? nil : rumour(about: node, member)
+        member.state == .alive || member.state == .left ? nil : gossipUpdate(about: node, member)
     }
 
     /// Returns an update that describes a member's current status.
-    func rumour(about node: NodeID, _ member: Member) -> GossipUpdate {
+    func gossipUpdate(about node: NodeID, _ member: Member) -> GossipUpdate {
         let content: GossipUpdate.Content =
             switch member.state {
             case .alive: .alive(member.meta)
-            case .suspect: .suspect(by: member.accusers.first ?? me)
-            case .unreachable: .unreachable(by: member.accusers.first ?? me)
+            case .suspect: .suspect(by: member.accusers.first ?? localNode)
+            case .unreachable: .unreachable(by: member.accusers.first ?? localNode)
             case .left: .left
             }
         return GossipUpdate(
@@ -230,7 +230,7 @@ package struct Swim: Sendable {
 
     var fullState: [GossipUpdate] {
         roster.prefix(SwimMessage.statesMax).compactMap { node in
-            members[node].map { rumour(about: node, $0) }
+            members[node].map { gossipUpdate(about: node, $0) }
         }
     }
 

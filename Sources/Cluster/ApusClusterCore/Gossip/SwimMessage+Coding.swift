@@ -11,7 +11,7 @@ extension SwimMessage {
     }
 
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(capacity: 32 + rumours.count * 16)
+        var writer = ByteWriter(capacity: 32 + updates.count * 16)
         writer.byte(Self.version)
         writer.byte(kind.rawValue)
         writer.varint(sender.node.rawValue)
@@ -25,8 +25,8 @@ extension SwimMessage {
             writer.varint(target.rawValue)
         case .gossip, .pull, .push: break
         }
-        writer.varint(rumours.count)
-        for rumour in rumours { writer.rumour(rumour) }
+        writer.varint(updates.count)
+        for rumour in updates { writer.gossipUpdate(rumour) }
         return writer.bytes
     }
 
@@ -43,7 +43,7 @@ extension SwimMessage {
         }
         let sender = Presence(
             node: try reader.node(), incarnation: try reader.incarnation(),
-            swimIncarnation: try reader.varint().countable("a SWIM incarnation"), meta: try reader.meta())
+            swimIncarnation: try reader.varint().validatedCounter("a SWIM incarnation"), meta: try reader.meta())
         let body: Body =
             switch kind {
             case .ping: .ping(try reader.varint())
@@ -54,13 +54,13 @@ extension SwimMessage {
             case .pull: .pull
             case .push: .push
             }
-        let limit = kind == .pull || kind == .push ? statesMax : rumoursMax
+        let limit = kind == .pull || kind == .push ? statesMax : updatesMax
         let count = try reader.count("rumours", limit: limit)
         var rumours: [GossipUpdate] = []
         // An update takes at least four bytes. This limit prevents a corrupt count from causing a large
         // allocation.
         rumours.reserveCapacity(min(count, reader.remaining / 4))
-        for _ in 0..<count { rumours.append(try reader.rumour()) }
+        for _ in 0..<count { rumours.append(try reader.gossipUpdate()) }
         try reader.finish()
         return SwimMessage(sender: sender, body: body, rumours: rumours)
     }
@@ -83,11 +83,11 @@ extension ByteWriter {
         varint(meta.revision)
         varint(meta.mapVersion)
         byte(meta.health)
-        varint(UInt64(meta.backlog))
+        varint(UInt64(meta.backlogKiB))
         bool(meta.isIsolated)
     }
 
-    fileprivate mutating func rumour(_ rumour: GossipUpdate) {
+    fileprivate mutating func gossipUpdate(_ rumour: GossipUpdate) {
         byte(rumour.status.state.rawValue)
         varint(rumour.node.rawValue)
         varint(UInt64(rumour.incarnation.rawValue))
@@ -110,7 +110,7 @@ extension ByteReader {
     }
 
     fileprivate mutating func meta() throws(WireError) -> NodeMeta {
-        let revision = try varint().countable("a revision")
+        let revision = try varint().validatedCounter("a revision")
         let mapVersion = try varint()
         let health = try byte()
         guard health <= NodeMeta.healthMax else {
@@ -123,14 +123,14 @@ extension ByteReader {
         return meta
     }
 
-    fileprivate mutating func rumour() throws(WireError) -> GossipUpdate {
+    fileprivate mutating func gossipUpdate() throws(WireError) -> GossipUpdate {
         let rawState = try byte()
         guard let state = MemberState(rawValue: rawState) else {
             throw .unknown(what: "member state", value: UInt64(rawState))
         }
         let node = try node()
         let incarnation = try incarnation()
-        let swimIncarnation = try varint().countable("a SWIM incarnation")
+        let swimIncarnation = try varint().validatedCounter("a SWIM incarnation")
         let content: GossipUpdate.Content =
             switch state {
             case .alive: .alive(try meta())

@@ -14,7 +14,7 @@ package struct Presence: Hashable, Sendable {
         self.meta = meta
     }
 
-    var rumour: GossipUpdate {
+    var gossipUpdate: GossipUpdate {
         GossipUpdate(
             node: node, incarnation: incarnation, swimIncarnation: swimIncarnation, content: .alive(meta))
     }
@@ -54,7 +54,7 @@ package struct GossipUpdate: Hashable, Sendable {
 /// A gossip message with its piggybacked membership updates.
 package struct SwimMessage: Hashable, Sendable {
     /// The maximum number of piggybacked updates in a valid message.
-    package static let rumoursMax = 64
+    package static let updatesMax = 64
     /// The maximum number of updates in a full state exchange, which is the maximum cluster size.
     package static let statesMax = 4096
 
@@ -77,11 +77,11 @@ package struct SwimMessage: Hashable, Sendable {
 
     package var sender: Presence
     package var body: Body
-    package var rumours: [GossipUpdate]
+    package var updates: [GossipUpdate]
 
     package init(sender: Presence, body: Body, rumours: [GossipUpdate] = []) {
         self.sender = sender
         self.body = body
-        self.rumours = rumours
+        self.updates = rumours
     }
 }

@@ -1,13 +1,13 @@
 /// The timeouts and limits of the failure detector. The defaults assume a low-latency network.
 package struct SwimSettings: Hashable, Sendable {
-    /// How often the driver sends `tick`.
-    package var tick: Duration = .milliseconds(100)
+    /// How often the driver sends `tickInterval`.
+    package var tickInterval: Duration = .milliseconds(100)
     /// The interval at which a node probes one other node.
     package var probePeriod: Duration = .seconds(1)
     /// How long to wait for a direct response before probing indirectly.
     package var directTimeout: Duration = .milliseconds(300)
     /// The number of nodes that are asked to probe indirectly.
-    package var helpers = 3
+    package var indirectProbeCount = 3
     /// The minimum suspicion timeout, in probe periods. It is multiplied by max(1, log10(cluster size)).
     package var suspicionMultiplier = 4
     /// The factor by which the timeout is longer while no other node confirms the suspicion.
@@ -18,7 +18,7 @@ package struct SwimSettings: Hashable, Sendable {
     /// The number of transmissions per update. It is multiplied by ceil(log10(cluster size + 1)).
     package var retransmitMultiplier = 4
     /// The maximum number of queued updates to piggyback on one message.
-    package var rumoursPerMessage = 16
+    package var updatesPerMessage = 16
     /// The interval between full state exchanges. Each doubling of the cluster beyond `pushPullScaleNodes`
     /// adds one more period.
     package var pushPullPeriod: Duration = .seconds(30)
@@ -28,7 +28,7 @@ package struct SwimSettings: Hashable, Sendable {
     /// The largest cluster in which a node gossips to all others. Larger clusters use a partial view.
     package var fullViewMax = 64
     /// The gap between two events above which the process assumes that it was suspended.
-    package var stallAfter: Duration = .milliseconds(500)
+    package var stallThreshold: Duration = .milliseconds(500)
     /// The number of probe periods without a response, including two failed probes, after which a node
     /// considers itself cut off.
     package var isolationPeriods = 3
@@ -36,9 +36,9 @@ package struct SwimSettings: Hashable, Sendable {
     package var probesMax = 16
     /// The maximum number of concurrent pings on behalf of other nodes.
     package var relaysMax = 256
-    /// The maximum number of nodes that are known only through gossip. They expire after `unlistedAge`.
+    /// The maximum number of nodes that are known only through gossip. They expire after `unlistedAgeMax`.
     package var unlistedMax = 256
-    package var unlistedAge: Duration = .seconds(300)
+    package var unlistedAgeMax: Duration = .seconds(300)
 
     package init() {}
 }

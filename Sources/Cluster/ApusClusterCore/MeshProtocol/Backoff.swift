@@ -2,30 +2,30 @@
 /// simultaneously.
 package struct Backoff: Hashable, Sendable {
     package struct Settings: Hashable, Sendable {
-        package var first: Duration = .milliseconds(50)
-        package var longest: Duration = .seconds(10)
+        package var initialDelay: Duration = .milliseconds(50)
+        package var delayMax: Duration = .seconds(10)
         package init() {}
     }
 
     private let settings: Settings
-    private var failures = 0
+    private var failureCount = 0
 
     package init(_ settings: Settings) { self.settings = settings }
 
     /// Returns to the shortest delay.
-    package mutating func reset() { failures = 0 }
+    package mutating func reset() { failureCount = 0 }
 
     /// Returns the next retry delay: a random value between 50% and 100% of a base delay that doubles with
     /// each failure.
     package mutating func next(using random: inout some RandomNumberGenerator) -> Duration {
-        let step = min(settings.longest, settings.first * (1 << min(failures, 30)))
-        failures += 1
+        let step = min(settings.delayMax, settings.initialDelay * (1 << min(failureCount, 30)))
+        failureCount += 1
         return Self.addingJitter(step, using: &random)
     }
 
     /// Returns the maximum delay with jitter, for failures that only an operator can fix.
-    package func longest(using random: inout some RandomNumberGenerator) -> Duration {
-        Self.addingJitter(settings.longest, using: &random)
+    package func longestDelay(using random: inout some RandomNumberGenerator) -> Duration {
+        Self.addingJitter(settings.delayMax, using: &random)
     }
 
     private static func addingJitter(

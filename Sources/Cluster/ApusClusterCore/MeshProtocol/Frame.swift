@@ -15,7 +15,7 @@ package struct FrameKind: RawRepresentable, Hashable, Comparable, Sendable {
     /// Accepts the peer's hello.
     static let accept = FrameKind(rawValue: 2)
     /// The close frame, which contains the reason for closing.
-    static let farewell = FrameKind(rawValue: 3)
+    static let close = FrameKind(rawValue: 3)
     static let ping = FrameKind(rawValue: 4)
     static let pong = FrameKind(rawValue: 5)
 }
@@ -61,31 +61,31 @@ package struct Frame: Hashable, Sendable {
 /// The twelve bytes before the payload.
 struct FrameHeader: Hashable, Sendable {
     /// The first eight bytes: length, kind, lane and flags.
-    var word: UInt64
+    var packedFields: UInt64
     var checksum: UInt32
 
     init(of frame: Frame, on lane: MeshLane) {
-        word =
+        packedFields =
             UInt64(frame.payload.count) | UInt64(frame.kind.rawValue) << 32 | UInt64(lane.rawValue) << 40
-        checksum = Self.checksum(word, frame.payload)
+        checksum = Self.checksum(packedFields, frame.payload)
     }
 
     /// Parses a header. `bytes` must contain at least `Frame.headerBytes` bytes.
     init(_ bytes: UnsafeRawBufferPointer) {
-        word = UInt64(littleEndian: bytes.loadUnaligned(as: UInt64.self))
+        packedFields = UInt64(littleEndian: bytes.loadUnaligned(as: UInt64.self))
         checksum = UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: 8, as: UInt32.self))
     }
 
-    var payloadBytes: Int { Int(word & 0xFFFF_FFFF) }
-    var kind: FrameKind { FrameKind(rawValue: UInt8(truncatingIfNeeded: word >> 32)) }
-    var lane: UInt8 { UInt8(truncatingIfNeeded: word >> 40) }
-    var flags: UInt16 { UInt16(truncatingIfNeeded: word >> 48) }
+    var payloadBytes: Int { Int(packedFields & 0xFFFF_FFFF) }
+    var kind: FrameKind { FrameKind(rawValue: UInt8(truncatingIfNeeded: packedFields >> 32)) }
+    var lane: UInt8 { UInt8(truncatingIfNeeded: packedFields >> 40) }
+    var flags: UInt16 { UInt16(truncatingIfNeeded: packedFields >> 48) }
 
-    func checksumMatches(_ payload: [UInt8]) -> Bool { checksum == Self.checksum(word, payload) }
+    func checksumMatches(_ payload: [UInt8]) -> Bool { checksum == Self.checksum(packedFields, payload) }
 
     func withBytes(_ body: (UnsafeRawBufferPointer) -> Void) {
         withUnsafeTemporaryAllocation(byteCount: Frame.headerBytes, alignment: 8) { bytes in
-            bytes.storeBytes(of: word.littleEndian, as: UInt64.self)
+            bytes.storeBytes(of: packedFields.littleEndian, as: UInt64.self)
             bytes.storeBytes(of: checksum.littleEndian, toByteOffset: 8, as: UInt32.self)
             body(UnsafeRawBufferPointer(bytes))
         }

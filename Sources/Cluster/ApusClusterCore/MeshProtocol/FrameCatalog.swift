@@ -11,7 +11,7 @@ package struct FrameCatalog: Hashable, Sendable {
         package var name: String
         package var lanes: Set<MeshLane>
         /// The first protocol version with this kind. The mesh does not send it to older peers.
-        package var since: UInt32
+        package var firstVersion: UInt32
         /// Whether its payload may exceed `Frame.payloadBytesMax`, if the peer accepts large frames.
         package var mayBeLarge: Bool
 
@@ -19,7 +19,7 @@ package struct FrameCatalog: Hashable, Sendable {
             _ kind: FrameKind, _ name: String, on lanes: Set<MeshLane>, since: UInt32 = 1,
             mayBeLarge: Bool = false
         ) {
-            self.since = since
+            self.firstVersion = since
             self.mayBeLarge = mayBeLarge
             self.kind = kind
             self.name = name
@@ -64,10 +64,10 @@ package struct FrameCatalog: Hashable, Sendable {
     package func entry(of kind: FrameKind) -> Entry? { entries[Int(kind.rawValue)] }
 
     /// Returns the reason why the peer could not read the frame, or nil if it can.
-    func rejectionReason(to frame: Frame, for peer: MeshPeer) -> String? {
+    func rejectionReason(for frame: Frame, to peer: MeshPeer) -> String? {
         let size = frame.payload.count
         if peer.version < ProtocolVersions.current.newest, let entry = entry(of: frame.kind),
-            peer.version < entry.since
+            peer.version < entry.firstVersion
         {
             return "node \(peer.node.rawValue) runs an older release that cannot read \(entry.name) frames"
         }
@@ -76,7 +76,7 @@ package struct FrameCatalog: Hashable, Sendable {
     }
 
     /// Returns the reason why the kind is not allowed on the lane, or nil if it is allowed.
-    package func rejectionReason(to kind: FrameKind, on lane: MeshLane) -> String? {
+    package func rejectionReason(for kind: FrameKind, on lane: MeshLane) -> String? {
         if laneBits[Int(kind.rawValue)] & 1 << lane.rawValue != 0 { return nil }
         guard let entry = entry(of: kind) else { return "frames of kind \(kind.rawValue) are not registered" }
         return "frames of \(entry.name) are not allowed on lane \(lane)"

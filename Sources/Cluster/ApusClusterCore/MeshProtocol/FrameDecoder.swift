@@ -30,7 +30,7 @@ package struct FrameDecoder: Sendable {
     package var lane: MeshLane?
 
     private var partialHeader: [UInt8] = []
-    private var current: FrameHeader?
+    private var currentHeader: FrameHeader?
     private var payload: [UInt8] = []
     private var failure: MeshFrameError?
 
@@ -40,7 +40,7 @@ package struct FrameDecoder: Sendable {
     }
 
     /// Whether a frame has been partially received.
-    package var isInsideFrame: Bool { current != nil || !partialHeader.isEmpty }
+    package var isInsideFrame: Bool { currentHeader != nil || !partialHeader.isEmpty }
 
     /// Consumes bytes from the front of `input`.
     ///
@@ -48,13 +48,13 @@ package struct FrameDecoder: Sendable {
     package mutating func next(_ input: inout UnsafeRawBufferPointer) throws(MeshFrameError) -> Frame? {
         if let failure { throw failure }
         do throws(MeshFrameError) {
-            if current == nil {
+            if currentHeader == nil {
                 guard let header = takeHeader(&input) else { return nil }
                 try check(header)
-                current = header
+                currentHeader = header
             }
-            guard let header = current, takePayload(header, &input) else { return nil }
-            defer { current = nil }
+            guard let header = currentHeader, takePayload(header, &input) else { return nil }
+            defer { currentHeader = nil }
             let whole = payload
             payload = []
             guard header.checksumMatches(whole) else { throw MeshFrameError.checksum(header.kind) }

@@ -54,33 +54,33 @@ package struct Handshake: Sendable {
     package private(set) var peer: MeshPeer?
 
     /// The frames to send first.
-    package var opening: [Frame] {
+    package var initialFrames: [Frame] {
         guard case .dialler(let lane, _) = role else { return [] }
         return [Frame(.hello, Hello(local, lane: lane).payload)]
     }
 
     /// Processes a handshake frame. `directory` has the known identities of other nodes. `isDuplicate`
     /// returns whether an existing connection to the same peer and lane takes precedence.
-    package mutating func received(
+    package mutating func receive(
         _ frame: Frame, directory: PeerDirectory, isDuplicate: (MeshPeer) -> Bool
     ) -> Outcome {
-        if frame.kind == .farewell { return farewell(frame) }
+        if frame.kind == .close { return handleClose(frame) }
         switch state {
         case .awaitingHello:
             guard frame.kind == .hello else {
                 return .refuse(.malformed("the first frame must be hello, not kind \(frame.kind.rawValue)"))
             }
-            return hello(frame, directory, isDuplicate)
+            return handleHello(frame, directory, isDuplicate)
         case .awaitingAccept(let peer):
             guard frame.kind == .accept else {
                 return .refuse(.malformed("accept must follow hello, not kind \(frame.kind.rawValue)"))
             }
-            return accept(frame, peer, directory, isDuplicate)
+            return handleAccept(frame, peer, directory, isDuplicate)
         case .done: return .refuse(.malformed("the handshake is already complete"))
         }
     }
 
-    private mutating func hello(
+    private mutating func handleHello(
         _ frame: Frame, _ directory: PeerDirectory, _ isDuplicate: (MeshPeer) -> Bool
     ) -> Outcome {
         let hello: Hello
@@ -88,9 +88,9 @@ package struct Handshake: Sendable {
             return .refuse(.malformed("cannot decode hello: \(error)"))
         }
         let theirs = hello.identity
-        if let refusal = rejectionReason(to: theirs, directory) { return .refuse(refusal) }
-        guard let version = local.versions.common(with: theirs.versions) else {
-            return .refuse(.otherVersion(local.versions, peer: theirs.versions))
+        if let refusal = rejectionReason(for: theirs, directory) { return .refuse(refusal) }
+        guard let version = local.versions.newestCommon(with: theirs.versions) else {
+            return .refuse(.versionMismatch(local.versions, peer: theirs.versions))
         }
         let peer = MeshPeer(
             node: theirs.node, incarnation: theirs.incarnation, store: theirs.store, lane: hello.lane,
@@ -107,11 +107,11 @@ package struct Handshake: Sendable {
         case .acceptor:
             if isDuplicate(peer) { return .refuse(.duplicate) }
             state = .awaitingAccept(peer)
-            return .send([Frame(.hello, Hello(local, lane: hello.lane).payload), Self.accept(version)])
+            return .send([Frame(.hello, Hello(local, lane: hello.lane).payload), Self.acceptFrame(version)])
         }
     }
 
-    private mutating func accept(
+    private mutating func handleAccept(
         _ frame: Frame, _ peer: MeshPeer, _ directory: PeerDirectory, _ isDuplicate: (MeshPeer) -> Bool
     ) -> Outcome {
         var reader = ByteReader(frame.payload)
@@ -124,17 +124,17 @@ package struct Handshake: Sendable {
         }
         if isDuplicate(peer) { return .refuse(.duplicate) }
         state = .done
-        if case .dialler = role { return .established([Self.accept(version)], peer) }
+        if case .dialler = role { return .established([Self.acceptFrame(version)], peer) }
         return .established([], peer)
     }
 
-    private func farewell(_ frame: Frame) -> Outcome {
+    private func handleClose(_ frame: Frame) -> Outcome {
         do { return .refused(try HandshakeRejection(decoding: frame.payload)) } catch {
             return .refused(.malformed("cannot decode the peer's close frame: \(error)"))
         }
     }
 
-    private static func accept(_ version: UInt32) -> Frame {
+    private static func acceptFrame(_ version: UInt32) -> Frame {
         var writer = ByteWriter(capacity: 4)
         writer.fixed(version)
         return Frame(.accept, writer.bytes)
@@ -144,7 +144,7 @@ package struct Handshake: Sendable {
 
     /// Returns the first reason to reject the peer, if any. The cluster is checked first, because other
     /// fields are not comparable across clusters.
-    private func rejectionReason(to theirs: NodeIdentity, _ directory: PeerDirectory) -> HandshakeRejection? {
+    private func rejectionReason(for theirs: NodeIdentity, _ directory: PeerDirectory) -> HandshakeRejection? {
         guard theirs.cluster == local.cluster || !comparesClusters else {
             return .wrongCluster(local.cluster, peer: theirs.cluster)
         }
@@ -153,18 +153,18 @@ package struct Handshake: Sendable {
                 return .wrongCluster(local.cluster, peer: certificate.cluster)
             }
             guard certificate.node == theirs.node else {
-                return .otherCertificate(certificate, claimed: theirs.node)
+                return .certificateMismatch(certificate, claimed: theirs.node)
             }
         }
-        guard local.versions.common(with: theirs.versions) != nil else {
-            return .otherVersion(local.versions, peer: theirs.versions)
+        guard local.versions.newestCommon(with: theirs.versions) != nil else {
+            return .versionMismatch(local.versions, peer: theirs.versions)
         }
         guard theirs.constants == local.constants || !comparesConstants else {
-            return .otherConstants(local.constants, peer: theirs.constants)
+            return .constantsMismatch(local.constants, peer: theirs.constants)
         }
         if theirs.node == local.node {
             let isSelf = theirs.store == local.store && theirs.incarnation == local.incarnation
-            return isSelf ? .oneself(local.node) : .copiedIdentity(local.node)
+            return isSelf ? .selfConnection(local.node) : .copiedIdentity(local.node)
         }
         return staleIdentityRejection(theirs.node, theirs.store, theirs.incarnation, directory)
     }
@@ -174,7 +174,7 @@ package struct Handshake: Sendable {
     ) -> HandshakeRejection? {
         guard !directory.hasLeft(node) else { return .removed(node) }
         guard let known = directory[node] else { return nil }
-        guard known.store == store else { return .otherStore(node, registered: known.store, peer: store) }
+        guard known.store == store else { return .storeMismatch(node, registered: known.store, peer: store) }
         guard known.incarnation <= incarnation else {
             return .oldIncarnation(node, known: known.incarnation, peer: incarnation)
         }

@@ -8,20 +8,20 @@ package struct HandshakeRejection: Error, Hashable, Sendable, CustomStringConver
         package init(rawValue: UInt8) { self.rawValue = rawValue }
 
         package static let wrongCluster = Code(rawValue: 1)
-        package static let otherVersion = Code(rawValue: 2)
-        package static let otherConstants = Code(rawValue: 3)
-        package static let otherStore = Code(rawValue: 4)
+        package static let versionMismatch = Code(rawValue: 2)
+        package static let constantsMismatch = Code(rawValue: 3)
+        package static let storeMismatch = Code(rawValue: 4)
         package static let oldIncarnation = Code(rawValue: 5)
-        package static let oneself = Code(rawValue: 6)
+        package static let selfConnection = Code(rawValue: 6)
         package static let copiedIdentity = Code(rawValue: 7)
-        package static let otherCertificate = Code(rawValue: 8)
+        package static let certificateMismatch = Code(rawValue: 8)
         package static let unexpectedNode = Code(rawValue: 9)
         package static let duplicate = Code(rawValue: 10)
         package static let malformed = Code(rawValue: 11)
         package static let stopping = Code(rawValue: 12)
         package static let superseded = Code(rawValue: 13)
         package static let notWanted = Code(rawValue: 14)
-        package static let occupied = Code(rawValue: 15)
+        package static let identityInUse = Code(rawValue: 15)
         package static let runsElsewhere = Code(rawValue: 16)
         package static let removed = Code(rawValue: 17)
     }
@@ -29,36 +29,36 @@ package struct HandshakeRejection: Error, Hashable, Sendable, CustomStringConver
     static let closeTextBytesMax = 512
 
     package var code: Code
-    package var sentence: String
+    package var message: String
 
     init(_ code: Code, _ sentence: String) {
         self.code = code
-        self.sentence = sentence
+        self.message = sentence
     }
 
-    package var description: String { sentence }
+    package var description: String { message }
 
     /// Whether the failure persists until an operator intervenes, so that retries can be infrequent.
     package var needsOperator: Bool {
         switch code {
-        case .wrongCluster, .otherVersion, .otherConstants, .otherStore, .oldIncarnation, .oneself,
-            .copiedIdentity, .otherCertificate, .unexpectedNode, .runsElsewhere, .removed:
+        case .wrongCluster, .versionMismatch, .constantsMismatch, .storeMismatch, .oldIncarnation, .selfConnection,
+            .copiedIdentity, .certificateMismatch, .unexpectedNode, .runsElsewhere, .removed:
             true
         default: false
         }
     }
 
     var frame: Frame {
-        var writer = ByteWriter(capacity: sentence.utf8.count + 4)
+        var writer = ByteWriter(capacity: message.utf8.count + 4)
         writer.byte(code.rawValue)
-        writer.string(Self.sanitizedForLog(sentence))
-        return Frame(.farewell, writer.bytes)
+        writer.string(Self.sanitizedForLog(message))
+        return Frame(.close, writer.bytes)
     }
 
     init(decoding payload: [UInt8]) throws(WireError) {
         var reader = ByteReader(payload)
         code = Code(rawValue: try reader.byte())
-        sentence = Self.sanitizedForLog(try reader.string())
+        message = Self.sanitizedForLog(try reader.string())
     }
 
     /// Sanitizes a peer's text for logs: removes control characters and limits the length.
@@ -86,31 +86,31 @@ extension HandshakeRejection {
             """)
     }
 
-    static func otherVersion(_ mine: ProtocolVersions, peer: ProtocolVersions) -> HandshakeRejection {
+    static func versionMismatch(_ mine: ProtocolVersions, peer: ProtocolVersions) -> HandshakeRejection {
         HandshakeRejection(
-            .otherVersion,
+            .versionMismatch,
             """
             this node supports mesh protocol versions \(mine.oldest) to \(mine.newest), but the peer \
             supports \(peer.oldest) to \(peer.newest): upgrade the older program, one release at a time
             """)
     }
 
-    static func otherConstants(_ mine: MapConstants, peer: MapConstants) -> HandshakeRejection {
+    static func constantsMismatch(_ mine: MapConstants, peer: MapConstants) -> HandshakeRejection {
         let difference =
             mine.partitionCount != peer.partitionCount
             ? "\(mine.partitionCount) partitions on this node, \(peer.partitionCount) on the peer"
             : "the hash seeds differ"
         return HandshakeRejection(
-            .otherConstants,
+            .constantsMismatch,
             """
             the partition map constants differ (\(difference)): the peer's data directory comes from a \
             different `apus cluster init`; start the peer with an empty directory and join again
             """)
     }
 
-    static func otherStore(_ node: NodeID, registered: StoreID, peer: StoreID) -> HandshakeRejection {
+    static func storeMismatch(_ node: NodeID, registered: StoreID, peer: StoreID) -> HandshakeRejection {
         HandshakeRejection(
-            .otherStore,
+            .storeMismatch,
             """
             node \(node.rawValue) is registered with store \(registered), but the peer presents store \
             \(peer): its identity was copied or its disk replaced; stop the copy, or start the peer with \
@@ -128,9 +128,9 @@ extension HandshakeRejection {
             """)
     }
 
-    static func oneself(_ node: NodeID) -> HandshakeRejection {
+    static func selfConnection(_ node: NodeID) -> HandshakeRejection {
         HandshakeRejection(
-            .oneself,
+            .selfConnection,
             "node \(node.rawValue) has connected to itself: remove its own address from its peers")
     }
 
@@ -141,9 +141,9 @@ extension HandshakeRejection {
                 + "copies of one data directory; stop one of them and start it with an empty directory")
     }
 
-    static func occupied(_ node: NodeID) -> HandshakeRejection {
+    static func identityInUse(_ node: NodeID) -> HandshakeRejection {
         HandshakeRejection(
-            .occupied,
+            .identityInUse,
             """
             node \(node.rawValue) is already connected from another process; checking whether that \
             process is still running
@@ -168,9 +168,9 @@ extension HandshakeRejection {
             """)
     }
 
-    static func otherCertificate(_ certificate: CertificateIdentity, claimed: NodeID) -> HandshakeRejection {
+    static func certificateMismatch(_ certificate: CertificateIdentity, claimed: NodeID) -> HandshakeRejection {
         HandshakeRejection(
-            .otherCertificate,
+            .certificateMismatch,
             """
             the peer claims to be node \(claimed.rawValue), but its certificate was issued to node \
             \(certificate.node.rawValue): give every node its own certificate and do not copy key files

@@ -16,7 +16,7 @@ package struct ProtocolVersions: Hashable, Sendable {
     package static let current = ProtocolVersions(oldest: 1, newest: 2)
 
     /// Returns the newest version that both sides support, if any.
-    package func common(with other: Self) -> UInt32? {
+    package func newestCommon(with other: Self) -> UInt32? {
         let version = min(newest, other.newest)
         return version >= max(oldest, other.oldest) ? version : nil
     }

@@ -79,6 +79,6 @@ struct Link: Sendable {
         deadlines.enter(.open, now: now)
         decoder.payloadBytesMax = Frame.payloadBytesMax(of: peer)
         decoder.lane = peer.lane
-        queue.become(peer.lane, limits: settings.queue(of: peer.lane))
+        queue.setLane(peer.lane, limits: settings.queueLimits(of: peer.lane))
     }
 }

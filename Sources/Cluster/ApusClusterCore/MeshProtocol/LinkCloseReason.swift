@@ -50,10 +50,10 @@ package enum LinkCloseReason: Hashable, Sendable, CustomStringConvertible {
 
     /// Whether the reason is expected in a healthy cluster, for example after simultaneous dials, restarts or
     /// TCP health checks.
-    package var isOrdinary: Bool {
+    package var isExpected: Bool {
         switch self {
         case .refused(let refusal), .refusedByPeer(let refusal):
-            [.duplicate, .superseded, .stopping, .notWanted, .occupied].contains(refusal.code)
+            [.duplicate, .superseded, .stopping, .notWanted, .identityInUse].contains(refusal.code)
         case .peerClosed, .transport, .requested: true
         default: false
         }

@@ -11,7 +11,7 @@ package struct DeadlineSettings: Hashable, Sendable {
     /// How long pending writes may make no progress.
     package var writeProgress: Duration = .seconds(10)
     /// How long to wait for the peer to close after a close frame.
-    package var farewell: Duration = .seconds(1)
+    package var close: Duration = .seconds(1)
 
     package init() {}
 }
@@ -19,13 +19,13 @@ package struct DeadlineSettings: Hashable, Sendable {
 /// Tracks the timeouts of one connection.
 ///
 /// Times are `Duration` values since an arbitrary origin. Progress in reading or writing only postpones
-/// deadlines, so it does not reschedule the timer. A timer that fires early reads `next` again.
+/// deadlines, so it does not reschedule the timer. A timer that fires early reads `nextDeadline` again.
 struct LinkDeadlines: Hashable, Sendable {
     enum Phase: Hashable, Sendable {
         case connecting, handshaking, open, closing
     }
 
-    enum Verdict: Hashable, Sendable {
+    enum CheckResult: Hashable, Sendable {
         case wait
         case ping
         case close(LinkCloseReason)
@@ -33,7 +33,7 @@ struct LinkDeadlines: Hashable, Sendable {
 
     private let settings: DeadlineSettings
     private var phase: Phase
-    private var since: Duration
+    private var timerStart: Duration
     private var isAwaitingPong = false
     private var writingSince: Duration?
     private var isReadingPaused = false
@@ -41,56 +41,56 @@ struct LinkDeadlines: Hashable, Sendable {
     init(_ settings: DeadlineSettings, _ phase: Phase, now: Duration) {
         self.settings = settings
         self.phase = phase
-        since = now
+        timerStart = now
     }
 
     mutating func enter(_ phase: Phase, now: Duration) {
         self.phase = phase
-        since = now
+        timerStart = now
     }
 
     /// Resets the idle timer. It does not extend the handshake timeout, which a slow peer could otherwise
     /// prolong forever.
-    mutating func received(now: Duration) {
+    mutating func recordRead(now: Duration) {
         guard phase == .open else { return }
-        since = now
+        timerStart = now
         isAwaitingPong = false
     }
 
     /// Suspends or resumes the idle timeout. The timeout does not apply while reading is paused, because no
     /// data from the peer can arrive.
-    mutating func readingPaused(_ isPaused: Bool, now: Duration) {
+    mutating func setReadingPaused(_ isPaused: Bool, now: Duration) {
         isReadingPaused = isPaused
-        since = now
+        timerStart = now
         isAwaitingPong = false
     }
 
     /// Records write progress. `isDone` is true if no bytes remain in flight.
-    mutating func wrote(isDone: Bool, now: Duration) { writingSince = isDone ? nil : now }
+    mutating func recordWrite(isDone: Bool, now: Duration) { writingSince = isDone ? nil : now }
 
     mutating func writingBegan(now: Duration) { writingSince = writingSince ?? now }
 
     /// Starts the pong timeout for a ping that the caller sends now.
     mutating func expectPong(now: Duration) {
         isAwaitingPong = true
-        since = now
+        timerStart = now
     }
 
-    var next: Duration {
+    var nextDeadline: Duration {
         guard let writingSince, phase == .open else { return phaseDeadline }
         return min(phaseDeadline, writingSince + settings.writeProgress)
     }
 
     private var phaseDeadline: Duration {
         switch phase {
-        case .connecting: since + settings.connect
-        case .handshaking: since + settings.handshake
-        case .closing: since + settings.farewell
-        case .open: since + (isAwaitingPong ? settings.pong : settings.idle)
+        case .connecting: timerStart + settings.connect
+        case .handshaking: timerStart + settings.handshake
+        case .closing: timerStart + settings.close
+        case .open: timerStart + (isAwaitingPong ? settings.pong : settings.idle)
         }
     }
 
-    mutating func check(now: Duration) -> Verdict {
+    mutating func check(now: Duration) -> CheckResult {
         if phase == .open, let writingSince, now >= writingSince + settings.writeProgress {
             return .close(.notReading)
         }
@@ -100,7 +100,7 @@ struct LinkDeadlines: Hashable, Sendable {
         case .handshaking: return .close(.handshakeTimedOut)
         case .closing: return .close(.closeTimedOut)
         case .open:
-            since = now
+            timerStart = now
             if isReadingPaused { return .wait }
             if isAwaitingPong { return .close(.noPong) }
             isAwaitingPong = true

@@ -7,7 +7,7 @@ struct LinkTable: Sendable {
     }
 
     private var slots: [Slot] = []
-    private var free: [Int] = []
+    private var freeSlots: [Int] = []
     private(set) var count = 0
 
     /// All link IDs, in ascending order.
@@ -30,7 +30,7 @@ struct LinkTable: Sendable {
 
     mutating func insert(_ link: Link) -> LinkID {
         count += 1
-        guard let slot = free.popLast() else {
+        guard let slot = freeSlots.popLast() else {
             slots.append(Slot(generation: 1, link: link))
             return id(slots.count - 1)
         }
@@ -42,7 +42,7 @@ struct LinkTable: Sendable {
     mutating func remove(_ id: LinkID) {
         guard let slot = slot(id), slots[slot].link != nil else { return }
         slots[slot].link = nil
-        free.append(slot)
+        freeSlots.append(slot)
         count -= 1
     }
 

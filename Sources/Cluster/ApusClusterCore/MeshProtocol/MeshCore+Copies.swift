@@ -7,10 +7,10 @@ import ApusBase
 /// the existing connection responds to pings. If a ping times out, that connection closes and the new process
 /// can connect.
 extension MeshCore {
-    mutating func rejectionReason(toSecond peer: MeshPeer, _ now: Duration) -> HandshakeRejection? {
+    mutating func rejectionReason(forDuplicate peer: MeshPeer, _ now: Duration) -> HandshakeRejection? {
         guard peer.process != 0 else { return nil }
         for lane in MeshLane.allCases {
-            guard let id = table[LinkKey(node: peer.node, lane: lane)], let link = links[id],
+            guard let id = establishedLinks[LinkKey(node: peer.node, lane: lane)], let link = links[id],
                 let other = link.peer, other.process != 0, other.process != peer.process
             else { continue }
             switch link.livenessProbe {
@@ -21,7 +21,7 @@ extension MeshCore {
                 links[id]?.livenessProbe = .awaitingPong
                 probe(id, now)
             }
-            return .occupied(peer.node)
+            return .identityInUse(peer.node)
         }
         return nil
     }

@@ -4,11 +4,11 @@ extension MeshCore {
     // MARK: Receiving
 
     /// Processes bytes that were received on a link.
-    package mutating func received(
+    package mutating func receive(
         _ bytes: UnsafeRawBufferPointer, on id: LinkID, now: Duration,
         random: inout some RandomNumberGenerator
     ) -> [MeshEffect] {
-        links[id]?.deadlines.received(now: now)
+        links[id]?.deadlines.recordRead(now: now)
         var input = bytes
         do {
             // A frame can close the link, in which case the remaining bytes are dropped.
@@ -24,7 +24,7 @@ extension MeshCore {
         case .open(let peer):
             if frame.kind.isReserved {
                 handleMeshFrame(frame, from: peer, on: id, now)
-            } else if let rejectionReason = catalog.rejectionReason(to: frame.kind, on: peer.lane) {
+            } else if let rejectionReason = catalog.rejectionReason(for: frame.kind, on: peer.lane) {
                 closeLink(id, .malformed(rejectionReason), sending: .malformed(rejectionReason), now)
             } else {
                 effects.append(.report(.frame(frame, from: peer)))
@@ -40,7 +40,7 @@ extension MeshCore {
         case .ping: push(Frame(.pong), on: id, now)
         case .pong:
             if links[id]?.livenessProbe == .awaitingPong { links[id]?.livenessProbe = .answered(at: now) }
-        case .farewell:
+        case .close:
             let refusal =
                 (try? HandshakeRejection(decoding: frame.payload)) ?? .malformed("a malformed close frame")
             abortLink(id, .refusedByPeer(refusal))
@@ -56,14 +56,14 @@ extension MeshCore {
         guard let link = links[id], link.phase == .greeting, link.handshake == nil else { return }
         let handshake = Handshake(identity, as: link.role, certificate: certificate)
         links[id]?.handshake = handshake
-        for frame in handshake.opening { push(frame, on: id, now) }
+        for frame in handshake.initialFrames { push(frame, on: id, now) }
     }
 
     private mutating func handleHandshake(_ frame: Frame, on id: LinkID, _ now: Duration) {
         guard var handshake = links[id]?.handshake else { return }
-        var outcome = handshake.received(frame, directory: directory) { isDuplicateLink(id, as: $0) }
+        var outcome = handshake.receive(frame, directory: directory) { isDuplicateLink(id, as: $0) }
         links[id]?.handshake = handshake
-        if outcome.isAccepted, let peer = handshake.peer, let refusal = rejectionReason(toSecond: peer, now) {
+        if outcome.isAccepted, let peer = handshake.peer, let refusal = rejectionReason(forDuplicate: peer, now) {
             outcome = .refuse(refusal)
         }
         switch outcome {
@@ -84,7 +84,7 @@ extension MeshCore {
     /// connection wins if the same side dialled again or the peer has a new incarnation, because the old one
     /// is then dead.
     private func isDuplicateLink(_ id: LinkID, as peer: MeshPeer) -> Bool {
-        guard let other = table[LinkKey(node: peer.node, lane: peer.lane)], other != id,
+        guard let other = establishedLinks[LinkKey(node: peer.node, lane: peer.lane)], other != id,
             let rival = links[other], let known = rival.peer, let link = links[id]
         else { return false }
         guard known.incarnation == peer.incarnation, known.store == peer.store else { return false }
@@ -96,25 +96,25 @@ extension MeshCore {
     /// Pings the existing connection after a peer has dialled a duplicate. The new dial suggests that the
     /// existing connection is half-open.
     private mutating func probe(_ peer: MeshPeer, _ now: Duration) {
-        if let id = table[LinkKey(node: peer.node, lane: peer.lane)] { probe(id, now) }
+        if let id = establishedLinks[LinkKey(node: peer.node, lane: peer.lane)] { probe(id, now) }
     }
 
     mutating func probe(_ id: LinkID, _ now: Duration) {
         links[id]?.deadlines.expectPong(now: now)
-        scheduleTick(at: links[id]?.deadlines.next)
+        scheduleTick(at: links[id]?.deadlines.nextDeadline)
         push(Frame(.ping), on: id, now)
     }
 
     private mutating func establish(_ id: LinkID, _ peer: MeshPeer, _ now: Duration) {
         let key = LinkKey(node: peer.node, lane: peer.lane)
-        if let old = table[key] { closeLink(old, .refused(.superseded), sending: .superseded, now) }
+        if let old = establishedLinks[key] { closeLink(old, .refused(.superseded), sending: .superseded, now) }
         let index = Int(peer.lane.rawValue)
         if let dial = targets[peer.node]?.lanes[index]?.link, dial != id { cancelDial(dial) }
         if targets[peer.node]?.lanes[index] != nil { targets[peer.node]?.lanes[index]?.link = id }
-        if links[id]?.isDialler == false { handshakes -= 1 }
+        if links[id]?.isDialler == false { handshakeCount -= 1 }
         links[id]?.open(peer, settings, now: now)
-        scheduleTick(at: links[id]?.deadlines.next)
-        table[key] = id
+        scheduleTick(at: links[id]?.deadlines.nextDeadline)
+        establishedLinks[key] = id
         directory.recordHandshake(peer)
         closeOutdated(peer.node, now)
         // Report the replaced connections before the new one.
@@ -137,11 +137,11 @@ extension MeshCore {
     mutating func closeOutdated(_ node: NodeID, _ now: Duration) {
         guard let known = directory[node] else { return }
         for lane in MeshLane.allCases {
-            guard let id = table[LinkKey(node: node, lane: lane)], let peer = links[id]?.peer else {
+            guard let id = establishedLinks[LinkKey(node: node, lane: lane)], let peer = links[id]?.peer else {
                 continue
             }
             if peer.store != known.store {
-                let refusal = HandshakeRejection.otherStore(node, registered: known.store, peer: peer.store)
+                let refusal = HandshakeRejection.storeMismatch(node, registered: known.store, peer: peer.store)
                 closeLink(id, .refused(refusal), sending: refusal, now)
             } else if peer.incarnation < known.incarnation {
                 let refusal = HandshakeRejection.oldIncarnation(
@@ -153,8 +153,8 @@ extension MeshCore {
 
     /// Closes the connections of nodes that were removed from the cluster.
     mutating func closeRemoved(_ now: Duration) {
-        for key in table.keys.sorted() where directory.hasLeft(key.node) {
-            guard let id = table[key] else { continue }
+        for key in establishedLinks.keys.sorted() where directory.hasLeft(key.node) {
+            guard let id = establishedLinks[key] else { continue }
             closeLink(id, .refused(.removed(key.node)), sending: .removed(key.node), now)
         }
     }
@@ -172,7 +172,7 @@ extension MeshCore {
         links[id]?.phase = .closing
         links[id]?.queue.dropUnstarted()
         links[id]?.deadlines.enter(.closing, now: now)
-        scheduleTick(at: links[id]?.deadlines.next)
+        scheduleTick(at: links[id]?.deadlines.nextDeadline)
         push(refusal.frame, on: id, now)
     }
 
@@ -185,7 +185,7 @@ extension MeshCore {
     }
 
     /// Removes a link that the driver reports as closed.
-    mutating func ended(_ id: LinkID, _ reason: LinkCloseReason?) {
+    mutating func linkClosed(_ id: LinkID, _ reason: LinkCloseReason?) {
         guard let link = links[id] else { return }
         retire(id, link, reason ?? .peerClosed(insideFrame: link.decoder.isInsideFrame))
         links.remove(id)
@@ -204,10 +204,10 @@ extension MeshCore {
     }
 
     private mutating func release(_ id: LinkID, _ link: Link) {
-        if !link.isDialler, link.phase == .greeting { handshakes -= 1 }
+        if !link.isDialler, link.phase == .greeting { handshakeCount -= 1 }
         let key = link.peer.map { LinkKey(node: $0.node, lane: $0.lane) } ?? link.target
         guard let key else { return }
-        if table[key] == id { table[key] = nil }
+        if establishedLinks[key] == id { establishedLinks[key] = nil }
         if targets[key.node]?.lanes[Int(key.lane.rawValue)]?.link == id {
             targets[key.node]?.lanes[Int(key.lane.rawValue)]?.link = nil
         }

@@ -5,7 +5,7 @@ extension MeshCore {
     package mutating func send(
         _ frame: Frame, to node: NodeID, on lane: MeshLane
     ) -> (SendOutcome, [MeshEffect]) {
-        if let rejectionReason = catalog.rejectionReason(to: frame.kind, on: lane) {
+        if let rejectionReason = catalog.rejectionReason(for: frame.kind, on: lane) {
             return (.invalid(rejectionReason), [])
         }
         guard
@@ -14,11 +14,11 @@ extension MeshCore {
             let limit = "the limit is \(Frame.payloadBytesMax)"
             return (.invalid("a frame has a payload of \(frame.payload.count) bytes, \(limit)"), [])
         }
-        guard let id = table[LinkKey(node: node, lane: lane)], case .open(let peer) = links.phase(of: id)
+        guard let id = establishedLinks[LinkKey(node: node, lane: lane)], case .open(let peer) = links.phase(of: id)
         else {
             return (.notConnected, [])
         }
-        if let rejectionReason = catalog.rejectionReason(to: frame, for: peer) {
+        if let rejectionReason = catalog.rejectionReason(for: frame, to: peer) {
             return (.invalid(rejectionReason), [])
         }
         // A non-empty queue is already being flushed, and the driver drains it completely.
@@ -32,22 +32,22 @@ extension MeshCore {
 
     /// Returns the peer if it is connected on the lane.
     package func peer(_ node: NodeID, on lane: MeshLane) -> MeshPeer? {
-        table[LinkKey(node: node, lane: lane)].flatMap { links[$0]?.peer }
+        establishedLinks[LinkKey(node: node, lane: lane)].flatMap { links[$0]?.peer }
     }
 
     /// Returns the number of bytes for a peer that are queued or being written.
     package func pendingBytes(to node: NodeID, on lane: MeshLane) -> Int {
-        table[LinkKey(node: node, lane: lane)].flatMap { links[$0]?.queue.pendingBytes } ?? 0
+        establishedLinks[LinkKey(node: node, lane: lane)].flatMap { links[$0]?.queue.pendingBytes } ?? 0
     }
 
-    /// Copies a link's queued bytes into `buffer`. The driver sends `wrote` once the socket has accepted
+    /// Copies a link's queued bytes into `buffer`. The driver sends `recordWrite` once the socket has accepted
     /// them.
     package mutating func fill(_ buffer: UnsafeMutableRawBufferPointer, for id: LinkID, now: Duration) -> Int
     {
         let count = links[id]?.queue.fill(buffer) ?? 0
         if count > 0 {
             links[id]?.deadlines.writingBegan(now: now)
-            scheduleTick(at: links[id]?.deadlines.next)
+            scheduleTick(at: links[id]?.deadlines.nextDeadline)
         }
         return count
     }
@@ -57,24 +57,24 @@ extension MeshCore {
         effects.append(.flush(id))
     }
 
-    mutating func wrote(_ id: LinkID, _ bytes: Int, _ now: Duration) {
-        guard links[id]?.queue.wrote(bytes) == true else { return noteProgress(id, now) }
-        noteProgress(id, now)
+    mutating func recordWrite(_ id: LinkID, _ bytes: Int, _ now: Duration) {
+        guard links[id]?.queue.recordWrite(bytes) == true else { return recordProgress(id, now) }
+        recordProgress(id, now)
         if let peer = links[id]?.peer { effects.append(.report(.backPressure(peer, isHigh: false))) }
     }
 
-    private mutating func noteProgress(_ id: LinkID, _ now: Duration) {
+    private mutating func recordProgress(_ id: LinkID, _ now: Duration) {
         let isDone = links[id]?.queue.inFlightBytes == 0
-        links[id]?.deadlines.wrote(isDone: isDone, now: now)
+        links[id]?.deadlines.recordWrite(isDone: isDone, now: now)
         if case .closing = links.phase(of: id), links[id]?.queue.isEmpty == true {
             effects.append(.finish(id))
         }
     }
 
     mutating func pauseReading(_ node: NodeID, _ lane: MeshLane, _ isPaused: Bool, _ now: Duration) {
-        guard let id = table[LinkKey(node: node, lane: lane)] else { return }
-        links[id]?.deadlines.readingPaused(isPaused, now: now)
-        scheduleTick(at: links[id]?.deadlines.next)
+        guard let id = establishedLinks[LinkKey(node: node, lane: lane)] else { return }
+        links[id]?.deadlines.setReadingPaused(isPaused, now: now)
+        scheduleTick(at: links[id]?.deadlines.nextDeadline)
         effects.append(.read(id, isPaused: isPaused))
     }
 }

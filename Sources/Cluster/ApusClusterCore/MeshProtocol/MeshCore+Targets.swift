@@ -6,7 +6,7 @@ struct Target: Sendable {
         var backoff: Backoff
         var retryAt: Duration
         /// The number of dials so far, which selects the next address.
-        var count = 0
+        var dialCount = 0
         /// The dial in progress, or the established connection.
         var link: LinkID?
     }
@@ -37,14 +37,14 @@ extension MeshCore {
             // Try a new address immediately, regardless of the old address's backoff.
             if haveAddressesChanged { (attempts.retryAt, attempts.backoff) = (now, fresh.backoff) }
             // The node may already have opened a connection to this node.
-            attempts.link = attempts.link ?? table[LinkKey(node: node, lane: lane)]
+            attempts.link = attempts.link ?? establishedLinks[LinkKey(node: node, lane: lane)]
             target.lanes[index] = attempts
         }
         targets[node] = target
         mayDial = true
     }
 
-    mutating func drop(_ node: NodeID, _ now: Duration) {
+    mutating func removeTarget(_ node: NodeID, _ now: Duration) {
         targets[node] = nil
         for id in links.ids {
             guard let link = links[id], link.peer?.node == node || link.target?.node == node else { continue }
@@ -58,19 +58,19 @@ extension MeshCore {
         for node in targets.keys.sorted() {
             for lane in MeshLane.allCases {
                 guard let target = targets[node], let attempts = target.lanes[Int(lane.rawValue)],
-                    attempts.link == nil, table[LinkKey(node: node, lane: lane)] == nil
+                    attempts.link == nil, establishedLinks[LinkKey(node: node, lane: lane)] == nil
                 else { continue }
                 guard attempts.retryAt <= now else {
                     scheduleTick(at: attempts.retryAt)
                     continue
                 }
-                let address = target.addresses[attempts.count % target.addresses.count]
+                let address = target.addresses[attempts.dialCount % target.addresses.count]
                 guard let id = dial(address, lane, expected: node, now) else {
-                    targets[node]?.lanes[Int(lane.rawValue)]?.retryAt = now + settings.backoff.longest
+                    targets[node]?.lanes[Int(lane.rawValue)]?.retryAt = now + settings.backoff.delayMax
                     continue
                 }
                 targets[node]?.lanes[Int(lane.rawValue)]?.link = id
-                targets[node]?.lanes[Int(lane.rawValue)]?.count &+= 1
+                targets[node]?.lanes[Int(lane.rawValue)]?.dialCount &+= 1
             }
         }
     }
@@ -88,7 +88,7 @@ extension MeshCore {
     /// Reports the links that have closed, and schedules their reconnection.
     mutating func scheduleReconnections(_ now: Duration, _ random: inout some RandomNumberGenerator) {
         for failure in failures {
-            let wait = schedule(failure, now, &random)
+            let wait = scheduleReconnection(failure, now, &random)
             if let peer = failure.link.peer {
                 effects.append(.report(.disconnected(peer, failure.reason)))
                 continue
@@ -105,22 +105,22 @@ extension MeshCore {
     }
 
     /// Schedules a reconnection, and returns its delay or nil if none is needed.
-    private mutating func schedule(
+    private mutating func scheduleReconnection(
         _ failure: Failure, _ now: Duration, _ random: inout some RandomNumberGenerator
     ) -> Duration? {
         let link = failure.link
         guard let key = link.peer.map({ LinkKey(node: $0.node, lane: $0.lane) }) ?? link.target,
-            table[key] == nil,
+            establishedLinks[key] == nil,
             var attempts = targets[key.node]?.lanes[Int(key.lane.rawValue)], attempts.link == nil
         else { return nil }
         // Reset the backoff only after a long-lived connection, to avoid a tight loop when connections fail
         // immediately.
-        if let openedAt = link.openedAt, now - openedAt >= settings.backoff.longest {
+        if let openedAt = link.openedAt, now - openedAt >= settings.backoff.delayMax {
             attempts.backoff.reset()
         }
         let wait =
             failure.reason.needsOperator
-            ? attempts.backoff.longest(using: &random) : attempts.backoff.next(using: &random)
+            ? attempts.backoff.longestDelay(using: &random) : attempts.backoff.next(using: &random)
         attempts.retryAt = now + wait
         targets[key.node]?.lanes[Int(key.lane.rawValue)] = attempts
         return wait

@@ -48,16 +48,16 @@ package struct MeshCore: Sendable {
     var directory = PeerDirectory()
     var links = LinkTable()
     /// The established connections.
-    var table: [LinkKey: LinkID] = [:]
+    var establishedLinks: [LinkKey: LinkID] = [:]
     var targets: [NodeID: Target] = [:]
-    var handshakes = 0
+    var handshakeCount = 0
     var effects: [MeshEffect] = []
     /// The links that closed during the current event. `finishEvent` reports them and schedules their
     /// reconnection.
     var failures: [Failure] = []
     var mayDial = false
     private(set) var isStopping = false
-    private var reportedStopped = false
+    private var hasReportedStop = false
     private var isDeadlinePast = false
     /// When to send the next `tick`. It may be earlier than necessary.
     package internal(set) var nextDeadline: Duration?
@@ -75,25 +75,25 @@ package struct MeshCore: Sendable {
     ) -> [MeshEffect] {
         switch input {
         case .connect(let node, let addresses, let lanes): maintainConnections(node, addresses, lanes, now)
-        case .disconnect(let node): drop(node, now)
+        case .disconnect(let node): removeTarget(node, now)
         case .introduce(let address): if !isStopping { dial(address, .control, expected: nil, now) }
         case .learn(let node, let record):
-            directory.learn(node, record)
+            directory.update(node, record)
             closeOutdated(node, now)
         case .members(let nodes, let issued):
-            directory.learn(members: nodes, issued: issued)
+            directory.update(members: nodes, issued: issued)
             closeRemoved(now)
-        case .become(let incarnation): become(incarnation, now)
+        case .become(let incarnation): adoptIncarnation(incarnation, now)
         case .pauseReading(let node, let lane, let isPaused): pauseReading(node, lane, isPaused, now)
         case .connected(let id):
             guard links[id]?.phase == .dialling else { break }
             links[id]?.phase = .greeting
             links[id]?.deadlines.enter(.handshaking, now: now)
-            scheduleTick(at: links[id]?.deadlines.next)
+            scheduleTick(at: links[id]?.deadlines.nextDeadline)
         case .secured(let id, let certificate): startHandshake(id, certificate, now)
-        case .wrote(let id, let bytes): wrote(id, bytes, now)
-        case .ended(let id, let failure): ended(id, failure.map { .transport($0) })
-        case .tlsFailed(let id, let sentence): ended(id, .security(sentence))
+        case .wrote(let id, let bytes): recordWrite(id, bytes, now)
+        case .ended(let id, let failure): linkClosed(id, failure.map { .transport($0) })
+        case .tlsFailed(let id, let sentence): linkClosed(id, .security(sentence))
         case .tick: tick(now)
         case .stop: stop(now)
         }
@@ -105,15 +105,15 @@ package struct MeshCore: Sendable {
     /// - Returns: The link's ID, or nil if the driver must close the connection because of a limit or
     ///   shutdown.
     package mutating func accept(from address: String, now: Duration) -> LinkID? {
-        guard !isStopping, links.count < settings.linksMax, handshakes < settings.handshakesMax else {
+        guard !isStopping, links.count < settings.linksMax, handshakeCount < settings.handshakesMax else {
             return nil
         }
         return add(Link(.accepted(from: address), .greeting, settings, now: now))
     }
 
     mutating func add(_ link: Link) -> LinkID {
-        if !link.isDialler { handshakes += 1 }
-        scheduleTick(at: link.deadlines.next)
+        if !link.isDialler { handshakeCount += 1 }
+        scheduleTick(at: link.deadlines.nextDeadline)
         return links.insert(link)
     }
 
@@ -135,10 +135,10 @@ package struct MeshCore: Sendable {
         isDeadlinePast = true
     }
 
-    private mutating func findNextDeadline() {
+    private mutating func updateNextDeadline() {
         isDeadlinePast = false
         nextDeadline = links.reduce(nil) { earliest, link in
-            earliest.map { min($0, link.deadlines.next) } ?? link.deadlines.next
+            earliest.map { min($0, link.deadlines.nextDeadline) } ?? link.deadlines.nextDeadline
         }
         for target in targets.values { scheduleTick(at: target.nextDial) }
     }
@@ -150,7 +150,7 @@ package struct MeshCore: Sendable {
     }
 
     /// Adopts a new incarnation, and closes the links whose handshake has used the previous one.
-    private mutating func become(_ incarnation: Incarnation, _ now: Duration) {
+    private mutating func adoptIncarnation(_ incarnation: Incarnation, _ now: Duration) {
         guard incarnation != identity.incarnation else { return }
         identity.incarnation = incarnation
         for id in links.ids where links[id]?.handshake != nil {
@@ -163,9 +163,9 @@ package struct MeshCore: Sendable {
     mutating func finishEvent(_ now: Duration, _ random: inout some RandomNumberGenerator) -> [MeshEffect] {
         if !failures.isEmpty { scheduleReconnections(now, &random) }
         if mayDial { dialDue(now) }
-        if isDeadlinePast { findNextDeadline() }
-        if isStopping, !reportedStopped, links.count == 0 {
-            reportedStopped = true
+        if isDeadlinePast { updateNextDeadline() }
+        if isStopping, !hasReportedStop, links.count == 0 {
+            hasReportedStop = true
             effects.append(.report(.stopped))
         }
         defer { effects = [] }

@@ -18,7 +18,7 @@ package struct MeshSettings: Hashable, Sendable {
 
     package init() {}
 
-    func queue(of lane: MeshLane) -> QueueLimits {
+    func queueLimits(of lane: MeshLane) -> QueueLimits {
         switch lane {
         case .control: controlQueue
         case .data: dataQueue

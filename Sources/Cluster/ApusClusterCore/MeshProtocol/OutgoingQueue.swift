@@ -4,21 +4,21 @@ package struct QueueLimits: Hashable, Sendable {
     package var bytesMax: Int
     package var framesMax: Int
     /// The high watermark, at which back pressure starts. It ends at `lowBytes`.
-    package var highBytes: Int
-    package var lowBytes: Int
+    package var highWatermark: Int
+    package var lowWatermark: Int
 
     package init(bytesMax: Int, framesMax: Int, highBytes: Int, lowBytes: Int) {
         self.bytesMax = bytesMax
         self.framesMax = framesMax
-        self.highBytes = highBytes
-        self.lowBytes = lowBytes
+        self.highWatermark = highBytes
+        self.lowWatermark = lowBytes
     }
 }
 
 /// One connection's send queue. It also counts the bytes that the socket has not accepted yet.
 package struct OutgoingQueue: Sendable {
     /// The result of offering a frame.
-    package enum Offer: Hashable, Sendable {
+    package enum OfferResult: Hashable, Sendable {
         case taken
         /// The frame was queued, and the queue has reached its high watermark. Pause sending until it drains
         /// to the low watermark.
@@ -41,7 +41,7 @@ package struct OutgoingQueue: Sendable {
     /// The number of bytes already copied from the entry at `head`.
     private var offset = 0
     private var queuedBytes = 0
-    /// The bytes that `fill` has copied and `wrote` has not confirmed yet.
+    /// The bytes that `fill` has copied and `recordWrite` has not confirmed yet.
     package private(set) var inFlightBytes = 0
     package private(set) var isAboveHighMark = false
 
@@ -51,27 +51,27 @@ package struct OutgoingQueue: Sendable {
     }
 
     /// Sets the lane and its limits after the handshake. Queued frames are unchanged.
-    mutating func become(_ lane: MeshLane, limits: QueueLimits) {
+    mutating func setLane(_ lane: MeshLane, limits: QueueLimits) {
         self.lane = lane
         self.limits = limits
     }
 
     package var pendingBytes: Int { queuedBytes + inFlightBytes }
-    package var pendingFrames: Int { entries.count - head }
+    package var pendingFrameCount: Int { entries.count - head }
     /// Whether `fill` has bytes to copy.
     package var hasQueuedBytes: Bool { queuedBytes > 0 }
     package var isEmpty: Bool { pendingBytes == 0 }
 
     /// Appends a frame unless the queue is full.
-    package mutating func offer(_ frame: Frame) -> Offer {
+    package mutating func offer(_ frame: Frame) -> OfferResult {
         let bytes = frame.byteCount
         // Accept an oversized frame once the queue is at or below its low watermark. Waiting for an empty
         // queue could starve the frame on a busy connection.
         let fits =
-            bytes > Frame.bytesMax ? pendingBytes <= limits.lowBytes : pendingBytes + bytes <= limits.bytesMax
-        guard isEmpty || fits && pendingFrames < limits.framesMax else { return .full }
+            bytes > Frame.bytesMax ? pendingBytes <= limits.lowWatermark : pendingBytes + bytes <= limits.bytesMax
+        guard isEmpty || fits && pendingFrameCount < limits.framesMax else { return .full }
         push(frame)
-        guard !isAboveHighMark, pendingBytes >= limits.highBytes else { return .taken }
+        guard !isAboveHighMark, pendingBytes >= limits.highWatermark else { return .taken }
         isAboveHighMark = true
         return .takenToHighMark
     }
@@ -85,7 +85,7 @@ package struct OutgoingQueue: Sendable {
 
     /// Drops all frames whose transmission has not started, so that a close frame can be sent next.
     mutating func dropUnstarted() {
-        while pendingFrames > (offset > 0 ? 1 : 0), let dropped = entries.popLast() {
+        while pendingFrameCount > (offset > 0 ? 1 : 0), let dropped = entries.popLast() {
             queuedBytes -= dropped.byteCount
         }
     }
@@ -140,9 +140,9 @@ package struct OutgoingQueue: Sendable {
     /// Records that the socket has accepted bytes from `fill`.
     ///
     /// - Returns: Whether the queue has just drained to its low watermark.
-    package mutating func wrote(_ bytes: Int) -> Bool {
+    package mutating func recordWrite(_ bytes: Int) -> Bool {
         inFlightBytes = max(0, inFlightBytes - bytes)
-        guard isAboveHighMark, pendingBytes <= limits.lowBytes else { return false }
+        guard isAboveHighMark, pendingBytes <= limits.lowWatermark else { return false }
         isAboveHighMark = false
         return true
     }

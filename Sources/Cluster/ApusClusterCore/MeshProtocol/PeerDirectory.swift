@@ -23,13 +23,13 @@ package struct PeerDirectory: Sendable {
 
     /// Updates a node's record. A different store replaces it; for the same store, the incarnation never
     /// decreases (R15).
-    package mutating func learn(_ node: NodeID, _ record: Record) {
+    package mutating func update(_ node: NodeID, _ record: Record) {
         if let old = records[node], old.store == record.store, old.incarnation > record.incarnation { return }
         records[node] = record
     }
 
     /// Sets the members from the partition map. All IDs up to `issued` were assigned by the time of that map.
-    package mutating func learn(members nodes: some Sequence<NodeID>, issued: NodeID? = nil) {
+    package mutating func update(members nodes: some Sequence<NodeID>, issued: NodeID? = nil) {
         members = Set(nodes)
         highestIssuedID = max(highestIssuedID, issued ?? highestIssuedID, members.max() ?? highestIssuedID)
     }
@@ -41,7 +41,7 @@ package struct PeerDirectory: Sendable {
 
     /// Records the peer of a completed handshake, which has already been checked against this directory.
     mutating func recordHandshake(_ peer: MeshPeer) {
-        learn(peer.node, Record(store: peer.store, incarnation: peer.incarnation))
+        update(peer.node, Record(store: peer.store, incarnation: peer.incarnation))
     }
 }
 

@@ -3,7 +3,7 @@ import ApusBase
 /// An entry in the cluster's audit log.
 package struct AuditEntry: Hashable, Sendable {
     /// The number of recent entries that `ClusterState` retains.
-    package static let tailMax = 256
+    package static let retainedMax = 256
 
     /// The index of the Raft entry that caused the event.
     package var index: UInt64

@@ -24,9 +24,9 @@ package struct FormatVersions: Hashable, Sendable {
     /// The first journal version in which turns may store incremental state changes (`ItemSpace.stateEdit`).
     package static let journalWithStateEdits: UInt8 = 2
     /// The first map version that contains access tokens.
-    package static let mapWithAccess: UInt8 = 2
+    package static let mapWithAccessTokens: UInt8 = 2
 
-    package var hasAccess: Bool { map >= Self.mapWithAccess }
+    package var supportsAccessTokens: Bool { map >= Self.mapWithAccessTokens }
 
     /// The effective format version, which is the lower of the journal and map versions.
     package var version: FormatVersion { FormatVersion(rawValue: min(journal, map)) }
@@ -77,7 +77,7 @@ package struct VoterList: Hashable, Sendable {
     /// The members that receive the log but do not vote, in ascending order.
     package internal(set) var learners: [ReplicaID] = []
 
-    package func holds(_ node: NodeID) -> Bool { voters.holds(node) || learners.holds(node) }
+    package func includes(_ node: NodeID) -> Bool { voters.includes(node) || learners.includes(node) }
 }
 
 extension ClusterConstants: WireValue {

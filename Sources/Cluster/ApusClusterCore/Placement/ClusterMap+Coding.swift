@@ -10,7 +10,7 @@ extension ClusterMap: WireValue {
         voters = try VoterList(from: &reader)
         nodes = try reader.values("nodes", limit: Self.nodesMax)
         partitions = try reader.values("partitions", limit: constants.ring.partitionCount)
-        if constants.formats.hasAccess { access = try AccessTable(from: &reader) }
+        if constants.formats.supportsAccessTokens { access = try AccessTable(from: &reader) }
         if formatVersion >= .v4 { highestRemovedNode = try NodeID(from: &reader) }
         if let breach = firstViolation() { throw .invalid(breach) }
     }
@@ -23,7 +23,7 @@ extension ClusterMap: WireValue {
         voters.encode(into: &writer)
         writer.values(nodes)
         writer.values(partitions)
-        if constants.formats.hasAccess { access.encode(into: &writer) }
+        if constants.formats.supportsAccessTokens { access.encode(into: &writer) }
         if formatVersion >= .v4 { highestRemovedNode.encode(into: &writer) }
     }
 }

@@ -27,7 +27,7 @@ extension ClusterMap {
         for list in [voters.voters, voters.learners] where !isAscending(list) {
             return "the voters are not in ascending order"
         }
-        guard !voters.voters.isEmpty, !voters.voters.contains(where: { voters.learners.holds($0.node) })
+        guard !voters.voters.isEmpty, !voters.voters.contains(where: { voters.learners.includes($0.node) })
         else {
             return "a voter is also a learner, or there is no voter"
         }
@@ -42,7 +42,7 @@ extension ClusterMap {
         else { return "a counter is out of range" }
         guard !partition.inSync.isEmpty else { return "the in-sync set is empty" }
         guard isAscending(partition.inSync), isAscending(partition.learners),
-            !partition.learners.contains(where: { partition.inSync.holds($0.node) })
+            !partition.learners.contains(where: { partition.inSync.includes($0.node) })
         else { return "a node has two replicas" }
         guard partition.inSync.count + partition.learners.count <= PartitionState.replicasMax else {
             return "too many replicas"

@@ -15,7 +15,7 @@ extension ClusterMap {
             guard isAtRisk(partition) else { return false }
             // The planner has not yet assigned the missing replica, or another node is rebuilding it.
             return !isInSync && takesReplicas
-                || partition.targets.contains { self[$0]?.isUp == true && !partition.inSync.holds($0) }
+                || partition.targets.contains { self[$0]?.isUp == true && !partition.inSync.includes($0) }
         }
     }
 }

@@ -88,7 +88,7 @@ package struct ClusterMap: Hashable, Sendable {
 
     /// Returns the replicas, other than the owner, that are absent or that the plan no longer needs. The
     /// owner requests their removal from the in-sync set (R19), and does not request their addition.
-    package func leaving(_ partition: PartitionState) -> [ReplicaID] {
+    package func leavingReplicas(_ partition: PartitionState) -> [ReplicaID] {
         let hasSurplus = hasSurplus(partition)
         return (partition.inSync + partition.learners).filter { replica in
             guard replica != partition.owner?.replica else { return false }
@@ -97,7 +97,7 @@ package struct ClusterMap: Hashable, Sendable {
     }
 
     /// Returns the in-sync replicas whose node has since registered another disk. They cannot respond.
-    package func replaced(_ partition: PartitionState) -> [ReplicaID] {
+    package func replacedReplicas(_ partition: PartitionState) -> [ReplicaID] {
         partition.inSync.filter { self[$0.node]?.store != $0.store }
     }
 
@@ -109,7 +109,7 @@ package struct ClusterMap: Hashable, Sendable {
             }
     }
 
-    mutating func noteRemoval(of node: NodeID) {
+    mutating func recordRemoval(of node: NodeID) {
         if formatVersion >= .v4 { highestRemovedNode = max(highestRemovedNode, node) }
     }
 

@@ -8,8 +8,8 @@ extension ClusterState {
         var writer = ByteWriter(capacity: 1024 + 96 * (map?.partitions.count ?? 0))
         writer.byte(Self.formatVersion)
         writer.varint(appliedIndex)
-        writer.varint(nodesIssued)
-        writer.values(audit)
+        writer.varint(lastNodeID)
+        writer.values(auditLog)
         writer.optional(map) { $1.encode(into: &$0) }
         return writer.bytes
     }
@@ -17,16 +17,16 @@ extension ClusterState {
     /// Decodes a snapshot, and rejects it if it violates the state's invariants.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ClusterState {
         var reader = ByteReader(bytes)
-        try reader.version(of: "cluster state", newest: formatVersion)
+        try reader.checkVersion(of: "cluster state", newest: formatVersion)
         var state = ClusterState()
         state.appliedIndex = try reader.varint()
-        state.nodesIssued = try reader.varint()
-        state.audit = try reader.values("audit", limit: AuditEntry.tailMax)
+        state.lastNodeID = try reader.varint()
+        state.auditLog = try reader.values("audit", limit: AuditEntry.retainedMax)
         state.map = try reader.optional { reader throws(WireError) in try ClusterMap(from: &reader) }
         try reader.finish()
         guard state.appliedIndex >= state.map?.version.rawValue ?? 0,
-            max(state.appliedIndex, state.nodesIssued) <= ClusterMap.counterMax,
-            state.map?.nodes.last.map({ $0.id.rawValue <= state.nodesIssued }) ?? true
+            max(state.appliedIndex, state.lastNodeID) <= ClusterMap.counterMax,
+            state.map?.nodes.last.map({ $0.id.rawValue <= state.lastNodeID }) ?? true
         else { throw .invalid("the counters of the cluster state are inconsistent") }
         return state
     }

@@ -10,16 +10,16 @@ package struct ClusterState: Hashable, Sendable {
     /// The index of the last applied entry.
     package internal(set) var appliedIndex: UInt64 = 0
     /// The most recent audit entries, oldest first.
-    package internal(set) var audit: [AuditEntry] = []
+    package internal(set) var auditLog: [AuditEntry] = []
     /// The last node ID that was assigned.
-    package internal(set) var nodesIssued: UInt64 = 0
+    package internal(set) var lastNodeID: UInt64 = 0
     /// The safety rules that a test or simulation has disabled.
-    package var disabled: DisabledRules = []
+    package var disabledRules: DisabledRules = []
 
     package init() {}
 
     /// The result of applying one log entry.
-    package struct Applied: Hashable, Sendable {
+    package struct ApplyResult: Hashable, Sendable {
         /// One outcome per command.
         package var outcomes: [Outcome]
         /// The update for the map's followers, or nil if the map did not change.
@@ -27,9 +27,9 @@ package struct ClusterState: Hashable, Sendable {
     }
 
     /// Applies the entry at the Raft log index `index`. An entry that was already applied has no effect.
-    package mutating func apply(_ entry: ClusterEntry, at index: UInt64) -> Applied {
+    package mutating func apply(_ entry: ClusterEntry, at index: UInt64) -> ApplyResult {
         guard index > appliedIndex, index <= ClusterMap.counterMax else {
-            return Applied(
+            return ApplyResult(
                 outcomes: entry.commands.map { _ in .refused(.staleVersion(version)) }, update: nil)
         }
         appliedIndex = index
@@ -37,21 +37,21 @@ package struct ClusterState: Hashable, Sendable {
         var outcomes: [Outcome] = []
         var isNew = false
         while map == nil, let command = commands.popFirst() {
-            outcomes.append(Self.outcome { () throws(Refusal) in try initialize(command, entry, at: index) })
+            outcomes.append(Self.outcome { () throws(CommandRejection) in try initialize(command, entry, at: index) })
             isNew = map != nil
         }
-        guard let current = map else { return Applied(outcomes: outcomes, update: nil) }
+        guard let current = map else { return ApplyResult(outcomes: outcomes, update: nil) }
         // Release this reference to avoid a copy-on-write of the map.
         map = nil
-        var transition = Transition(current, disabled: disabled, time: entry.time)
+        var transition = Transition(current, disabled: disabledRules, time: entry.time)
         for command in commands {
-            outcomes.append(Self.outcome { () throws(Refusal) in try perform(command, &transition) })
+            outcomes.append(Self.outcome { () throws(CommandRejection) in try perform(command, &transition) })
         }
         let delta = transition.finish(at: index)
         map = transition.map
         for event in transition.events { appendAuditEntry(event, entry, at: index) }
         let update = isNew ? map.map { MapUpdate.snapshot($0) } : delta.map { .delta($0) }
-        return Applied(outcomes: outcomes, update: update)
+        return ApplyResult(outcomes: outcomes, update: update)
     }
 
     private var version: MapVersion { map?.version ?? MapVersion(rawValue: 0) }
@@ -64,16 +64,16 @@ package struct ClusterState: Hashable, Sendable {
     /// until it is confirmed and promoted.
     private mutating func initialize(
         _ command: Command, _ entry: ClusterEntry, at index: UInt64
-    ) throws(Refusal) -> Outcome {
+    ) throws(CommandRejection) -> Outcome {
         guard case .initialize(let constants, let settings, let store, let profile) = command else {
             throw .notInitialized
         }
         guard settings.isValid, profile.isValid else { throw .invalid }
-        nodesIssued = 1
+        lastNodeID = 1
         let node = NodeState(
             id: NodeID(rawValue: 1), profile: profile,
-            disk: .init(store: store, persisted: Incarnation(rawValue: 0)),
-            incarnation: Incarnation(rawValue: 1), liveness: .joining, since: entry.time)
+            disk: .init(store: store, persistedIncarnation: Incarnation(rawValue: 0)),
+            incarnation: Incarnation(rawValue: 1), liveness: .joining, changedAt: entry.time)
         map = ClusterMap(
             version: MapVersion(rawValue: index), constants: constants, settings: settings,
             voters: VoterList(voters: [node.replica]), nodes: [node],
@@ -85,14 +85,14 @@ package struct ClusterState: Hashable, Sendable {
 
     private mutating func perform(
         _ command: Command, _ transition: inout Transition
-    ) throws(Refusal) -> Outcome {
+    ) throws(CommandRejection) -> Outcome {
         switch command {
         case .initialize: throw .alreadyInitialized
         case .register(let registration):
-            return .registered(try transition.register(registration, nodesIssued: &nodesIssued))
+            return .registered(try transition.register(registration, nodesIssued: &lastNodeID))
         case .confirm(let instance): try transition.confirm(instance)
         case .nodeDown(let node, let incarnation, let evidence):
-            try transition.nodeDown(node, incarnation, evidence)
+            try transition.declareDown(node, incarnation, evidence)
         case .drain(let node, let incarnation, let wanted): try transition.drain(node, incarnation, wanted)
         case .leave(let node, let incarnation): try transition.leave(node, incarnation)
         case .changeInSync(let partition, let epoch, let revision, let change):
@@ -119,7 +119,7 @@ package struct ClusterState: Hashable, Sendable {
 
     private mutating func appendAuditEntry(_ event: AuditEntry.Event, _ entry: ClusterEntry, at index: UInt64)
     {
-        if audit.count == AuditEntry.tailMax { audit.removeFirst() }
-        audit.append(AuditEntry(index: index, time: entry.time, event: event))
+        if auditLog.count == AuditEntry.retainedMax { auditLog.removeFirst() }
+        auditLog.append(AuditEntry(index: index, time: entry.time, event: event))
     }
 }

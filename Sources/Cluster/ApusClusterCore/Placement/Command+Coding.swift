@@ -16,7 +16,7 @@ extension ClusterEntry {
     /// Decodes an entry from the Raft log.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ClusterEntry {
         var reader = ByteReader(bytes)
-        try reader.version(of: "cluster entry", newest: formatVersion)
+        try reader.checkVersion(of: "cluster entry", newest: formatVersion)
         let entry = ClusterEntry(
             time: try Timestamp(from: &reader), commands: try reader.values("commands", limit: commandsMax))
         try reader.finish()

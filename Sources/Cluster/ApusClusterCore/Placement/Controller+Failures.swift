@@ -30,10 +30,10 @@ extension Controller {
 
     /// Returns the commands that declare failed nodes down, and the failed nodes that stay up because the
     /// circuit breaker has tripped.
-    mutating func failures(
+    mutating func detectFailures(
         _ map: ClusterMap, _ group: Group, _ evidence: [NodeID: Evidence]
     ) -> (commands: [Command], spared: [NodeID]) {
-        guard let failures = settings.failures else { return ([], []) }
+        guard let failures = settings.failureDetection else { return ([], []) }
         let up = map.nodes.count(where: \.isUp)
         recentlyDeclaredDown = recentlyDeclaredDown.filter {
             $0.value.at + failures.breakerTicks > now && map[$0.key].map { !$0.isUp } ?? false
@@ -41,9 +41,9 @@ extension Controller {
         }
         let allowed = max(1, map.nodes.count * failures.breakerPercent / 100)
         var (commands, spared) = ([Command](), [NodeID]())
-        for node in map.nodes where node.isUp && node.id != me.node {
+        for node in map.nodes where node.isUp && node.id != localReplica.node {
             guard let found = evidence[node.id], found.incarnation == node.incarnation,
-                let verdict = verdict(found, voters: group.voters.count, up: up, failures)
+                let verdict = downReason(found, voters: group.voters.count, up: up, failures)
             else { continue }
             if let recentlyDeclaredDown = recentlyDeclaredDown[node.id], now < recentlyDeclaredDown.until {
                 continue
@@ -62,7 +62,7 @@ extension Controller {
     /// circuit breaker does not apply.
     private func expireUnconfirmedNodes(_ map: ClusterMap, _ failures: FailureSettings) -> [Command] {
         map.nodes.compactMap { node in
-            guard node.liveness == .joining, let since = uptimes[node.id]?.since,
+            guard node.liveness == .joining, let since = uptimes[node.id]?.changedAt,
                 now >= since + failures.joiningTicks,
                 (now - since - failures.joiningTicks).isMultiple(of: settings.retryTicks)
             else { return nil }
@@ -70,12 +70,12 @@ extension Controller {
         }
     }
 
-    private func verdict(
+    private func downReason(
         _ found: Evidence, voters: Int, up: Int, _ failures: FailureSettings
     ) -> DownEvidence? {
         let reporters = min(failures.reportersMin, (up + 1) / 2)
         let ticks = found.refusesConnections ? failures.refusingTicks : failures.unreachableTicks
-        if found.reporters.contains(me.node), found.reporters.count >= reporters,
+        if found.reporters.contains(localReplica.node), found.reporters.count >= reporters,
             found.isSilent(for: ticks, atMajorityOf: voters)
         {
             return .unreachable

@@ -30,7 +30,7 @@ extension Controller {
         if let leaves { return .remove(leaves) }
         if let voter = group.voters.first(where: record.learners.contains) { return .promote(voter) }
         let isNew = group.members.first {
-            map[$0.node]?.store == $0.store && !record.holds($0.node)
+            map[$0.node]?.store == $0.store && !record.includes($0.node)
         }
         guard let isNew, record.learners.count < VoterList.learnersMax else { return nil }
         return .addLearner(isNew)
@@ -39,7 +39,7 @@ extension Controller {
     private func nextChange(_ map: ClusterMap, _ group: Group) -> Decision? {
         // A replaced disk has lost its votes, so remove it from the group (R12).
         func isLost(_ member: ReplicaID) -> Bool { map[member.node]?.store != member.store }
-        if let lost = group.members.first(where: { isLost($0) && $0 != me }), group.voters != [lost] {
+        if let lost = group.members.first(where: { isLost($0) && $0 != localReplica }), group.voters != [lost] {
             return .changeVoters(.remove(lost))
         }
         func mayStay(_ member: ReplicaID) -> Bool {
@@ -47,7 +47,7 @@ extension Controller {
         }
         let voters = group.voters.filter(mayStay)
         let learners = group.learners.filter { mayStay($0) && map.isLive($0) }
-        lazy var candidate = self.candidate(map, group)
+        lazy var candidate = self.voterCandidate(map, group)
         let isFull = group.voters.count >= VoterList.votersMax
         if voters.count < desiredVoterCount(map), !isFull {
             // Add all learners before promoting any, so that the number of voters is even only briefly.
@@ -76,7 +76,7 @@ extension Controller {
             return nil
         }
         if let learner = learners.first(where: isInUnusedZone) { return .changeVoters(.promote(learner)) }
-        guard group.learners.isEmpty, let candidate = candidate(map, group), isInUnusedZone(candidate) else {
+        guard group.learners.isEmpty, let candidate = voterCandidate(map, group), isInUnusedZone(candidate) else {
             return nil
         }
         return .changeVoters(.addLearner(candidate))
@@ -101,16 +101,16 @@ extension Controller {
         _ map: ClusterMap, _ group: Group, staying: [ReplicaID], makesRoom: Bool
     ) -> Decision? {
         // Count the nodes that are down too, because they may return.
-        let enough = Self.roundedDownToOdd(min(target(map), eligibleNodes(map).count))
+        let enough = Self.roundedDownToOdd(min(voterTarget(map), eligibleNodes(map).count))
         guard staying.count >= enough || makesRoom && !staying.isEmpty else { return nil }
         if staying.count >= enough, let learner = group.learners.first {
             return .changeVoters(.remove(learner))
         }
         let leaving = group.voters.filter { !staying.contains($0) }
-        if let voter = leaving.first(where: { $0 != me }) { return .changeVoters(.remove(voter)) }
+        if let voter = leaving.first(where: { $0 != localReplica }) { return .changeVoters(.remove(voter)) }
         if !leaving.isEmpty { return staying.first(where: map.isLive).map { .handOver(to: $0) } }
         guard staying.count > enough else { return nil }
-        let others = staying.filter { $0 != me }
+        let others = staying.filter { $0 != localReplica }
         let countsByZone = countsByZone(staying, map)
         func zoneVoterCount(_ member: ReplicaID) -> Int {
             zone(member, map).flatMap { countsByZone[$0] } ?? 0
@@ -120,14 +120,14 @@ extension Controller {
     }
 
     private func isAbsent(_ member: ReplicaID, _ map: ClusterMap) -> Bool {
-        member != me && map[member.node]?.liveness == .down && !isExpectedBack(member.node)
+        member != localReplica && map[member.node]?.liveness == .down && !isExpectedBack(member.node)
     }
 
     /// Chooses the next voter: the node with the lowest ID in the zones with the fewest members.
-    private func candidate(_ map: ClusterMap, _ group: Group) -> ReplicaID? {
+    private func voterCandidate(_ map: ClusterMap, _ group: Group) -> ReplicaID? {
         let countsByZone = countsByZone(group.members, map)
         let free = eligibleNodes(map).filter { node in
-            node.isUp && !group.members.holds(node.id)
+            node.isUp && !group.members.includes(node.id)
         }
         return free.min {
             (countsByZone[$0.profile.zone] ?? 0, $0.id) < (countsByZone[$1.profile.zone] ?? 0, $1.id)
@@ -136,7 +136,7 @@ extension Controller {
 
     private func eligibleNodes(_ map: ClusterMap) -> [NodeState] { map.nodes.filter { !$0.isDraining } }
 
-    private func target(_ map: ClusterMap) -> Int {
+    private func voterTarget(_ map: ClusterMap) -> Int {
         let isLarge = map.nodes.count >= settings.fiveVotersNodesMin
         return isLarge ? max(map.settings.voterTarget, 5) : map.settings.voterTarget
     }
@@ -144,7 +144,7 @@ extension Controller {
     /// Returns the desired number of voters. The number is odd, because an even number tolerates no
     /// additional failure.
     private func desiredVoterCount(_ map: ClusterMap) -> Int {
-        Self.roundedDownToOdd(min(target(map), eligibleNodes(map).count { $0.isUp }))
+        Self.roundedDownToOdd(min(voterTarget(map), eligibleNodes(map).count { $0.isUp }))
     }
 
     private static func roundedDownToOdd(_ number: Int) -> Int { max(1, number - (number + 1) % 2) }

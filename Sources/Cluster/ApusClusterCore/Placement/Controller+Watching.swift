@@ -6,7 +6,7 @@ extension Controller {
         var incarnation: Incarnation
         var isUp: Bool
         /// The tick of the last state change, or 0 if the node has been up since it was first observed.
-        var since: UInt64
+        var changedAt: UInt64
         /// The number of recent outages. It is reset after a long period of uptime.
         var outageCount: UInt64 = 0
     }
@@ -20,13 +20,13 @@ extension Controller {
                 // On first observation, start the grace period of a node that is down, and treat a running
                 // node as stable.
                 uptimes[node.id] = NodeUptime(
-                    incarnation: node.incarnation, isUp: node.isUp, since: node.isUp ? 0 : now)
+                    incarnation: node.incarnation, isUp: node.isUp, changedAt: node.isUp ? 0 : now)
                 continue
             }
             if known.isUp != node.isUp || known.incarnation != node.incarnation {
                 if known.isUp { known.outageCount += 1 }
-                (known.incarnation, known.isUp, known.since) = (node.incarnation, node.isUp, now)
-            } else if known.isUp, now >= known.since + settings.stableTicks << 6 {
+                (known.incarnation, known.isUp, known.changedAt) = (node.incarnation, node.isUp, now)
+            } else if known.isUp, now >= known.changedAt + settings.stableTicks << 6 {
                 known.outageCount = 0
             }
             uptimes[node.id] = known
@@ -36,20 +36,20 @@ extension Controller {
     func hints(_ map: ClusterMap) -> Planner.Hints {
         var hints = Planner.Hints()
         for node in map.nodes {
-            if !node.isUp, isExpectedBack(node.id) { hints.awaited.insert(node.id) }
-            if node.isUp, !isStable(node.id) { hints.withoutOwnership.insert(node.id) }
+            if !node.isUp, isExpectedBack(node.id) { hints.awaitedNodes.insert(node.id) }
+            if node.isUp, !isStable(node.id) { hints.ineligibleOwners.insert(node.id) }
         }
         return hints
     }
 
     /// Whether a node that is not up is expected back soon.
     func isExpectedBack(_ node: NodeID) -> Bool {
-        uptimes[node].map { !$0.isUp && now < $0.since + settings.awaitTicks } ?? false
+        uptimes[node].map { !$0.isUp && now < $0.changedAt + settings.downGraceTicks } ?? false
     }
 
     private func isStable(_ node: NodeID) -> Bool {
         guard let known = uptimes[node], known.isUp else { return false }
         guard known.outageCount > 0 else { return true }
-        return now >= known.since + settings.stableTicks << min(known.outageCount - 1, 6)
+        return now >= known.changedAt + settings.stableTicks << min(known.outageCount - 1, 6)
     }
 }

@@ -13,7 +13,7 @@ package struct Controller: Sendable {
         /// The interval between plans.
         package var planTicks: UInt64 = 10
         /// How long to wait for a down node to return before its replicas and its vote move to other nodes.
-        package var awaitTicks: UInt64 = 200
+        package var downGraceTicks: UInt64 = 200
         /// How long a returning node must be up before ownership moves to it. The time doubles with each
         /// further recent outage (D32).
         package var stableTicks: UInt64 = 600
@@ -26,7 +26,7 @@ package struct Controller: Sendable {
         /// The minimum cluster size at which five voters are used.
         package var fiveVotersNodesMin = 10
         /// The failure detection settings, or nil if only an operator declares nodes down.
-        package var failures: FailureSettings? = FailureSettings()
+        package var failureDetection: FailureSettings? = FailureSettings()
 
         package init() {}
     }
@@ -58,7 +58,7 @@ package struct Controller: Sendable {
         var members: [ReplicaID] { voters + learners }
     }
 
-    package let me: ReplicaID
+    package let localReplica: ReplicaID
     package let settings: Settings
     private let planner: Planner
     private(set) var now: UInt64 = 0
@@ -66,7 +66,7 @@ package struct Controller: Sendable {
     var uptimes: [NodeID: NodeUptime] = [:]
     /// The pending proposal of each partition. A partition gets no new proposal until its revision changes or
     /// the pending proposal times out.
-    private var pending: [PartitionID: (revision: Revision, until: UInt64)] = [:]
+    private var pendingProposals: [PartitionID: (revision: Revision, until: UInt64)] = [:]
     /// The handovers that were requested, with the partition's revision and the tick of the request.
     private var requestedHandovers: [PartitionID: (revision: Revision, at: UInt64)] = [:]
     private var pendingTargets: (version: MapVersion, until: UInt64)?
@@ -80,11 +80,11 @@ package struct Controller: Sendable {
     /// The nodes recently declared down: the tick of the proposal, and the tick after which it may be
     /// repeated.
     var recentlyDeclaredDown: [NodeID: (at: UInt64, until: UInt64)] = [:]
-    private var spared: [NodeID] = []
+    private var nodesKeptUp: [NodeID] = []
 
     /// Creates the controller that runs on the voter `me`.
     package init(me: ReplicaID, settings: Settings = Settings(), planner: Planner = Planner()) {
-        self.me = me
+        self.localReplica = me
         self.settings = settings
         self.planner = planner
     }
@@ -107,20 +107,20 @@ package struct Controller: Sendable {
         reports: (PartitionID) -> [LogReport] = { _ in [] }
     ) -> [Decision] {
         guard isLeader else {
-            if now > 0 { self = Controller(me: me, settings: settings, planner: planner) }
+            if now > 0 { self = Controller(me: localReplica, settings: settings, planner: planner) }
             return []
         }
         now += 1
         updateUptimes(map)
-        pending = pending.filter { isPending($0.key, in: map) }
+        pendingProposals = pendingProposals.filter { isPending($0.key, in: map) }
         requestedHandovers = requestedHandovers.filter { map[$0.key]?.revision == $0.value.revision }
         if !delaying.isEmpty { extendHandovers(of: delaying, in: map) }
         var decisions: [Decision] = []
-        let (down, spared) = failures(map, group, evidence)
+        let (down, spared) = detectFailures(map, group, evidence)
         if !down.isEmpty { decisions.append(.propose(down)) }
-        if spared != self.spared, !spared.isEmpty { decisions.append(.spare(spared)) }
-        self.spared = spared
-        let (grants, hasPendingGrants) = grants(map, reports)
+        if spared != self.nodesKeptUp, !spared.isEmpty { decisions.append(.spare(spared)) }
+        self.nodesKeptUp = spared
+        let (grants, hasPendingGrants) = proposeGrants(map, reports)
         if !grants.isEmpty { decisions.append(.propose(grants)) }
         // Do not plan while grants are pending, because they will change the planner's input.
         if !hasPendingGrants { decisions += plan(map, unfit) }
@@ -131,13 +131,13 @@ package struct Controller: Sendable {
     private mutating func extendHandovers(of owners: Set<NodeID>, in map: ClusterMap) {
         for (partition, request) in requestedHandovers {
             guard let owner = map[partition]?.owner, owners.contains(owner.node) else { continue }
-            pending[partition]?.until =
+            pendingProposals[partition]?.until =
                 min(now, request.at + settings.handoverDelayTicksMax) + settings.handoverTicks
         }
     }
 
     private func isPending(_ id: PartitionID, in map: ClusterMap) -> Bool {
-        guard let waiting = pending[id], let partition = map[id] else { return false }
+        guard let waiting = pendingProposals[id], let partition = map[id] else { return false }
         return waiting.revision == partition.revision && now < waiting.until
     }
 
@@ -147,7 +147,7 @@ package struct Controller: Sendable {
     private static let grantsMax = 16_384
 
     /// Returns the grants for unowned partitions, and whether any new or earlier grant is still pending.
-    private mutating func grants(
+    private mutating func proposeGrants(
         _ map: ClusterMap, _ reports: (PartitionID) -> [LogReport]
     ) -> (commands: [Command], hasPendingGrants: Bool) {
         var owned: [NodeID: Int]?
@@ -168,7 +168,7 @@ package struct Controller: Sendable {
             else { continue }
             hasPendingGrants = true
             owned?[instance.node, default: 0] += 1
-            pending[id] = (partition.revision, now + settings.retryTicks)
+            pendingProposals[id] = (partition.revision, now + settings.retryTicks)
             commands.append(command)
         }
         return (commands, hasPendingGrants)
@@ -183,8 +183,8 @@ package struct Controller: Sendable {
         guard now >= nextPlanAt || isUrgent else { return [] }
         nextPlanAt = now + settings.planTicks
         var hints = hints(map)
-        hints.withoutOwnership.formUnion(unfit)
-        hints.unfit = unfit
+        hints.ineligibleOwners.formUnion(unfit)
+        hints.unfitNodes = unfit
         // Skip planning if the inputs have not changed since the last empty plan.
         if let lastEmptyPlanInputs, lastEmptyPlanInputs == (map.version, hints) { return [] }
         let plan = planner.plan(map, hints: hints)
@@ -192,7 +192,7 @@ package struct Controller: Sendable {
         var commands: [Command] = []
         let waits = pendingTargets.map { $0.version == map.version && now < $0.until } ?? false
         if !plan.assignments.isEmpty, !waits {
-            commands.append(.setTargets(plan.assignments, plan.basedOn))
+            commands.append(.setTargets(plan.assignments, plan.mapVersion))
             pendingTargets = (map.version, now + settings.retryTicks)
         }
         var handovers: [NodeID: [Handover]] = [:]
@@ -204,7 +204,7 @@ package struct Controller: Sendable {
             } else {
                 commands.append(move.command)
             }
-            pending[move.partition] = (move.revision, now + timeoutTicks)
+            pendingProposals[move.partition] = (move.revision, now + timeoutTicks)
         }
         return (commands.isEmpty ? [] : [.propose(commands)])
             + handovers.sorted { $0.key < $1.key }

@@ -10,11 +10,11 @@ package struct DisabledRules: OptionSet, Hashable, Sendable {
     /// revision.
     package static let identitiesInChanges = DisabledRules(rawValue: 1 << 1)
     /// Disables R11: a node keeps its ownership when it registers a new disk.
-    package static let grantsNameAStore = DisabledRules(rawValue: 1 << 2)
+    package static let ownershipBoundToStore = DisabledRules(rawValue: 1 << 2)
     /// Disables R12: a node stays in sync when it registers a new disk.
-    package static let membersAreStores = DisabledRules(rawValue: 1 << 3)
+    package static let inSyncBoundToStore = DisabledRules(rawValue: 1 << 3)
     /// Disables R15: a disk that was rolled back can register.
-    package static let noGoingBack = DisabledRules(rawValue: 1 << 4)
+    package static let rejectRolledBackDisks = DisabledRules(rawValue: 1 << 4)
     /// Disables R19: a node that is declared down leaves every in-sync set that has another live member.
-    package static let ownerShrinks = DisabledRules(rawValue: 1 << 5)
+    package static let onlyOwnerShrinksInSync = DisabledRules(rawValue: 1 << 5)
 }

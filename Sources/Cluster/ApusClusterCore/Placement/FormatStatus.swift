@@ -10,13 +10,13 @@ package struct FormatStatus: Hashable, Sendable {
 
     package var release: String
     /// The newest version that the node's program can read.
-    package var supported: FormatVersion
+    package var supportedVersion: FormatVersion
     /// The newest version that the node's operator allows without `apus cluster upgrade`.
-    package var automatic: FormatVersion
+    package var automaticVersion: FormatVersion
     /// The version that the node's data directory is marked with; `.v1` if it has no mark.
-    package var marked: FormatVersion
+    package var markedVersion: FormatVersion
     /// The version that every node should mark its directory with; `.v1` if this node requests nothing.
-    package var requested: FormatVersion
+    package var requestedVersion: FormatVersion
     /// Whether the node's free disk space is below its reserve. It is encoded only if it is true.
     package var isLowOnDisk = false
 
@@ -25,10 +25,10 @@ package struct FormatStatus: Hashable, Sendable {
         requested: FormatVersion = .v1
     ) {
         self.release = release
-        self.supported = supported
-        self.automatic = automatic
-        self.marked = marked
-        self.requested = requested
+        self.supportedVersion = supported
+        self.automaticVersion = automatic
+        self.markedVersion = marked
+        self.requestedVersion = requested
     }
 
     /// Encodes the status as the payload of a format status frame.
@@ -36,7 +36,7 @@ package struct FormatStatus: Hashable, Sendable {
         var writer = ByteWriter(capacity: 32)
         writer.byte(Self.version)
         writer.string(release)
-        for version in [supported, automatic, marked, requested] { version.encode(into: &writer) }
+        for version in [supportedVersion, automaticVersion, markedVersion, requestedVersion] { version.encode(into: &writer) }
         if isLowOnDisk { writer.byte(1) }
         return writer.bytes
     }
@@ -44,7 +44,7 @@ package struct FormatStatus: Hashable, Sendable {
     /// Reads the payload of a status frame.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> FormatStatus {
         var reader = ByteReader(bytes)
-        try reader.version(of: "format status", newest: version)
+        try reader.checkVersion(of: "format status", newest: version)
         var status = FormatStatus(
             release: try reader.string(), supported: try FormatVersion(from: &reader),
             automatic: try FormatVersion(from: &reader), marked: try FormatVersion(from: &reader),

@@ -28,13 +28,13 @@ package struct FormatUpgrade: Sendable {
     /// The work that the driver performs.
     package enum Effect: Hashable, Sendable {
         case send(FormatStatus, to: NodeID)
-        /// Mark the data directory durably, then call `marked`.
+        /// Mark the data directory durably, then call `recordMarkedVersion`.
         case mark(FormatVersion)
         case propose(Command)
     }
 
     /// The release that a member runs, as far as this node knows.
-    package enum Program: Hashable, Sendable {
+    package enum MemberRelease: Hashable, Sendable {
         /// The member is down or unreachable, or its status has not arrived yet.
         case unknown
         /// Release 0.1 or 0.2.
@@ -45,7 +45,7 @@ package struct FormatUpgrade: Sendable {
     private struct Peer {
         var link: Link
         var status: FormatStatus?
-        var sent: FormatStatus?
+        var lastSentStatus: FormatStatus?
     }
 
     /// Ticks after which a status or a proposal is repeated, in case it was lost.
@@ -53,33 +53,33 @@ package struct FormatUpgrade: Sendable {
     /// Ticks after which an operator's request expires.
     package static let requestTicks: UInt64 = 100
 
-    private let me: NodeID
+    private let localNode: NodeID
     private var localStatus: FormatStatus
     /// The members that are connected.
     private var peers: [NodeID: Peer] = [:]
     private var now: UInt64 = 0
-    private var requestEnd: UInt64 = 0
+    private var requestExpiry: UInt64 = 0
     private var nextProposal: UInt64 = 0
 
     package init(me: NodeID, status: FormatStatus) {
-        self.me = me
+        self.localNode = me
         localStatus = status
     }
 
     /// Returns the release that a member currently runs.
-    package func program(of node: NodeState) -> Program {
-        if node.id == me { return .known(localStatus) }
+    package func release(of node: NodeState) -> MemberRelease {
+        if node.id == localNode { return .known(localStatus) }
         guard node.isUp, let peer = peers[node.id], peer.link.store == node.store else { return .unknown }
         guard peer.link.reportsStatus else { return .legacy }
         return peer.status.map { .known($0) } ?? .unknown
     }
 
     /// Records an operator's request to raise the version, even if nodes are configured to keep an older one.
-    package mutating func request() { requestEnd = now + Self.requestTicks }
+    package mutating func request() { requestExpiry = now + Self.requestTicks }
 
     /// Records that the data directory has been marked with `version`.
-    package mutating func marked(_ version: FormatVersion) {
-        localStatus.marked = max(localStatus.marked, version)
+    package mutating func recordMarkedVersion(_ version: FormatVersion) {
+        localStatus.markedVersion = max(localStatus.markedVersion, version)
     }
 
     /// Sets the disk condition that this node reports with its status.
@@ -88,7 +88,7 @@ package struct FormatUpgrade: Sendable {
     /// Returns the connected members that are low on disk space.
     package func nodesLowOnDisk(in map: ClusterMap) -> [NodeID] {
         map.nodes.filter {
-            if case .known(let status) = program(of: $0) { status.isLowOnDisk } else { false }
+            if case .known(let status) = release(of: $0) { status.isLowOnDisk } else { false }
         }.map(\.id)
     }
 
@@ -97,13 +97,13 @@ package struct FormatUpgrade: Sendable {
         let low = nodesLowOnDisk(in: map)
         guard !low.isEmpty else { return [] }
         let indices = map.partitions.indices.filter { index in
-            low.contains { map.partitions[index].holds($0) }
+            low.contains { map.partitions[index].includes($0) }
         }
         return Set(indices.map { PartitionID($0) })
     }
 
     /// Stores the status that a member sent.
-    package mutating func received(_ status: FormatStatus, from node: NodeID, over link: Link) {
+    package mutating func receive(_ status: FormatStatus, from node: NodeID, over link: Link) {
         if peers[node]?.link != link { peers[node] = Peer(link: link) }
         peers[node]?.status = status
     }
@@ -113,7 +113,7 @@ package struct FormatUpgrade: Sendable {
     package mutating func tick(_ map: ClusterMap, isLeader: Bool, link: (NodeID) -> Link?) -> [Effect] {
         now += 1
         var connected: [NodeID: Peer] = [:]
-        for node in map.nodes where node.id != me {
+        for node in map.nodes where node.id != localNode {
             guard let link = link(node.id) else { continue }
             connected[node.id] = peers[node.id]?.link == link ? peers[node.id] : Peer(link: link)
         }
@@ -121,20 +121,20 @@ package struct FormatUpgrade: Sendable {
 
         var effects: [Effect] = []
         let target = target(in: map, isLeader: isLeader)
-        localStatus.requested = target ?? .v1
-        let requested = peers.values.reduce(localStatus.requested) { max($0, $1.status?.requested ?? .v1) }
-        if requested > localStatus.marked, requested <= localStatus.supported {
+        localStatus.requestedVersion = target ?? .v1
+        let requested = peers.values.reduce(localStatus.requestedVersion) { max($0, $1.status?.requestedVersion ?? .v1) }
+        if requested > localStatus.markedVersion, requested <= localStatus.supportedVersion {
             effects.append(.mark(requested))
         }
-        if let target, now >= nextProposal, statuses(in: map)?.allSatisfy({ $0.marked >= target }) == true {
+        if let target, now >= nextProposal, statuses(in: map)?.allSatisfy({ $0.markedVersion >= target }) == true {
             nextProposal = now + Self.repeatTicks
             effects.append(.propose(.raiseFormatVersion(target, members: map.nodes.map(\.replica))))
         }
         for node in map.nodes {
             guard let peer = peers[node.id], peer.link.reportsStatus,
-                peer.sent != localStatus || now.isMultiple(of: Self.repeatTicks)
+                peer.lastSentStatus != localStatus || now.isMultiple(of: Self.repeatTicks)
             else { continue }
-            peers[node.id]?.sent = localStatus
+            peers[node.id]?.lastSentStatus = localStatus
             effects.append(.send(localStatus, to: node.id))
         }
         return effects
@@ -143,13 +143,13 @@ package struct FormatUpgrade: Sendable {
     /// Returns the version to upgrade the cluster to, or nil if this node is not the coordinator or no
     /// upgrade is possible.
     private func target(in map: ClusterMap, isLeader: Bool) -> FormatVersion? {
-        let isRequested = now < requestEnd
-        guard isLeader || isRequested, map.formatVersion < localStatus.supported,
+        let isRequested = now < requestExpiry
+        guard isLeader || isRequested, map.formatVersion < localStatus.supportedVersion,
             let statuses = statuses(in: map)
         else { return nil }
         // A marked node can no longer be rolled back, so the leader completes an interrupted upgrade.
         let limits = statuses.map {
-            isRequested ? $0.supported : min($0.supported, max($0.automatic, $0.marked))
+            isRequested ? $0.supportedVersion : min($0.supportedVersion, max($0.automaticVersion, $0.markedVersion))
         }
         // Release 0.2 cannot read the command, so version 2 is never a target.
         guard let target = limits.min(), target >= .v3, target > map.formatVersion else { return nil }
@@ -159,7 +159,7 @@ package struct FormatUpgrade: Sendable {
     private func statuses(in map: ClusterMap) -> [FormatStatus]? {
         var statuses: [FormatStatus] = []
         for node in map.nodes {
-            guard case .known(let status) = program(of: node) else { return nil }
+            guard case .known(let status) = release(of: node) else { return nil }
             statuses.append(status)
         }
         return statuses

@@ -53,7 +53,7 @@ extension Handover: WireValue {
     /// Decodes exactly one message. Trailing bytes are an error.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> [Handover] {
         var reader = ByteReader(bytes)
-        try reader.version(of: "handover", newest: formatVersion)
+        try reader.checkVersion(of: "handover", newest: formatVersion)
         let handovers: [Handover] = try reader.values("handovers", limit: countMax)
         try reader.finish()
         return handovers

@@ -58,7 +58,7 @@ extension MapUpdate {
     /// Decodes an update from its wire encoding.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> MapUpdate {
         var reader = ByteReader(bytes)
-        try reader.version(of: "map update", newest: formatVersion)
+        try reader.checkVersion(of: "map update", newest: formatVersion)
         let update: MapUpdate
         switch try reader.byte() {
         case 1:

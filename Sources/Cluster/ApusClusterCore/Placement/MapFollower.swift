@@ -20,7 +20,7 @@ package struct MapFollower: Hashable, Sendable {
         case contradiction(String)
     }
 
-    package mutating func follow(_ update: MapUpdate) -> Result {
+    package mutating func applyUpdate(_ update: MapUpdate) -> Result {
         guard update.version > version else { return .old }
         switch update {
         case .snapshot(let newer):
@@ -84,7 +84,7 @@ extension ClusterMap {
             }
         case .left(let node):
             nodes.removeAll { $0.id == node }
-            noteRemoval(of: node)
+            recordRemoval(of: node)
         case .partition(let id, let partition): partitions[Int(id.rawValue)] = partition
         case .access(let grant): access.add(grant)
         case .accessRevoked(let digest): access.remove(digest)

@@ -5,11 +5,11 @@ struct MoveSelection {
     private(set) var moves: [Move] = []
     private let map: ClusterMap
     private let limits: Planner.Limits
-    private var copies = 0
-    private var copiesTo: [NodeID: Int] = [:]
-    private var copiesFrom: [NodeID: Int] = [:]
-    private var promotions = 0
-    private var removals = 0
+    private var transferCount = 0
+    private var transfersByTarget: [NodeID: Int] = [:]
+    private var transfersBySource: [NodeID: Int] = [:]
+    private var promotionCount = 0
+    private var removalCount = 0
 
     init(_ map: ClusterMap, limits: Planner.Limits) {
         self.map = map
@@ -18,7 +18,7 @@ struct MoveSelection {
             guard let owner = partition.owner else { continue }
             for learner in partition.learners
             where map.isLive(learner) && partition.targets.contains(learner.node) {
-                count(copyTo: learner.node, from: owner.node)
+                countTransfer(to: learner.node, from: owner.node)
             }
         }
     }
@@ -40,31 +40,31 @@ struct MoveSelection {
     private mutating func nextMove(of partition: PartitionState) -> Move.Kind? {
         guard let owner = partition.owner, let wantedOwner = partition.targets.first else { return nil }
         if let replica = missingReplica(of: partition),
-            hasTransferCapacity(copyTo: replica.node, from: owner.node)
+            hasTransferCapacity(to: replica.node, from: owner.node)
         {
             if partition.isFull { return surplusLearner(of: partition).map { .removeReplica($0) } }
-            count(copyTo: replica.node, from: owner.node)
+            countTransfer(to: replica.node, from: owner.node)
             return .addLearner(replica)
         }
         let live = partition.inSync.filter(map.isLive)
         let isWhole = live.count >= partition.targets.count
         if isWhole, owner.node != wantedOwner, let node = map[wantedOwner], live.contains(node.replica),
-            promotions < limits.promotionsMax
+            promotionCount < limits.promotionsMax
         {
-            promotions += 1
+            promotionCount += 1
             return .promote(node.instance)
         }
         // Only learners are removed here. A surplus in-sync replica first becomes a learner at the owner's
         // request.
-        guard map.hasSurplus(partition), removals < limits.removalsMax,
+        guard map.hasSurplus(partition), removalCount < limits.removalsMax,
             let surplus = partition.learners.first(where: { !partition.targets.contains($0.node) })
         else { return nil }
-        removals += 1
+        removalCount += 1
         return .removeReplica(surplus)
     }
 
     private func missingReplica(of partition: PartitionState) -> ReplicaID? {
-        partition.targets.lazy.compactMap { map[$0] }.first { $0.isUp && !partition.holds($0.id) }?.replica
+        partition.targets.lazy.compactMap { map[$0] }.first { $0.isUp && !partition.includes($0.id) }?.replica
     }
 
     /// Returns a learner that is no longer a target, preferably on an absent node. Removing it is safe,
@@ -74,14 +74,14 @@ struct MoveSelection {
         return unwanted.first { !map.isPresent($0) } ?? unwanted.first
     }
 
-    private func hasTransferCapacity(copyTo target: NodeID, from source: NodeID) -> Bool {
-        copies < limits.copiesMax && copiesTo[target, default: 0] < limits.copiesPerNodeMax
-            && copiesFrom[source, default: 0] < limits.copiesPerNodeMax
+    private func hasTransferCapacity(to target: NodeID, from source: NodeID) -> Bool {
+        transferCount < limits.transfersMax && transfersByTarget[target, default: 0] < limits.transfersPerNodeMax
+            && transfersBySource[source, default: 0] < limits.transfersPerNodeMax
     }
 
-    private mutating func count(copyTo target: NodeID, from source: NodeID) {
-        copies += 1
-        copiesTo[target, default: 0] += 1
-        copiesFrom[source, default: 0] += 1
+    private mutating func countTransfer(to target: NodeID, from source: NodeID) {
+        transferCount += 1
+        transfersByTarget[target, default: 0] += 1
+        transfersBySource[source, default: 0] += 1
     }
 }

@@ -15,7 +15,7 @@ package struct NodeState: Hashable, Sendable {
     package struct StoreRecord: Hashable, Sendable {
         package var store: StoreID
         /// The last confirmed incarnation, or 0 if there is none.
-        package var persisted: Incarnation
+        package var persistedIncarnation: Incarnation
     }
 
     package let id: NodeID
@@ -31,7 +31,7 @@ package struct NodeState: Hashable, Sendable {
     package internal(set) var isDraining = false
     /// When `liveness` or `isDraining` last changed, according to the proposer's clock. Safety does not
     /// depend on this time.
-    package internal(set) var since: Timestamp
+    package internal(set) var changedAt: Timestamp
 
     package var store: StoreID { disk.store }
     package var instance: NodeIncarnation {
@@ -82,7 +82,7 @@ extension NodeState.StoreRecord: WireValue {
 
     func encode(into writer: inout ByteWriter) {
         store.encode(into: &writer)
-        persisted.encode(into: &writer)
+        persistedIncarnation.encode(into: &writer)
     }
 }
 
@@ -113,7 +113,7 @@ extension NodeState: WireValue {
         incarnation = try Incarnation(from: &reader)
         liveness = try Liveness(from: &reader)
         isDraining = try reader.bool()
-        since = try Timestamp(from: &reader)
+        changedAt = try Timestamp(from: &reader)
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -124,6 +124,6 @@ extension NodeState: WireValue {
         incarnation.encode(into: &writer)
         liveness.encode(into: &writer)
         writer.bool(isDraining)
-        since.encode(into: &writer)
+        changedAt.encode(into: &writer)
     }
 }

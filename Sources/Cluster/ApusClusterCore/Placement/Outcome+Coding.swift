@@ -5,7 +5,7 @@ extension Outcome: WireValue {
         switch try reader.byte() {
         case 1: self = .accepted
         case 2: self = .registered(try NodeIncarnation(from: &reader))
-        case 3: self = .refused(try Refusal(from: &reader))
+        case 3: self = .refused(try CommandRejection(from: &reader))
         case let tag: throw .unknown(what: "outcome", value: UInt64(tag))
         }
     }
@@ -23,7 +23,7 @@ extension Outcome: WireValue {
     }
 }
 
-extension Refusal: WireValue {
+extension CommandRejection: WireValue {
     /// The first byte of an encoded rejection. Never reuse a value.
     private enum Tag: UInt8, WireValue {
         case notInitialized = 1

@@ -6,11 +6,11 @@ package enum Outcome: Hashable, Sendable {
     /// The issued incarnation, which the process must persist and confirm before using it.
     case registered(NodeIncarnation)
     /// The command changed nothing.
-    case refused(Refusal)
+    case refused(CommandRejection)
 }
 
 /// The reason why a command was rejected.
-package enum Refusal: Error, Hashable, Sendable {
+package enum CommandRejection: Error, Hashable, Sendable {
     case notInitialized
     case alreadyInitialized
     case otherCluster(ClusterID)

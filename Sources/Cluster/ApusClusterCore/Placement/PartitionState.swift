@@ -24,7 +24,7 @@ package struct PartitionState: Hashable, Sendable {
 
     var isFull: Bool { inSync.count + learners.count >= Self.replicasMax }
 
-    package func holds(_ node: NodeID) -> Bool { inSync.holds(node) || learners.holds(node) }
+    package func includes(_ node: NodeID) -> Bool { inSync.includes(node) || learners.includes(node) }
 
     /// Compares two entries of one partition by epoch, and then by revision.
     package func isNewer(than other: Self) -> Bool {

@@ -7,7 +7,7 @@ extension Placement {
     mutating func balanceReplicas() {
         var held = replicasByNode()
         for node in load.indices where acceptsReplicas[node] {
-            let (share, low) = (shares.copies[node], bounds(shares.copies[node]).lowerBound)
+            let (share, low) = (shares.replicasPerNode[node], balancedRange(shares.replicasPerNode[node]).lowerBound)
             guard load[node] < low else { continue }
             while Double(load[node] + 1) <= share, pullReplica(to: node, widening: false, &held) {}
             // Exceed the scatter width if the node would otherwise stay below its lower bound.
@@ -15,7 +15,7 @@ extension Placement {
         }
         for node in load.indices where mayKeepReplicas[node] {
             for widening in [false, true] {
-                while load[node] > bounds(shares.copies[node]).upperBound,
+                while load[node] > balancedRange(shares.replicasPerNode[node]).upperBound,
                     shedReplica(from: node, widening: widening, &held)
                 {}
             }
@@ -84,14 +84,14 @@ extension Placement {
     /// partitions, from a node that owns too many to a node that can own more.
     mutating func balanceOwners() {
         for node in load.indices {
-            while owned[node] > bounds(ownerShares[node]).upperBound {
-                let hasRoom = load.indices.map { Double(owned[$0] + 1) <= ownerShares[$0].rounded(.up) }
+            while ownedCounts[node] > balancedRange(ownerShares[node]).upperBound {
+                let hasRoom = load.indices.map { Double(ownedCounts[$0] + 1) <= ownerShares[$0].rounded(.up) }
                 guard swapAlongChain(from: node, until: { hasRoom[$0] }) else { break }
             }
         }
-        for node in load.indices where owned[node] < bounds(ownerShares[node]).lowerBound {
-            while Double(owned[node] + 1) <= ownerShares[node] {
-                let donors = load.indices.filter { Double(owned[$0]) > ownerShares[$0] }
+        for node in load.indices where ownedCounts[node] < balancedRange(ownerShares[node]).lowerBound {
+            while Double(ownedCounts[node] + 1) <= ownerShares[node] {
+                let donors = load.indices.filter { Double(ownedCounts[$0]) > ownerShares[$0] }
                     .sorted { (relativeOwnerLoad($1), $0) < (relativeOwnerLoad($0), $1) }
                 var hasSwapped = false
                 for donor in donors where !hasSwapped {
@@ -105,7 +105,7 @@ extension Placement {
     /// Moves the remaining partitions off owners that are unhealthy or shutting down, regardless of fair
     /// shares. A failover would move the partitions to the same replicas anyway, but with an outage.
     mutating func relieveUnfitOwners() {
-        for partition in targets.indices where !isFrozen[partition] {
+        for partition in targets.indices where !isOffline[partition] {
             guard let owner = targets[partition].first, isUnfit[owner],
                 let successor = targets[partition].first(where: { acceptsReplicas[$0] && !isUnfit[$0] })
             else { continue }
@@ -114,14 +114,14 @@ extension Placement {
     }
 
     private func relativeOwnerLoad(_ node: Int) -> Double {
-        Double(owned[node]) / max(ownerShares[node], 0.001)
+        Double(ownedCounts[node]) / max(ownerShares[node], 0.001)
     }
 
     /// Finds the shortest chain of owner-to-follower edges from `start` to a node that satisfies `isEnd`, and
     /// swaps the roles along it.
     private mutating func swapAlongChain(from start: Int, until isEnd: (Int) -> Bool) -> Bool {
         var ownedBy = Array(repeating: [Int](), count: load.count)
-        for partition in targets.indices where !isFrozen[partition] {
+        for partition in targets.indices where !isOffline[partition] {
             if let owner = targets[partition].first { ownedBy[owner].append(partition) }
         }
         var cameBy: [(partition: Int, owner: Int)?] = Array(repeating: nil, count: load.count)

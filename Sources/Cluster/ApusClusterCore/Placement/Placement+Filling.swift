@@ -3,8 +3,8 @@ import ApusBase
 extension Placement {
     /// Assigns target nodes to every partition that has too few.
     mutating func assignMissingTargets() {
-        for partition in targets.indices where !isFrozen[partition] {
-            while targets[partition].count < shares.copiesPerPartition,
+        for partition in targets.indices where !isOffline[partition] {
+            while targets[partition].count < shares.replicasPerPartition,
                 let node = bestNode(for: partition, insteadOf: nil)
             {
                 place(node, in: partition)
@@ -29,8 +29,8 @@ extension Placement {
 
     /// The costs of placing a replica on a node, in order of importance.
     private struct PlacementCost: Comparable {
-        var zone: Int
-        var scatter: Int
+        var zoneExcess: Int
+        var scatterExcess: Int
         var isOverloaded: Bool
         var lacksReplica: Bool
         var hasFairShare: Bool
@@ -39,15 +39,15 @@ extension Placement {
         var relativeLoad: Double
 
         static func < (a: Self, b: Self) -> Bool {
-            if a.zone != b.zone { return a.zone < b.zone }
-            if a.scatter != b.scatter { return a.scatter < b.scatter }
+            if a.zoneExcess != b.zoneExcess { return a.zoneExcess < b.zoneExcess }
+            if a.scatterExcess != b.scatterExcess { return a.scatterExcess < b.scatterExcess }
             if a.isOverloaded != b.isOverloaded { return b.isOverloaded }
             if a.lacksReplica != b.lacksReplica { return b.lacksReplica }
             if a.hasFairShare != b.hasFairShare { return b.hasFairShare }
             return a.relativeLoad < b.relativeLoad
         }
 
-        var isZero: Bool { zone == 0 && !isOverloaded && !lacksReplica && scatter == 0 && !hasFairShare }
+        var isZero: Bool { zoneExcess == 0 && !isOverloaded && !lacksReplica && scatterExcess == 0 && !hasFairShare }
     }
 
     /// Returns the node with the lowest cost. Ties go to the first node clockwise on the ring.
@@ -57,17 +57,17 @@ extension Placement {
         let state = map.partitions[partition]
         // Prefer a node that still has a replica of this partition but is not a target.
         let spare = map.nodes.indices.contains {
-            acceptsReplicas[$0] && !targets[partition].contains($0) && state.holds(map.nodes[$0].id)
+            acceptsReplicas[$0] && !targets[partition].contains($0) && state.includes(map.nodes[$0].id)
         }
         for node in ring.walk(from: partition) where !seen[node] {
             seen[node] = true
             guard acceptsReplicas[node], !targets[partition].contains(node) else { continue }
-            let hasFairShare = Double(load[node]) >= shares.copies[node].rounded(.up)
+            let hasFairShare = Double(load[node]) >= shares.replicasPerNode[node].rounded(.up)
             let cost = PlacementCost(
-                zone: zoneExcess(of: node, in: partition, insteadOf: old),
-                scatter: scatterExcess(of: node, in: partition, insteadOf: old),
-                isOverloaded: load[node] >= bounds(shares.copies[node]).upperBound,
-                lacksReplica: spare && !state.holds(map.nodes[node].id),
+                zoneExcess: zoneExcess(of: node, in: partition, insteadOf: old),
+                scatterExcess: scatterExcess(of: node, in: partition, insteadOf: old),
+                isOverloaded: load[node] >= balancedRange(shares.replicasPerNode[node]).upperBound,
+                lacksReplica: spare && !state.includes(map.nodes[node].id),
                 hasFairShare: hasFairShare, relativeLoad: hasFairShare ? relativeLoad(node) : 0)
             if cost.isZero { return node }
             if let best, !(cost < best.cost) { continue }

@@ -24,10 +24,10 @@ struct Placement {
     /// only of such partitions.
     private(set) var isSettled: [Bool]
     /// Whether each partition is offline, which excludes it from planning.
-    let isFrozen: [Bool]
+    let isOffline: [Bool]
     /// The number of replicas assigned to each node.
     private(set) var load: [Int]
-    private(set) var owned: [Int]
+    private(set) var ownedCounts: [Int]
     private var sharedPartitionCounts: [[Int: Int]]
 
     init(_ map: ClusterMap, limits: Planner.Limits, hints: Planner.Hints) {
@@ -35,7 +35,7 @@ struct Placement {
         self.limits = limits
         let nodes = map.nodes
         let mayKeepReplicas = nodes.map {
-            !$0.isDraining && $0.profile.weight > 0 && ($0.liveness != .down || hints.awaited.contains($0.id))
+            !$0.isDraining && $0.profile.weight > 0 && ($0.liveness != .down || hints.awaitedNodes.contains($0.id))
         }
         self.mayKeepReplicas = mayKeepReplicas
         acceptsReplicas = nodes.indices.map { mayKeepReplicas[$0] && nodes[$0].isUp }
@@ -48,23 +48,23 @@ struct Placement {
         self.shares = shares
         ring = PlacementRing(map.constants.ring, nodes: nodes.map(\.id), weights: weights)
         limitsScatter = mayKeepReplicas.count { $0 } >= limits.scatterNodesMin
-        isUnfit = nodes.map { hints.unfit.contains($0.id) }
-        let mayOwn = nodes.indices.map { !hints.withoutOwnership.contains(nodes[$0].id) }
-        ownerShares = FairShares.fill(
+        isUnfit = nodes.map { hints.unfitNodes.contains($0.id) }
+        let mayOwn = nodes.indices.map { !hints.ineligibleOwners.contains(nodes[$0].id) }
+        ownerShares = FairShares.distribute(
             Double(map.partitions.count),
-            weights: nodes.indices.map { mayOwn[$0] ? shares.copies[$0] : 0 }, limits: shares.copies)
+            weights: nodes.indices.map { mayOwn[$0] ? shares.replicasPerNode[$0] : 0 }, limits: shares.replicasPerNode)
 
         load = Array(repeating: 0, count: nodes.count)
-        owned = load
+        ownedCounts = load
         sharedPartitionCounts = Array(repeating: [:], count: nodes.count)
         (targets, isSettled) = ([], [])
-        isFrozen = map.partitions.map(map.isOffline)
+        isOffline = map.partitions.map(map.isOffline)
         for (number, partition) in map.partitions.enumerated() {
             let kept = keptTargets(of: partition)
             targets.append([])
             for node in kept { place(node, in: number) }
             isSettled.append(
-                kept.count == shares.copiesPerPartition && kept.map { nodes[$0].id } == partition.targets
+                kept.count == shares.replicasPerPartition && kept.map { nodes[$0].id } == partition.targets
                     && partition.learners.isEmpty && partition.owner != nil
                     && partition.inSync.map(\.node) == partition.targets.sorted())
         }
@@ -79,7 +79,7 @@ struct Placement {
             for replica in present where !wanted.contains(replica.node) { wanted.append(replica.node) }
         }
         var kept = wanted.compactMap { map.index(of: $0) }.filter { mayKeepReplicas[$0] }
-        while kept.count > shares.copiesPerPartition {
+        while kept.count > shares.replicasPerPartition {
             // Prefer to drop a target that is not in sync.
             let surplus = kept.lastIndex { !partition.inSync.contains(map.nodes[$0].replica) }
             kept.remove(at: surplus ?? kept.count - 1)
@@ -89,7 +89,7 @@ struct Placement {
 
     /// The resulting targets of all partitions that are not offline.
     var assignments: [TargetAssignment] {
-        targets.indices.filter { !isFrozen[$0] }.map { number in
+        targets.indices.filter { !isOffline[$0] }.map { number in
             TargetAssignment(
                 partition: PartitionID(number), nodes: targets[number].map { map.nodes[$0].id })
         }
@@ -102,7 +102,7 @@ struct Placement {
             sharedPartitionCounts[other][node, default: 0] += 1
             sharedPartitionCounts[node][other, default: 0] += 1
         }
-        if targets[partition].isEmpty { owned[node] += 1 }
+        if targets[partition].isEmpty { ownedCounts[node] += 1 }
         targets[partition].append(node)
         load[node] += 1
     }
@@ -120,8 +120,8 @@ struct Placement {
         }
         targets[partition][role] = new
         if role == 0 {
-            owned[old] -= 1
-            owned[new] += 1
+            ownedCounts[old] -= 1
+            ownedCounts[new] += 1
         }
         load[old] -= 1
         load[new] += 1
@@ -131,8 +131,8 @@ struct Placement {
     /// Makes one of the partition's targets its intended owner.
     mutating func makeOwner(_ node: Int, of partition: Int) {
         guard let role = targets[partition].firstIndex(of: node), role > 0 else { return }
-        owned[targets[partition][0]] -= 1
-        owned[node] += 1
+        ownedCounts[targets[partition][0]] -= 1
+        ownedCounts[node] += 1
         targets[partition].swapAt(0, role)
     }
 
@@ -140,24 +140,24 @@ struct Placement {
 
     /// Returns the range of loads that needs no rebalancing: the fair share plus or minus the hysteresis,
     /// rounded outward.
-    func bounds(_ share: Double) -> ClosedRange<Int> {
+    func balancedRange(_ share: Double) -> ClosedRange<Int> {
         let low = min((share * (1 - limits.hysteresis)).rounded(.down), share.rounded(.up) - 1)
         let high = max((share * (1 + limits.hysteresis)).rounded(.up), share.rounded(.down) + 1)
         return Int(max(0, low))...Int(max(0, share > 0 ? high : 0))
     }
 
-    func relativeLoad(_ node: Int) -> Double { Double(load[node]) / max(shares.copies[node], 0.001) }
+    func relativeLoad(_ node: Int) -> Double { Double(load[node]) / max(shares.replicasPerNode[node], 0.001) }
 
     /// Returns whether `from` would still be at least as loaded as `to`, relative to their shares, after
     /// moving one replica.
     func improvesBalance(from: Int, to: Int) -> Bool {
-        Double(load[from] - 1) * shares.copies[to] >= Double(load[to] + 1) * shares.copies[from]
+        Double(load[from] - 1) * shares.replicasPerNode[to] >= Double(load[to] + 1) * shares.replicasPerNode[from]
     }
 
     /// Returns by how many replicas the partition would exceed its zone limit if `node` replaced `old`.
     func zoneExcess(of node: Int, in partition: Int, insteadOf old: Int? = nil) -> Int {
         let inZone = targets[partition].count { $0 != old && $0 != node && zones[$0] == zones[node] }
-        return max(0, inZone + 1 - shares.copiesPerZoneMax)
+        return max(0, inZone + 1 - shares.replicasPerZoneMax)
     }
 
     /// Returns how many new node pairs would exceed the scatter width if `node` replaced `old`.

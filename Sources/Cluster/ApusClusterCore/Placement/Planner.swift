@@ -19,9 +19,9 @@ package struct Planner: Sendable {
     /// The concurrency limits and balance tolerances.
     package struct Limits: Hashable, Sendable {
         /// The maximum number of replicas that catch up concurrently in the cluster.
-        package var copiesMax = 64
+        package var transfersMax = 64
         /// The maximum number of concurrent transfers to one node, and from one node.
-        package var copiesPerNodeMax = 2
+        package var transfersPerNodeMax = 2
         /// The maximum number of ownership changes per plan.
         package var promotionsMax = 4
         /// The maximum number of replica removals per plan.
@@ -40,12 +40,12 @@ package struct Planner: Sendable {
     /// The controller's observations that the map does not contain.
     package struct Hints: Hashable, Sendable {
         /// The down nodes that are expected to return soon, and therefore keep their replicas.
-        package var awaited: Set<NodeID> = []
+        package var awaitedNodes: Set<NodeID> = []
         /// The nodes that should not own partitions, because they have only just returned or are unfit.
-        package var withoutOwnership: Set<NodeID> = []
-        /// The subset of `withoutOwnership` that reports being unhealthy or shutting down. Ownership moves
+        package var ineligibleOwners: Set<NodeID> = []
+        /// The subset of `ineligibleOwners` that reports being unhealthy or shutting down. Ownership moves
         /// off these nodes even if the only alternative is a node that has just restarted.
-        package var unfit: Set<NodeID> = []
+        package var unfitNodes: Set<NodeID> = []
 
         package init() {}
     }
@@ -69,13 +69,13 @@ package struct Planner: Sendable {
         let assignments = placement.assignments.filter { map[$0.partition]?.targets != $0.nodes }
         var moves = MoveSelection(map, limits: limits)
         moves.select(excluding: Set(assignments.map(\.partition)))
-        return Plan(basedOn: map.version, assignments: assignments, moves: moves.moves)
+        return Plan(mapVersion: map.version, assignments: assignments, moves: moves.moves)
     }
 }
 
 /// The target changes and moves that the planner proposes for one version of the map.
 package struct Plan: Hashable, Sendable {
-    package let basedOn: MapVersion
+    package let mapVersion: MapVersion
     /// Partitions whose targets should change.
     package let assignments: [TargetAssignment]
     /// The next moves, with at most one per partition.
@@ -85,7 +85,7 @@ package struct Plan: Hashable, Sendable {
 
     /// The commands of the plan in the order in which they can be applied as one entry.
     package var commands: [Command] {
-        (assignments.isEmpty ? [] : [.setTargets(assignments, basedOn)]) + moves.map(\.command)
+        (assignments.isEmpty ? [] : [.setTargets(assignments, mapVersion)]) + moves.map(\.command)
     }
 }
 

@@ -18,12 +18,12 @@ package struct LogReport: Hashable, Sendable {
     package var instance: NodeIncarnation
     package var end: End
     /// The furthest position that this replica is known to have acknowledged.
-    package var acknowledged: End?
+    package var acknowledgedEnd: End?
 
     package init(instance: NodeIncarnation, end: End, acknowledged: End? = nil) {
         self.instance = instance
         self.end = end
-        self.acknowledged = acknowledged
+        self.acknowledgedEnd = acknowledged
     }
 }
 
@@ -62,7 +62,7 @@ extension ClusterMap {
         for member in partition.inSync where isLive(member) && !excluded.contains(member.node) {
             guard let node = self[member.node] else { continue }
             let report = reports.last { $0.instance == node.instance }
-            if let report, let acknowledged = report.acknowledged, report.end < acknowledged { continue }
+            if let report, let acknowledged = report.acknowledgedEnd, report.end < acknowledged { continue }
             candidates.append(
                 Candidate(
                     instance: node.instance, drains: node.isDraining, end: report?.end,

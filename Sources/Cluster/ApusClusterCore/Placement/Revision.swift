@@ -48,5 +48,5 @@ extension [ReplicaID] {
         insert(replica, at: firstIndex { $0 > replica } ?? endIndex)
     }
 
-    package func holds(_ node: NodeID) -> Bool { contains { $0.node == node } }
+    package func includes(_ node: NodeID) -> Bool { contains { $0.node == node } }
 }

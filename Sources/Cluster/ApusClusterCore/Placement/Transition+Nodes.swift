@@ -4,7 +4,7 @@ extension Transition {
     /// Validates a starting process's identity and issues its node's next incarnation.
     mutating func register(
         _ registration: Registration, nodesIssued: inout UInt64
-    ) throws(Refusal) -> NodeIncarnation {
+    ) throws(CommandRejection) -> NodeIncarnation {
         let constants = map.constants
         guard registration.cluster == constants.cluster else { throw .otherCluster(constants.cluster) }
         guard registration.formats.canRead(constants.formats) else { throw .oldProgram }
@@ -12,8 +12,8 @@ extension Transition {
 
         if let known = map.node(with: registration.store) {
             if let claimed = registration.node, claimed != known.id { throw .storeOfAnotherNode(known.id) }
-            let held = known.record(of: registration.store)?.persisted ?? Incarnation(rawValue: 0)
-            if registration.lastIncarnation < held, !disabled.contains(.noGoingBack) {
+            let held = known.record(of: registration.store)?.persistedIncarnation ?? Incarnation(rawValue: 0)
+            if registration.lastIncarnation < held, !disabledRules.contains(.rejectRolledBackDisks) {
                 throw .rolledBack(held: held)
             }
             guard registration.lastIncarnation <= known.incarnation else { throw .unknownStore }
@@ -28,8 +28,8 @@ extension Transition {
         nodesIssued += 1
         let node = NodeState(
             id: NodeID(rawValue: nodesIssued), profile: registration.profile,
-            disk: .init(store: registration.store, persisted: Incarnation(rawValue: 0)),
-            incarnation: Incarnation(rawValue: 1), liveness: .joining, since: time)
+            disk: .init(store: registration.store, persistedIncarnation: Incarnation(rawValue: 0)),
+            incarnation: Incarnation(rawValue: 1), liveness: .joining, changedAt: time)
         insertNode(node)
         record(.registered(node.instance))
         return node.instance
@@ -37,14 +37,14 @@ extension Transition {
 
     private mutating func startIncarnation(
         of node: NodeState, _ registration: Registration
-    ) throws(Refusal) -> NodeIncarnation {
+    ) throws(CommandRejection) -> NodeIncarnation {
         guard node.incarnation.rawValue < .max, let index = map.index(of: node.id) else { throw .full }
         let former = node.disk
         let disk = NodeState.StoreRecord(
             store: registration.store,
-            persisted: max(
+            persistedIncarnation: max(
                 registration.lastIncarnation,
-                node.record(of: registration.store)?.persisted ?? Incarnation(rawValue: 0)))
+                node.record(of: registration.store)?.persistedIncarnation ?? Incarnation(rawValue: 0)))
         let now = time
         changeNode(at: index) {
             $0.profile = registration.profile
@@ -52,7 +52,7 @@ extension Transition {
             $0.formerDisks.removeAll { $0.store == disk.store }
             $0.incarnation.rawValue += 1
             $0.liveness = .joining
-            $0.since = now
+            $0.changedAt = now
         }
         let instance = map.nodes[index].instance
         record(.registered(instance))
@@ -76,11 +76,11 @@ extension Transition {
     ) {
         let old = ReplicaID(node: instance.node, store: former.store)
         let (keepsGrants, keepsMemberships) = (
-            disabled.contains(.grantsNameAStore), disabled.contains(.membersAreStores)
+            disabledRules.contains(.ownershipBoundToStore), disabledRules.contains(.inSyncBoundToStore)
         )
         changePartitions(
             where: {
-                $0.owner?.node == instance.node || $0.learners.holds(instance.node)
+                $0.owner?.node == instance.node || $0.learners.includes(instance.node)
                     || keepsMemberships && $0.inSync.contains(old)
             },
             {
@@ -111,7 +111,7 @@ extension Transition {
     ///
     /// Without this second step, R15 could not distinguish a rolled-back disk from a process that crashed
     /// before it stored its incarnation.
-    mutating func confirm(_ instance: NodeIncarnation) throws(Refusal) {
+    mutating func confirm(_ instance: NodeIncarnation) throws(CommandRejection) {
         let index = try validatedIndex(instance.node, instance.incarnation)
         let node = map.nodes[index]
         guard node.instance == instance else { throw .staleIncarnation(node.instance) }
@@ -120,8 +120,8 @@ extension Transition {
         let now = time
         changeNode(at: index) {
             $0.liveness = .up
-            $0.disk.persisted = instance.incarnation
-            $0.since = now
+            $0.disk.persistedIncarnation = instance.incarnation
+            $0.changedAt = now
         }
     }
 
@@ -129,20 +129,20 @@ extension Transition {
     ///
     /// The node stays in its in-sync sets, because the other members' disks may have failed unnoticed. Only
     /// an owner, which can verify its own log, may remove a member (R19).
-    mutating func nodeDown(
+    mutating func declareDown(
         _ id: NodeID, _ incarnation: Incarnation, _ evidence: DownEvidence
-    ) throws(Refusal) {
+    ) throws(CommandRejection) {
         let index = try validatedIndex(id, incarnation)
         guard map.nodes[index].liveness != .down else { throw .notUp }
         let now = time
         changeNode(at: index) {
             $0.liveness = .down
-            $0.since = now
+            $0.changedAt = now
         }
         let instance = map.nodes[index].instance
         record(.down(instance, evidence))
         changePartitions(where: { $0.owner?.node == id }, { $0.owner = nil })
-        guard disabled.contains(.ownerShrinks) else { return }
+        guard disabledRules.contains(.onlyOwnerShrinksInSync) else { return }
         let map = map
         changePartitions(
             where: { $0.inSync.contains(instance.replica) && $0.inSync.contains(where: map.isLive) },
@@ -151,29 +151,29 @@ extension Transition {
             })
     }
 
-    mutating func drain(_ id: NodeID, _ incarnation: Incarnation, _ isDraining: Bool) throws(Refusal) {
+    mutating func drain(_ id: NodeID, _ incarnation: Incarnation, _ isDraining: Bool) throws(CommandRejection) {
         let index = try validatedIndex(id, incarnation)
         guard map.nodes[index].isDraining != isDraining else { return }
         let now = time
         changeNode(at: index) {
             $0.isDraining = isDraining
-            $0.since = now
+            $0.changedAt = now
         }
         record(.draining(id, isDraining))
     }
 
-    mutating func leave(_ id: NodeID, _ incarnation: Incarnation) throws(Refusal) {
+    mutating func leave(_ id: NodeID, _ incarnation: Incarnation) throws(CommandRejection) {
         let index = try validatedIndex(id, incarnation)
-        guard !map.partitions.contains(where: { $0.holds(id) || $0.targets.contains(id) }) else {
+        guard !map.partitions.contains(where: { $0.includes(id) || $0.targets.contains(id) }) else {
             throw .holdsReplicas
         }
-        guard !map.voters.holds(id) else { throw .isVoter }
+        guard !map.voters.includes(id) else { throw .isVoter }
         record(.left(map.nodes[index].instance))
         removeNode(at: index)
     }
 
     /// Returns the node's index. Throws unless `incarnation` is its current incarnation.
-    private func validatedIndex(_ id: NodeID, _ incarnation: Incarnation) throws(Refusal) -> Int {
+    private func validatedIndex(_ id: NodeID, _ incarnation: Incarnation) throws(CommandRejection) -> Int {
         guard let index = map.index(of: id) else { throw .unknownNode }
         guard map.nodes[index].incarnation == incarnation else {
             throw .staleIncarnation(map.nodes[index].instance)
@@ -181,14 +181,14 @@ extension Transition {
         return index
     }
 
-    mutating func changeVoters(_ change: VoterChange, _ revision: Revision) throws(Refusal) {
+    mutating func changeVoters(_ change: VoterChange, _ revision: Revision) throws(CommandRejection) {
         let voters = map.voters
         guard voters.revision == revision else { throw .staleRevision(voters.revision) }
         switch change {
         case .addLearner(let replica):
             guard let node = map[replica.node] else { throw .unknownNode }
             guard node.store == replica.store else { throw .staleIncarnation(node.instance) }
-            guard !voters.holds(replica.node) else { throw .isVoter }
+            guard !voters.includes(replica.node) else { throw .isVoter }
             guard voters.learners.count < VoterList.learnersMax else { throw .full }
             changeVoters { $0.learners.insertSorted(replica) }
         case .promote(let replica):
@@ -211,7 +211,7 @@ extension Transition {
         record(.voters(change))
     }
 
-    mutating func changeSettings(to settings: ClusterSettings, _ revision: Revision) throws(Refusal) {
+    mutating func changeSettings(to settings: ClusterSettings, _ revision: Revision) throws(CommandRejection) {
         guard map.settingsRevision == revision else { throw .staleRevision(map.settingsRevision) }
         guard settings.isValid else { throw .invalid }
         changeSettings(to: settings)

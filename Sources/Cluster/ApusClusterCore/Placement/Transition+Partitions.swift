@@ -12,9 +12,9 @@ extension PartitionState {
 extension Transition {
     mutating func changeInSync(
         _ id: PartitionID, _ epoch: Epoch, _ revision: Revision, _ change: InSyncChange
-    ) throws(Refusal) {
+    ) throws(CommandRejection) {
         var skipsRevisionCheck = false
-        if case .add = change, disabled.contains(.identitiesInChanges) { skipsRevisionCheck = true }
+        if case .add = change, disabledRules.contains(.identitiesInChanges) { skipsRevisionCheck = true }
         let number = try validatedIndex(id, skipsRevisionCheck ? map[id]?.revision ?? revision : revision)
         let partition = map.partitions[number]
         guard partition.epoch == epoch else { throw .staleEpoch(partition.epoch) }
@@ -34,7 +34,7 @@ extension Transition {
             guard let node = map[instance.node] else { throw .unknownNode }
             // The incarnation that caught up must still be current. Since the request, the node may have
             // restarted or lost its disk (R8).
-            guard node.instance == instance || disabled.contains(.identitiesInChanges) else {
+            guard node.instance == instance || disabledRules.contains(.identitiesInChanges) else {
                 throw .staleIncarnation(node.instance)
             }
             guard node.isUp else { throw .notUp }
@@ -48,12 +48,12 @@ extension Transition {
 
     mutating func promote(
         _ id: PartitionID, _ revision: Revision, to instance: NodeIncarnation
-    ) throws(Refusal) {
+    ) throws(CommandRejection) {
         let number = try validatedIndex(id, revision)
         try checkGrantee(instance)
         var members = map.partitions[number].inSync
         if !members.contains(instance.replica) {
-            guard disabled.contains(.promoteFromInSyncOnly) else { throw .notInSync }
+            guard disabledRules.contains(.promoteFromInSyncOnly) else { throw .notInSync }
             members.removeAll { $0.node == instance.node }
             members.insertSorted(instance.replica)
         }
@@ -69,7 +69,7 @@ extension Transition {
     /// that the node lacks are lost.
     mutating func forcePromote(
         _ id: PartitionID, _ revision: Revision, to instance: NodeIncarnation, acceptsDataLoss: Bool
-    ) throws(Refusal) {
+    ) throws(CommandRejection) {
         let number = try validatedIndex(id, revision)
         guard acceptsDataLoss else { throw .dataLossNotAccepted }
         guard map.isOffline(map.partitions[number]) else { throw .notOffline }
@@ -91,20 +91,20 @@ extension Transition {
         pruneFormerDisks()
     }
 
-    mutating func addLearner(_ id: PartitionID, _ revision: Revision, _ replica: ReplicaID) throws(Refusal) {
+    mutating func addLearner(_ id: PartitionID, _ revision: Revision, _ replica: ReplicaID) throws(CommandRejection) {
         let number = try validatedIndex(id, revision)
         let partition = map.partitions[number]
         guard let node = map[replica.node] else { throw .unknownNode }
         guard node.store == replica.store else { throw .staleIncarnation(node.instance) }
         guard node.isUp else { throw .notUp }
-        guard !partition.holds(replica.node) else { throw .alreadyReplica }
+        guard !partition.includes(replica.node) else { throw .alreadyReplica }
         guard !partition.isFull else { throw .full }
         changePartition(number) { $0.learners.insertSorted(replica) }
     }
 
     mutating func removeReplica(
         _ id: PartitionID, _ revision: Revision, _ replica: ReplicaID
-    ) throws(Refusal) {
+    ) throws(CommandRejection) {
         let number = try validatedIndex(id, revision)
         let partition = map.partitions[number]
         guard !partition.inSync.contains(replica) else { throw .isInSync }
@@ -112,7 +112,7 @@ extension Transition {
         changePartition(number) { $0.learners.removeAll { $0 == replica } }
     }
 
-    mutating func setTargets(_ assignments: [TargetAssignment], _ version: MapVersion) throws(Refusal) {
+    mutating func setTargets(_ assignments: [TargetAssignment], _ version: MapVersion) throws(CommandRejection) {
         guard map.version == version else { throw .staleVersion(map.version) }
         for assignment in assignments {
             guard map[assignment.partition] != nil else { throw .unknownPartition }
@@ -127,14 +127,14 @@ extension Transition {
     }
 
     /// Returns the partition's index. Throws unless `revision` is its current revision.
-    private func validatedIndex(_ id: PartitionID, _ revision: Revision) throws(Refusal) -> Int {
+    private func validatedIndex(_ id: PartitionID, _ revision: Revision) throws(CommandRejection) -> Int {
         guard let partition = map[id] else { throw .unknownPartition }
         guard partition.revision == revision else { throw .staleRevision(partition.revision) }
         return Int(id.rawValue)
     }
 
     /// Throws unless the node is up with this incarnation and disk (R11).
-    private func checkGrantee(_ instance: NodeIncarnation) throws(Refusal) {
+    private func checkGrantee(_ instance: NodeIncarnation) throws(CommandRejection) {
         guard let node = map[instance.node] else { throw .unknownNode }
         guard node.instance == instance else { throw .staleIncarnation(node.instance) }
         guard node.isUp else { throw .notUp }

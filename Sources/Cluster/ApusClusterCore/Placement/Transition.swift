@@ -7,7 +7,7 @@ import ApusProtocol
 /// the methods in this file, which track the changes.
 struct Transition {
     private(set) var map: ClusterMap
-    let disabled: DisabledRules
+    let disabledRules: DisabledRules
     let time: Timestamp
     private(set) var events: [AuditEntry.Event] = []
     private var changedPartitions: [Int] = []
@@ -19,7 +19,7 @@ struct Transition {
 
     init(_ map: ClusterMap, disabled: DisabledRules, time: Timestamp) {
         self.map = map
-        self.disabled = disabled
+        self.disabledRules = disabled
         self.time = time
     }
 
@@ -66,16 +66,16 @@ struct Transition {
         haveVotersChanged = true
     }
 
-    mutating func raiseFormatVersion(to version: FormatVersion, members: [ReplicaID]) throws(Refusal) {
+    mutating func raiseFormatVersion(to version: FormatVersion, members: [ReplicaID]) throws(CommandRejection) {
         guard version > map.formatVersion else { return }
         guard members == map.nodes.map(\.replica) else { throw .staleVersion(map.version) }
         map.constants.formats = FormatVersions(version)
         haveFormatsChanged = true
     }
 
-    mutating func grantAccess(_ grant: AccessGrant) throws(Refusal) {
-        guard grant.isValid, map.constants.formats.hasAccess else { throw .invalid }
-        for old in map.access.expired(at: time) { revokeAccess(old.digest) }
+    mutating func grantAccess(_ grant: AccessGrant) throws(CommandRejection) {
+        guard grant.isValid, map.constants.formats.supportsAccessTokens else { throw .invalid }
+        for old in map.access.expiredGrants(at: time) { revokeAccess(old.digest) }
         guard map.access.add(grant) else { throw .full }
         accessChanges.append(.access(grant))
     }
@@ -91,7 +91,7 @@ struct Transition {
         if haveSettingsChanged { changes.append(.settings(map.settings, map.settingsRevision)) }
         if haveVotersChanged { changes.append(.voters(map.voters)) }
         for node in Set(changedNodes).sorted() { changes.append(map[node].map { .node($0) } ?? .left(node)) }
-        for case .left(let node) in changes { map.noteRemoval(of: node) }
+        for case .left(let node) in changes { map.recordRemoval(of: node) }
         for number in Set(changedPartitions).sorted() {
             changes.append(.partition(PartitionID(number), map.partitions[number]))
         }

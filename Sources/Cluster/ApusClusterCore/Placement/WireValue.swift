@@ -77,7 +77,7 @@ extension ByteReader {
     }
 
     /// Reads and checks the leading version byte of a record.
-    mutating func version(of what: String, newest: UInt8) throws(WireError) {
+    mutating func checkVersion(of what: String, newest: UInt8) throws(WireError) {
         let found = try byte()
         guard found == newest else {
             throw .version(what: what, found: UInt64(found), newest: UInt64(newest))

@@ -14,7 +14,7 @@ package struct EarlyFrames: Sendable {
 
     package init() {}
 
-    package mutating func keep(_ bytes: [UInt8], from sender: NodeIncarnation) {
+    package mutating func append(_ bytes: [UInt8], from sender: NodeIncarnation) {
         guard bytes.count <= Self.frameBytesMax else { return }
         if frames?.count == Self.countMax { frames?.removeFirst() }
         frames?.append((bytes, sender))

@@ -10,7 +10,7 @@ package struct ProcessReplicas: Sendable {
     private var replication: NodeReplication
     /// The latest record time seen in each partition, which is a lower bound for a new owner's time. It may
     /// come from a truncated record; a bound that is too high is harmless.
-    private var times: [UInt64]
+    private var latestRecordTimes: [UInt64]
     /// Reads a record's time. It is injected, because the store defines the record format.
     private let timeOf: @Sendable (LogRecord) -> UInt64
     private var configurations: [PartitionID: PartitionConfiguration] = [:]
@@ -23,11 +23,11 @@ package struct ProcessReplicas: Sendable {
     ) {
         replication = NodeReplication(me: me)
         for replica in replicas { replication.add(replica) }
-        self.times = times
+        self.latestRecordTimes = times
         self.timeOf = timeOf
     }
 
-    package var me: NodeIncarnation { replication.me }
+    package var localInstance: NodeIncarnation { replication.localInstance }
     package var replicas: ReplicaTable { replication.replicas }
 
     // MARK: Events
@@ -46,17 +46,17 @@ package struct ProcessReplicas: Sendable {
     }
 
     /// Reports that a journal batch and all earlier batches are synced.
-    package mutating func persisted(batch: UInt64, now: UInt64) {
-        replication.persisted(batch: batch, now: now)
+    package mutating func didPersist(batch: UInt64, now: UInt64) {
+        replication.didPersist(batch: batch, now: now)
     }
 
     /// Passes each changed partition configuration in `map` to its replica.
-    package mutating func follow(_ map: ClusterMap, now: UInt64) {
+    package mutating func applyMap(_ map: ClusterMap, now: UInt64) {
         for (number, state) in map.partitions.enumerated() {
             let configuration = PartitionConfiguration(
                 epoch: state.epoch, revision: state.revision.rawValue, owner: state.owner,
-                inSync: state.inSync, learners: state.learners, leaving: map.leaving(state),
-                replaced: map.replaced(state), inSyncMin: map.settings.inSyncMin)
+                inSync: state.inSync, learners: state.learners, leaving: map.leavingReplicas(state),
+                replaced: map.replacedReplicas(state), inSyncMin: map.settings.inSyncMin)
             let partition = PartitionID(number)
             guard configurations[partition] != configuration else { continue }
             configurations[partition] = configuration
@@ -81,7 +81,7 @@ package struct ProcessReplicas: Sendable {
 
     /// Reports the results of proposed in-sync set changes. `outcomes` has one element per request, or is nil
     /// if the results are unknown.
-    package mutating func proposed(_ requests: [MembershipRequest], _ outcomes: [Outcome]?, now: UInt64) {
+    package mutating func handleOutcomes(_ requests: [MembershipRequest], _ outcomes: [Outcome]?, now: UInt64) {
         guard let outcomes else {
             for request in requests {
                 replication.handle(.changeLost(request), of: request.partition, now: now)
@@ -101,7 +101,7 @@ package struct ProcessReplicas: Sendable {
 
     /// Reports that a snapshot up to `mark` has replaced a partition's log and state. `epoch` is the sender's
     /// epoch, and `time` is the latest record time in the snapshot.
-    package mutating func installed(
+    package mutating func snapshotInstalled(
         _ mark: LogMark, epochs: [EpochStart], epoch: Epoch, time: UInt64, of partition: PartitionID,
         now: UInt64
     ) {
@@ -126,14 +126,14 @@ package struct ProcessReplicas: Sendable {
 
     private func action(_ effect: ReplicaEffect, of partition: PartitionID) -> ReplicaRound.Action {
         var action = ReplicaRound.Action(
-            partition: partition, effect: effect, owned: replicas.ownedEpoch(of: partition),
-            time: times[Int(partition.rawValue)])
+            partition: partition, effect: effect, ownedEpoch: replicas.ownedEpoch(of: partition),
+            time: latestRecordTimes[Int(partition.rawValue)])
         if case .sendSnapshot = effect { action.epochs = replicas[partition]?.log.epochs ?? [] }
         return action
     }
 
     private mutating func recordLatestTime(_ time: UInt64, of partition: PartitionID) {
         let index = Int(partition.rawValue)
-        times[index] = max(times[index], time)
+        latestRecordTimes[index] = max(latestRecordTimes[index], time)
     }
 }

@@ -16,7 +16,7 @@ package protocol ReplicaEnvironment {
     /// Lets the state store apply the records up to these positions.
     func apply(_ committed: [(partition: PartitionID, position: LogPosition)])
     /// Reports that the local replica conflicts with the owner's log and needs a snapshot.
-    func damaged(_ partition: PartitionID, _ reason: String)
+    func reportDamage(_ partition: PartitionID, _ reason: String)
 
     // MARK: Other nodes
 
@@ -40,13 +40,13 @@ package protocol ReplicaEnvironment {
     // MARK: Host
 
     /// Reports a new commit position. On the owner, the host releases the outputs that waited for it (R17).
-    func committed(_ position: LogPosition, of partition: PartitionID, isOwner: Bool)
+    func didCommit(_ position: LogPosition, of partition: PartitionID, isOwner: Bool)
     /// Instructs the host to append the epoch's first record after `end`, with a time no earlier than `time`.
-    func lead(_ partition: PartitionID, in epoch: Epoch, after end: LogMark, time: UInt64)
+    func beginEpoch(_ partition: PartitionID, in epoch: Epoch, after end: LogMark, time: UInt64)
     /// Allows the host to run turns.
     func serve(_ partition: PartitionID, in epoch: Epoch)
     /// Ends the host's ownership of the epoch. Uncommitted records have an unknown outcome.
-    func standDown(_ partition: PartitionID, in epoch: Epoch)
+    func endOwnership(_ partition: PartitionID, in epoch: Epoch)
     /// Delivers the result of `confirmRead`.
-    func answer(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool)
+    func completeRead(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool)
 }

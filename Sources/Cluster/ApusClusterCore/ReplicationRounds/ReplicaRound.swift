@@ -8,14 +8,14 @@ package struct ReplicaRound: Sendable {
         var partition: PartitionID
         var effect: ReplicaEffect
         /// The epoch in which this process owns the partition, or nil if it is not the owner.
-        var owned: Epoch?
+        var ownedEpoch: Epoch?
         /// The latest record time in the partition.
         var time: UInt64
         /// The start of each epoch in the log. Set only for `sendSnapshot`.
         var epochs: [EpochStart] = []
     }
 
-    /// The number of the atomic journal batch. Pass it to `ProcessReplicas.persisted(batch:)` after the sync.
+    /// The number of the atomic journal batch. Pass it to `ProcessReplicas.didPersist(batch:)` after the sync.
     package let batch: UInt64
     package let writes: [(partition: PartitionID, write: LogWrite)]
     let frames: [(node: NodeID, frame: ReplicationFrame)]
@@ -49,22 +49,22 @@ package struct ReplicaRound: Sendable {
         let partition = action.partition
         switch action.effect {
         case .committed(let position):
-            environment.committed(position, of: partition, isOwner: action.owned != nil)
+            environment.didCommit(position, of: partition, isOwner: action.ownedEpoch != nil)
         case .lead(let epoch, let end):
-            environment.lead(partition, in: epoch, after: end, time: action.time)
+            environment.beginEpoch(partition, in: epoch, after: end, time: action.time)
         case .serve(let epoch): environment.serve(partition, in: epoch)
-        case .standDown(let epoch): environment.standDown(partition, in: epoch)
+        case .standDown(let epoch): environment.endOwnership(partition, in: epoch)
         case .readLog(let replica, let position, let bytesMax):
             environment.readLog(of: partition, for: replica, after: position, bytesMax: bytesMax)
         case .sendSnapshot(let replica):
             // Ownership may have ended later in the same round.
-            guard let epoch = action.owned else { return }
+            guard let epoch = action.ownedEpoch else { return }
             environment.sendSnapshot(of: partition, to: replica, in: epoch, epochs: action.epochs)
         case .installSnapshot: environment.installSnapshot(of: partition)
         case .discardSnapshot: environment.discardSnapshot(of: partition)
-        case .readConfirmed(let read): environment.answer(read, of: partition, isConfirmed: true)
-        case .readLost(let read): environment.answer(read, of: partition, isConfirmed: false)
-        case .damaged(let reason): environment.damaged(partition, reason)
+        case .readConfirmed(let read): environment.completeRead(read, of: partition, isConfirmed: true)
+        case .readLost(let read): environment.completeRead(read, of: partition, isConfirmed: false)
+        case .damaged(let reason): environment.reportDamage(partition, reason)
         case .handOver(let instance, let revision):
             environment.handOver(
                 partition, to: instance, by: .promote(partition, Revision(rawValue: revision), to: instance))

@@ -118,7 +118,7 @@ final class ConsensusDatabase {
 
     /// Verifies the file's structure, which the record checksums do not cover. For example, a corrupt free
     /// list would let new rows overwrite existing ones.
-    func check() throws(ConsensusStoreError) {
+    func checkIntegrity() throws(ConsensusStoreError) {
         let answer: String?
         do {
             answer = try connection.pragma("quick_check(1)")
@@ -131,14 +131,14 @@ final class ConsensusDatabase {
     }
 
     func readSeal() throws(ConsensusStoreError) -> Seal {
-        let record = try row("SELECT id, record FROM seal", "the seal")
+        let record = try readSingleRow("SELECT id, record FROM seal", "the seal")
         return try decode("the seal") { () throws(WireError) in try Seal.decode(record) }
     }
 
     /// Reads the whole state and verifies it against the seal, which detects missing and outdated rows.
-    func readState(_ seal: Seal) throws(ConsensusStoreError) -> (Raft.PersistentState, Ledger) {
+    func readState(_ seal: Seal) throws(ConsensusStoreError) -> (Raft.PersistentState, SealBuilder) {
         var write = EncodedRaftWrite(Raft.PersistentState())
-        let hardState = try row("SELECT id, record FROM hard_state", "the hard state")
+        let hardState = try readSingleRow("SELECT id, record FROM hard_state", "the hard state")
         var snapshot: [UInt8] = []
         var chunks: UInt64 = 0
         var misplaced = false
@@ -167,7 +167,7 @@ final class ConsensusDatabase {
             state.entries.append(entry)
         }
         do {
-            try state.check()
+            try state.validate()
         } catch {
             switch error {
             case .gap(let index): throw corruptionError("an entry before \(index) is missing")
@@ -177,7 +177,7 @@ final class ConsensusDatabase {
         }
         (write.hardState, write.snapshot) = (hardState, snapshot)
         write.snapshotIndex = state.snapshot.position.index
-        var ledger = Ledger(replica: seal.replica, sequence: seal.sequence)
+        var ledger = SealBuilder(replica: seal.replica, sequence: seal.sequence)
         try ledger.apply(write)
         guard ledger.seal == seal else {
             throw corruptionError(
@@ -186,7 +186,7 @@ final class ConsensusDatabase {
         return (state, ledger)
     }
 
-    private func row(_ sql: String, _ what: String) throws(ConsensusStoreError) -> [UInt8] {
+    private func readSingleRow(_ sql: String, _ what: String) throws(ConsensusStoreError) -> [UInt8] {
         var found: [[UInt8]] = []
         try forEachRow(sql) { _, bytes in found.append(bytes) }
         guard found.count == 1 else { throw corruptionError("\(what) is missing") }

@@ -7,9 +7,9 @@ import ApusStorage
 /// It is not thread-safe, and `apply` blocks on disk I/O. `ConsensusWriter` calls it on a serial queue.
 package final class ConsensusStore {
     private let database: ConsensusDatabase
-    private let witness: WitnessFile
+    private let commitMarker: CommitMarkerFile
     private let logBytesMax: Int
-    private var ledger: Ledger
+    private var sealBuilder: SealBuilder
     private var failure: ConsensusStoreError?
 
     /// The size limits of the files.
@@ -23,11 +23,11 @@ package final class ConsensusStore {
     }
 
     private init(
-        database: ConsensusDatabase, witness: WitnessFile, ledger: Ledger, logBytesMax: Int
+        database: ConsensusDatabase, witness: CommitMarkerFile, ledger: SealBuilder, logBytesMax: Int
     ) {
         self.database = database
-        self.witness = witness
-        self.ledger = ledger
+        self.commitMarker = witness
+        self.sealBuilder = ledger
         self.logBytesMax = logBytesMax
     }
 
@@ -44,11 +44,11 @@ package final class ConsensusStore {
         let witnessPath = directory + "/witness"
         if let initial { try create(initial, replica, directory, path: path, witnessPath: witnessPath) }
         guard ConsensusFile.exists(path) else { throw .damaged(path: path, detail: "it is missing") }
-        guard let witnessed = try WitnessFile.read(path: witnessPath) else {
+        guard let witnessed = try CommitMarkerFile.read(path: witnessPath) else {
             throw .damaged(path: witnessPath, detail: "it is missing")
         }
         let database = try ConsensusDatabase(path: path, pagesMax: limits.pagesMax)
-        try database.check()
+        try database.checkIntegrity()
         let seal = try database.readSeal()
         // The database is written before the witness file, so after a crash it may be one transaction ahead.
         guard seal == witnessed || seal.sequence == witnessed.sequence + 1 else {
@@ -66,7 +66,7 @@ package final class ConsensusStore {
         // Sync the state before treating it as durable. After a crash during a commit, it may exist only in
         // the page cache.
         try database.checkpoint()
-        let witness = try WitnessFile(path: witnessPath)
+        let witness = try CommitMarkerFile(path: witnessPath)
         try witness.write(seal)
         let store = ConsensusStore(
             database: database, witness: witness, ledger: ledger, logBytesMax: limits.logBytesMax)
@@ -80,7 +80,7 @@ package final class ConsensusStore {
         witnessPath: String
     ) throws(ConsensusStoreError) {
         guard !ConsensusFile.exists(path) else { return }
-        if let witnessed = try WitnessFile.read(path: witnessPath) {
+        if let witnessed = try CommitMarkerFile.read(path: witnessPath) {
             guard witnessed.replica == replica else {
                 throw .foreign(path: witnessPath, owner: witnessed.replica)
             }
@@ -93,11 +93,11 @@ package final class ConsensusStore {
         for file in [temporary, path] {
             for suffix in ["", "-wal", "-shm"] { try ConsensusFile.remove(file + suffix) }
         }
-        var ledger = Ledger(replica: replica)
+        var ledger = SealBuilder(replica: replica)
         let write = EncodedRaftWrite(initial)
         try ledger.apply(write)
         try ConsensusDatabase.create(path: temporary, write, seal: ledger.seal)
-        try WitnessFile.create(path: witnessPath, ledger.seal)
+        try CommitMarkerFile.create(path: witnessPath, ledger.seal)
         try ConsensusFile.syncDirectory(directory)
         try ConsensusFile.rename(temporary, to: path)
         try ConsensusFile.syncDirectory(directory)
@@ -111,10 +111,10 @@ package final class ConsensusStore {
         if let failure { throw failure }
         do throws(ConsensusStoreError) {
             let recorded = EncodedRaftWrite(write)
-            let next = try ledger.following(recorded)
+            let next = try sealBuilder.applying(recorded)
             try database.commit(recorded, seal: next.seal)
-            try witness.write(next.seal)
-            ledger = next
+            try commitMarker.write(next.seal)
+            sealBuilder = next
             if database.logBytes > logBytesMax { try database.checkpoint() }
         } catch {
             failure = error

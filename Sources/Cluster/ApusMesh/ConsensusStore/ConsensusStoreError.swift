@@ -52,7 +52,7 @@ package enum ConsensusStoreError: Error, Hashable, Sendable, CustomStringConvert
             self = .readOnly(path: path)
         } else if error.isBusy {
             self = .locked(path: path)
-        } else if error.isInputOutput || error.isCannotOpen {
+        } else if error.isIOError || error.isOpenFailure {
             self = .io(operation: error.operation, path: path, reason: error.message)
         } else {
             // The store's statements cannot fail on an intact file, so any other error indicates corruption.

@@ -57,7 +57,7 @@ package struct Seal: Hashable, Sendable {
             replica: ReplicaID(
                 node: NodeID(rawValue: try reader.fixed()),
                 store: StoreID(high: try reader.fixed(), low: try reader.fixed())))
-        seal.sequence = try reader.fixed(UInt64.self).countable("a transaction's number")
+        seal.sequence = try reader.fixed(UInt64.self).validatedCounter("a transaction's number")
         seal.entryCount = try reader.fixed()
         seal.entriesHash = try reader.fixed()
         seal.hardStateHash = try reader.fixed()

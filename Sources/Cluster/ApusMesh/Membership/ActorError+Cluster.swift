@@ -6,7 +6,7 @@ extension ActorError {
         ActorError(.notAdmitted, sentence)
     }
 
-    static func refused(_ sentence: String) -> ActorError {
+    static func commandRejected(_ sentence: String) -> ActorError {
         ActorError(.clusterCommandRefused, sentence)
     }
 

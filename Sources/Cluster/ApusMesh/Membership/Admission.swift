@@ -14,11 +14,11 @@ struct Admission: Sendable {
     /// A replayed request gets the same ID, with a certificate for a key that only the original sender holds.
     /// Once the node has started, the control plane rejects replays (R15).
     func admit(_ bytes: [UInt8], at now: Timestamp) async throws(ActorError) -> [UInt8] {
-        guard let authority = directory.authority else { throw await notFounder }
+        guard let authority = directory.authority else { throw await noAuthorityError }
         let (request, details, memberKey) = try verifyRequest(bytes)
         guard let map = await control.currentMap() else { throw .noMap }
         guard details.formats.canRead(map.constants.formats) else {
-            throw .notAdmitted("\(Refusal.oldProgram)")
+            throw .notAdmitted("\(CommandRejection.oldProgram)")
         }
         // Count the use before assigning an ID. A failed attempt may waste a use, but the limit is never
         // exceeded.
@@ -51,7 +51,7 @@ struct Admission: Sendable {
         do throws(JoinTokenTable.Refusal) {
             memberKey = try directory.tokens.memberKey(of: request.tokenID)
         } catch { throw .notAdmitted("\(error)") }
-        do throws(CertificateError) { try request.check(memberKey: memberKey) } catch {
+        do throws(CertificateError) { try request.verify(memberKey: memberKey) } catch {
             throw .notAdmitted("\(error)")
         }
         do throws(WireError) {
@@ -68,7 +68,7 @@ struct Admission: Sendable {
             the joining node runs a newer release than this member; run the cluster's release, or \
             upgrade the cluster first
             """
-            : "\(Refusal.oldProgram)"
+            : "\(CommandRejection.oldProgram)"
     }
 
     private func assignNodeID(
@@ -92,7 +92,7 @@ struct Admission: Sendable {
     func createToken(
         validFor: Duration, uses: Int, at now: Timestamp
     ) async throws(ActorError) -> (JoinToken, JoinTokenTable.Entry) {
-        guard let authority = directory.authority else { throw await notFounder }
+        guard let authority = directory.authority else { throw await noAuthorityError }
         let token: JoinToken
         do throws(CertificateError) { token = try JoinToken(for: authority.certificate) } catch {
             throw .clusterInternal("\(error)")
@@ -104,25 +104,25 @@ struct Admission: Sendable {
     }
 
     func revoke(_ id: [UInt8]) async throws(ActorError) -> Bool {
-        guard directory.authority != nil else { throw await notFounder }
+        guard directory.authority != nil else { throw await noAuthorityError }
         return try changeTokens { $0.revoke(id) }
     }
 
     func changeTokens<Value: Sendable>(
         _ change: (inout JoinTokenTable) throws -> Value
     ) throws(ActorError) -> Value {
-        do { return try directory.changeTokens(change) } catch let refusal as JoinTokenTable.Refusal {
+        do { return try directory.changeTokens(change) } catch let refusal as JoinTokenTable.Rejection {
             throw .notAdmitted("\(refusal)")
         } catch { throw .clusterInternal("\(error)") }
     }
 
-    var notFounder: ActorError {
+    var noAuthorityError: ActorError {
         get async {
             // Before format version 4, only node 1, which bootstrapped the cluster, has the key.
             let (map, me) = (await control.currentMap(), directory.membership?.record.node)
             let voters = map.flatMap { $0.formatVersion >= .v4 ? $0.voters : nil }
             let holder = map?.nodes.first {
-                $0.isUp && $0.id != me && ($0.id.rawValue == 1 || voters?.holds($0.id) == true)
+                $0.isUp && $0.id != me && ($0.id.rawValue == 1 || voters?.includes($0.id) == true)
             }
             let advice = holder.map {
                 "the key is on node \($0.id.rawValue) at \($0.profile.clientAddress): "

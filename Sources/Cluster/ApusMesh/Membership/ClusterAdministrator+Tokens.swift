@@ -28,7 +28,7 @@ extension ClusterAdministrator {
     }
 
     func tokens(_ admission: Admission) async throws(ActorError) -> TokensDocument {
-        guard directory.admits else { throw await admission.notFounder }
+        guard directory.canAdmitNodes else { throw await admission.noAuthorityError }
         return TokensDocument(tokens: directory.tokens.entries.map(Self.document))
     }
 
@@ -45,7 +45,7 @@ extension ClusterAdministrator {
     private static func document(_ entry: JoinTokenTable.Entry) -> TokensDocument.Token {
         TokensDocument.Token(
             id: entry.id.hex, token: nil,
-            expiresAt: text(entry.expiresAt), uses: entry.usesMax, used: entry.stores.count)
+            expiresAt: iso8601(entry.expiresAt), uses: entry.usesMax, used: entry.stores.count)
     }
 
     private static func bytes(hex: String) -> [UInt8]? {
@@ -55,7 +55,7 @@ extension ClusterAdministrator {
     }
 
     /// Formats a time as ISO 8601 in UTC, with milliseconds.
-    static func text(_ time: Timestamp) -> String {
+    static func iso8601(_ time: Timestamp) -> String {
         Date(timeIntervalSince1970: Double(time.rawValue) / 1e6)
             .formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true))
     }
@@ -69,7 +69,7 @@ extension ClusterAdministrator {
     }
 
     /// Decodes a command's body. An empty body is treated as `{}`.
-    static func read<Document: Decodable>(_ body: Payload) throws(ActorError) -> Document {
+    static func decode<Document: Decodable>(_ body: Payload) throws(ActorError) -> Document {
         let bytes = body == .null ? Array("{}".utf8) : body.bytes
         do { return try JSONDecoder().decode(Document.self, from: Data(bytes)) } catch {
             let field: String? =

@@ -17,7 +17,7 @@ package final class ClusterAdministrator: ClusterAdministration {
     private let mapTimeout: Duration
     var now: Timestamp { clock() }
     /// A warning that this member's certificate expires soon, or nil.
-    package var certificateWarning: String? { directory.membership?.credentials.warning(at: now) }
+    package var certificateWarning: String? { directory.membership?.credentials.expiryWarning(at: now) }
     private let state: Mutex<State>
 
     private struct State {
@@ -69,7 +69,7 @@ package final class ClusterAdministrator: ClusterAdministration {
         }
     }
 
-    private func notify(_ membership: Membership) {
+    private func resumeWaiters(_ membership: Membership) {
         let waiters = state.withLock { state in
             defer { state.waiters = [:] }
             return state.waiters.keys.sorted().compactMap { state.waiters[$0] }
@@ -81,16 +81,16 @@ package final class ClusterAdministrator: ClusterAdministration {
     package func attach(_ control: any ControlPlane) { state.withLock { $0.control = control } }
 
     /// Bootstraps a new cluster with this node as its first member.
-    package func found(_ founding: BootstrapOptions) throws(MembershipError) -> Membership {
-        let membership = try directory.found(founding, profile: profile, at: clock())
-        notify(membership)
+    package func bootstrap(_ founding: BootstrapOptions) throws(MembershipError) -> Membership {
+        let membership = try directory.bootstrap(founding, profile: profile, at: clock())
+        resumeWaiters(membership)
         return membership
     }
 
     /// Joins the cluster of the member at `seed`.
     package func join(_ seed: String, with token: JoinToken) async throws(MembershipError) -> Membership {
         let membership = try await directory.join(with: token, at: seed, profile: profile, over: caller)
-        notify(membership)
+        resumeWaiters(membership)
         return membership
     }
 
@@ -102,11 +102,11 @@ package final class ClusterAdministrator: ClusterAdministration {
         switch operation {
         case .describe: return try Self.json(await describe())
         case .initialize:
-            try initialize(try Self.read(body))
+            try initialize(try Self.decode(body))
             await waitForFirstMap()
             return try Self.json(await describe())
         case .join:
-            try await join(try Self.read(body))
+            try await join(try Self.decode(body))
             await waitForFirstMap()
             return try Self.json(await describe())
         default: break
@@ -119,7 +119,7 @@ package final class ClusterAdministrator: ClusterAdministration {
     private func perform(
         _ operation: ClusterOperation, _ body: Payload, _ control: any ControlPlane, at me: NodeID
     ) async throws(ActorError) -> Payload {
-        let commands = MapCommands(control: control, me: me)
+        let commands = MapCommands(control: control, localNode: me)
         let admission = Admission(directory: directory, control: control)
         switch operation {
         case .map(let after, let waitMillis):
@@ -128,16 +128,16 @@ package final class ClusterAdministrator: ClusterAdministration {
             return map.encoded()
         case .nodes: return try Self.json(try await commands.nodes())
         case .partitions: return try Self.json(try await commands.partitions())
-        case .down: return try Self.json(try await commands.down(try Self.read(body)))
-        case .promote: return try Self.json(try await commands.promote(try Self.read(body)))
-        case .move: return try Self.json(try await commands.move(try Self.read(body)))
-        case .drain: return try Self.json(try await commands.drain(try Self.read(body)))
-        case .leave: return try Self.json(try await commands.leave(try Self.read(body)))
-        case .settings: return try Self.json(try await commands.configure(try Self.read(body)))
+        case .down: return try Self.json(try await commands.declareDown(try Self.decode(body)))
+        case .promote: return try Self.json(try await commands.promote(try Self.decode(body)))
+        case .move: return try Self.json(try await commands.move(try Self.decode(body)))
+        case .drain: return try Self.json(try await commands.drain(try Self.decode(body)))
+        case .leave: return try Self.json(try await commands.leave(try Self.decode(body)))
+        case .settings: return try Self.json(try await commands.configure(try Self.decode(body)))
         case .upgrade: return try Self.json(try await UpgradeCommand(control: control).perform())
-        case .admit: return try Self.json(try await admit(try Self.read(body), admission))
+        case .admit: return try Self.json(try await admit(try Self.decode(body), admission))
         case .tokens: return try Self.json(try await tokens(admission))
-        case .createToken: return try Self.json(try await createToken(try Self.read(body), admission))
+        case .createToken: return try Self.json(try await createToken(try Self.decode(body), admission))
         case .revokeToken(let id): return try Self.json(try await revoke(id, admission))
         case .describe, .initialize, .join: throw .notMember
         }
@@ -159,17 +159,17 @@ package final class ClusterAdministrator: ClusterAdministration {
         document.cluster = "\(membership.cluster)"
         document.node = membership.record.node.rawValue
         document.store = "\(membership.record.store)"
-        document.founder = directory.admits
+        document.founder = directory.canAdmitNodes
         document.partitions = membership.constants.ring.partitionCount
         guard let control = state.withLock({ $0.control }), let map = await control.currentMap() else {
             document.message = ActorError.noMap.message
             return document
         }
         document.leader = await control.leader()?.rawValue
-        document.describe(map)
+        document.fillMapFields(map)
         document.message = map.onlyVoterWarning(at: now)
         if let upgrade = await control.formatUpgrade() {
-            document.releases = map.nodes.map { ClusterDocument.NodeRelease($0.id, upgrade.program(of: $0)) }
+            document.releases = map.nodes.map { ClusterDocument.NodeRelease($0.id, upgrade.release(of: $0)) }
             let low = upgrade.nodesLowOnDisk(in: map).map { "node \($0.rawValue)" }.joined(separator: ", ")
             if !low.isEmpty {
                 document.partitionsLowOnDisk = upgrade.partitionsLowOnDisk(in: map).count
@@ -191,18 +191,18 @@ package final class ClusterAdministrator: ClusterAdministration {
 
     private func initialize(_ request: ClusterRequest.Initialize) throws(ActorError) {
         var founding = BootstrapOptions()
-        founding.partitions = request.partitions ?? founding.partitions
+        founding.partitionCount = request.partitions ?? founding.partitionCount
         // Start from the settings of a staged backup, if there is one. Read errors are ignored here, because
         // the bootstrap below reports them.
         if let restored = try? StagedBackup(directory: directory.path).origin()?.settings {
-            founding.settings = founding.settings.applying(try Self.read(Payload(restored)))
+            founding.settings = founding.settings.applying(try Self.decode(Payload(restored)))
             founding.settings.inSyncMin = min(founding.settings.inSyncMin, request.replicationFactor ?? .max)
         }
         founding.settings = founding.settings.applying(
             .init(
                 replicationFactor: request.replicationFactor, inSyncMin: request.inSyncMin,
                 voters: request.voters))
-        do throws(MembershipError) { _ = try found(founding) } catch { throw ActorError(error) }
+        do throws(MembershipError) { _ = try bootstrap(founding) } catch { throw ActorError(error) }
     }
 
     private func join(_ request: ClusterRequest.Join) async throws(ActorError) {

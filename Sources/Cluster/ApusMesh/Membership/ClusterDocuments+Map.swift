@@ -4,7 +4,7 @@ import ApusProtocol
 
 extension ClusterDocument {
     /// Fills in the fields that come from the partition map.
-    mutating func describe(_ map: ClusterMap) {
+    mutating func fillMapFields(_ map: ClusterMap) {
         mapVersion = map.version.rawValue
         formatVersion = Int(map.formatVersion.rawValue)
         replicationFactor = map.settings.replicationFactor
@@ -39,14 +39,14 @@ extension NodesDocument {
                     ($0.zone, $0.weight, $0.store) = (profile.zone, profile.weight, "\(node.store)")
                     ($0.meshAddress, $0.clientAddress) = (profile.meshAddress, profile.clientAddress)
                     ($0.since, $0.incarnation) = (
-                        ClusterAdministrator.text(node.since), node.incarnation.rawValue
+                        ClusterAdministrator.iso8601(node.changedAt), node.incarnation.rawValue
                     )
                     ($0.consensus, $0.health) = (
                         Self.consensusRole(of: id, in: map.voters), view?.meta.health
                     )
                     ($0.owns, $0.inSync, $0.learns) = (owned[id] ?? 0, inSync[id] ?? 0, learned[id] ?? 0)
                     $0.gossip = id == me ? "self" : view.map { "\($0.state)" }
-                    $0.gossipSince = view.map { ClusterAdministrator.text($0.since) }
+                    $0.gossipSince = view.map { ClusterAdministrator.iso8601($0.changedAt) }
                 }
             })
     }

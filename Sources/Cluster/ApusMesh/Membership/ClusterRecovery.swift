@@ -69,7 +69,7 @@ package struct ClusterRecovery: Sendable {
             try replica.export(to: path)
             files[PartitionID(number)] = path
         }
-        try staged.prepare(
+        try staged.stage(
             origin, files, accessTokens: accessTokens, moving: true,
             restartsRetention: choices.contains { $0.condition == .stale })
     }
@@ -115,7 +115,7 @@ package struct ClusterRecovery: Sendable {
         // Work on a temporary copy, because opening the store modifies its files.
         let copy = NSTemporaryDirectory() + "apus-control-\(UUID())"
         defer { try? FileManager.default.removeItem(atPath: copy) }
-        try FileManager.default.copyItem(atPath: MemberFiles(directory).control, toPath: copy)
+        try FileManager.default.copyItem(atPath: MemberFiles(directory).controlPath, toPath: copy)
         let replica = ReplicaID(node: identity.node, store: identity.store)
         let log = try ConsensusStore.open(directory: copy, replica: replica).state
         guard !log.snapshot.state.isEmpty else { return nil }

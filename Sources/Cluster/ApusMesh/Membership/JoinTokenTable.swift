@@ -23,7 +23,7 @@ package struct JoinTokenTable: Hashable, Sendable {
     }
 
     /// The reason why a token cannot be used or added.
-    package enum Refusal: Error, Hashable, Sendable, CustomStringConvertible {
+    package enum Rejection: Error, Hashable, Sendable, CustomStringConvertible {
         case unknown, expired, usedUp, full
 
         package var description: String {
@@ -54,7 +54,7 @@ package struct JoinTokenTable: Hashable, Sendable {
 
     package init() {}
 
-    package mutating func add(_ entry: Entry, at now: Timestamp) throws(Refusal) {
+    package mutating func add(_ entry: Entry, at now: Timestamp) throws(Rejection) {
         removeExpired(at: now)
         guard entries.count < Self.tokensMax else { throw .full }
         entries.append(entry)
@@ -68,7 +68,7 @@ package struct JoinTokenTable: Hashable, Sendable {
     }
 
     /// Returns the key that verifies a requester's knowledge of the token.
-    package func memberKey(of id: [UInt8]) throws(Refusal) -> [UInt8] {
+    package func memberKey(of id: [UInt8]) throws(Rejection) -> [UInt8] {
         guard let entry = entries.first(where: { $0.id == id }) else { throw .unknown }
         return entry.memberKey
     }
@@ -78,7 +78,7 @@ package struct JoinTokenTable: Hashable, Sendable {
     /// - Returns: Whether this is the disk's first use.
     package mutating func use(
         _ id: [UInt8], by store: StoreID, at now: Timestamp
-    ) throws(Refusal) -> Bool {
+    ) throws(Rejection) -> Bool {
         guard let place = entries.firstIndex(where: { $0.id == id }) else { throw .unknown }
         guard now < entries[place].expiresAt else { throw .expired }
         guard !entries[place].stores.contains(store) else { return false }

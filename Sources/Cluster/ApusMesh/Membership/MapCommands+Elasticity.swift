@@ -9,7 +9,7 @@ extension MapCommands {
         let id = NodeID(rawValue: request.node)
         let drains = request.undo != true
         return try await proposeChange { (map) throws(ActorError) in
-            guard let node = map[id] else { throw Self.unknown(id) }
+            guard let node = map[id] else { throw Self.notFoundError(id) }
             guard node.isDraining != drains else {
                 return .done(
                     drains
@@ -24,7 +24,7 @@ extension MapCommands {
                 $0.id != id && $0.isUp && !$0.isDraining && $0.profile.weight > 0
             }
             guard others >= map.settings.replicationFactor else {
-                throw .refused(
+                throw .commandRejected(
                     """
                     draining node \(id.rawValue) would leave \(others) nodes for \
                     \(map.settings.replicationFactor) replicas of each partition; add a node first
@@ -43,13 +43,13 @@ extension MapCommands {
             guard new.isValid else { throw .invalidCommand(MemberDirectory.invalidSettingsMessage) }
             let usable = map.nodes.count { $0.isUp && !$0.isDraining && $0.profile.weight > 0 }
             guard new.replicationFactor <= max(usable, old.replicationFactor) else {
-                throw .refused(
+                throw .commandRejected(
                     "\(usable) nodes cannot hold \(new.replicationFactor) replicas; add nodes first"
                 )
             }
             let blocked = map.partitions.count { $0.inSync.count(where: map.isLive) < new.inSyncMin }
             guard new.inSyncMin <= old.inSyncMin || blocked == 0 else {
-                throw .refused(
+                throw .commandRejected(
                     """
                     \(blocked) partitions have fewer than \(new.inSyncMin) in-sync replicas and would stop \
                     accepting writes; raise the replication factor first, and wait for the new replicas
@@ -69,24 +69,24 @@ extension MapCommands {
     func leave(_ request: ClusterRequest.Leave) async throws(ActorError) -> DoneDocument {
         let id = NodeID(rawValue: request.node)
         return try await proposeChange { (map) throws(ActorError) in
-            guard let node = map[id] else { throw Self.unknown(id) }
-            let held = map.partitions.count { $0.holds(id) || $0.targets.contains(id) }
-            if node.liveness == .down, held > 0 || map.voters.holds(id) {
-                throw .refused(
+            guard let node = map[id] else { throw Self.notFoundError(id) }
+            let held = map.partitions.count { $0.includes(id) || $0.targets.contains(id) }
+            if node.liveness == .down, held > 0 || map.voters.includes(id) {
+                throw .commandRejected(
                     """
                     node \(id.rawValue) is down, and other nodes have not yet taken over its replicas and \
                     its vote; join a replacement, and check `apus cluster partitions --troubled`
                     """)
             }
             guard held == 0 else {
-                throw .refused(
+                throw .commandRejected(
                     """
                     node \(id.rawValue) holds or is assigned replicas of \(held) partitions; run `apus \
                     cluster drain \(id.rawValue)` first
                     """)
             }
-            guard !map.voters.holds(id) else {
-                throw .refused(
+            guard !map.voters.includes(id) else {
+                throw .commandRejected(
                     "node \(id.rawValue) is a voter; run `apus cluster drain \(id.rawValue)` first")
             }
             return .propose(.leave(id, node.incarnation), "node \(id.rawValue) was removed from the cluster")

@@ -9,7 +9,7 @@ struct MapCommands: Sendable {
 
     let control: any ControlPlane
     /// The node that handles the request.
-    let me: NodeID
+    let localNode: NodeID
 
     private func map() async throws(ActorError) -> ClusterMap {
         guard let map = await control.currentMap() else { throw .noMap }
@@ -17,7 +17,7 @@ struct MapCommands: Sendable {
     }
 
     func nodes() async throws(ActorError) -> NodesDocument {
-        var document = NodesDocument(try await map(), me: me, views: await control.views())
+        var document = NodesDocument(try await map(), me: localNode, views: await control.views())
         if await control.timeWithoutMajority() != nil {
             for index in document.nodes.indices { document.nodes[index].state = "unknown" }
         }
@@ -33,15 +33,15 @@ struct MapCommands: Sendable {
     }
 
     /// Declares a node down at the operator's request. The controller then reassigns its partitions.
-    func down(_ request: ClusterRequest.Down) async throws(ActorError) -> DoneDocument {
+    func declareDown(_ request: ClusterRequest.Down) async throws(ActorError) -> DoneDocument {
         let id = NodeID(rawValue: request.node)
         return try await proposeChange { (map) throws(ActorError) in
-            guard let node = map[id] else { throw Self.unknown(id) }
+            guard let node = map[id] else { throw Self.notFoundError(id) }
             guard node.liveness != .down else {
                 return .done("node \(id.rawValue) is already declared down")
             }
             guard map.voters.voters != [node.replica] || request.onlyVoter == true else {
-                throw .refused(
+                throw .commandRejected(
                     """
                     node \(id.rawValue) is the only voter and is still responding; if you declare it \
                     down, the cluster cannot change until it restarts; pass --only-voter to confirm
@@ -70,8 +70,8 @@ struct MapCommands: Sendable {
     func promote(_ request: ClusterRequest.Promote) async throws(ActorError) -> DoneDocument {
         let (id, target) = (PartitionID(rawValue: request.partition), NodeID(rawValue: request.node))
         return try await proposeChange { (map) throws(ActorError) in
-            guard let partition = map[id] else { throw Self.unknown(id, in: map) }
-            guard let node = map[target] else { throw Self.unknown(target) }
+            guard let partition = map[id] else { throw Self.notFoundError(id, in: map) }
+            guard let node = map[target] else { throw Self.notFoundError(target) }
             if partition.owner == node.instance {
                 return .done("node \(target.rawValue) already owns partition \(id.rawValue)")
             }
@@ -82,7 +82,7 @@ struct MapCommands: Sendable {
             }
             guard request.acceptDataLoss == true else {
                 let members = partition.inSync.map { "\($0.node.rawValue)" }.joined(separator: ", ")
-                throw .refused(
+                throw .commandRejected(
                     """
                     node \(target.rawValue) has no in-sync replica of partition \(id.rawValue) and may be \
                     missing acknowledged records; choose one of \(members), or, if none of them will ever \
@@ -92,7 +92,7 @@ struct MapCommands: Sendable {
             return .propose(
                 .forcePromote(id, partition.revision, to: node.instance, acceptsDataLoss: true),
                 "\(sentence); any acknowledged records that it was missing are lost, including deletions"
-                    + (partition.holds(target)
+                    + (partition.includes(target)
                         ? "" : "; it was not a replica, so the partition may now be empty"))
         }
     }
@@ -102,7 +102,7 @@ struct MapCommands: Sendable {
         let id = PartitionID(rawValue: request.partition)
         let targets = request.nodes.map { NodeID(rawValue: $0) }
         return try await proposeChange { (map) throws(ActorError) in
-            guard let partition = map[id] else { throw Self.unknown(id, in: map) }
+            guard let partition = map[id] else { throw Self.notFoundError(id, in: map) }
             guard targets.count == Set(targets).count, targets.count == map.settings.replicationFactor else {
                 throw .invalidCommand(
                     """
@@ -111,16 +111,16 @@ struct MapCommands: Sendable {
                     """)
             }
             for target in targets {
-                guard let node = map[target] else { throw Self.unknown(target) }
+                guard let node = map[target] else { throw Self.notFoundError(target) }
                 guard node.isUp, !node.isDraining else {
-                    throw .refused(
+                    throw .commandRejected(
                         """
                         node \(target.rawValue) is \(node.isUp ? "draining" : "not up"); choose another \
                         node from `apus cluster nodes`
                         """)
                 }
                 guard node.profile.weight > 0 || partition.inSync.contains(node.replica) else {
-                    throw .refused(
+                    throw .commandRejected(
                         """
                         node \(target.rawValue) has weight 0 and cannot hold partitions; choose another \
                         node
@@ -171,21 +171,21 @@ struct MapCommands: Sendable {
             case .accepted, .registered: return DoneDocument(message: sentence)
             case .refused(.staleVersion), .refused(.staleRevision), .refused(.staleEpoch):
                 guard attempt < Self.attemptsMax else {
-                    throw .refused("\(Refusal.staleVersion(MapVersion(rawValue: 0)))")
+                    throw .commandRejected("\(CommandRejection.staleVersion(MapVersion(rawValue: 0)))")
                 }
-            case .refused(let refusal): throw .refused("\(refusal)")
+            case .refused(let refusal): throw .commandRejected("\(refusal)")
             case nil: throw .unknownOutcome
             }
         }
         throw .unknownOutcome
     }
 
-    static func unknown(_ node: NodeID) -> ActorError {
+    static func notFoundError(_ node: NodeID) -> ActorError {
         ActorError(
             .unknownNode, "the cluster has no node \(node.rawValue); see `apus cluster nodes`")
     }
 
-    private static func unknown(_ partition: PartitionID, in map: ClusterMap) -> ActorError {
+    private static func notFoundError(_ partition: PartitionID, in map: ClusterMap) -> ActorError {
         ActorError(
             .unknownPartition,
             """

@@ -8,11 +8,11 @@ import Synchronization
 package struct BootstrapOptions: Hashable, Sendable {
     package static let defaultPartitions = 256
 
-    package var partitions: Int
+    package var partitionCount: Int
     package var settings: ClusterSettings
 
     package init(partitions: Int = defaultPartitions, settings: ClusterSettings = ClusterSettings()) {
-        self.partitions = partitions
+        self.partitionCount = partitions
         self.settings = settings
     }
 }
@@ -22,7 +22,7 @@ extension MemberDirectory {
     ///
     /// The files of an interrupted attempt are discarded. `profile` must be the profile with which the node
     /// will register.
-    package func found(
+    package func bootstrap(
         _ founding: BootstrapOptions, profile: NodeProfile, at now: Timestamp
     ) throws(MembershipError) -> Membership {
         try withExclusiveAttempt { () throws(MembershipError) in
@@ -33,19 +33,19 @@ extension MemberDirectory {
             let restored = try mappingStoreError { () throws(StoreError) in
                 try StagedBackup(directory: path).origin()
             }
-            guard let ring = restored?.ring ?? HashRing(partitionCount: founding.partitions, seed: seed)
+            guard let ring = restored?.ring ?? HashRing(partitionCount: founding.partitionCount, seed: seed)
             else {
                 throw .invalid(
                     """
                     the partition count must be a power of two from 1 to 65536, not \
-                    \(founding.partitions); choose 256 for up to about 16 nodes, 1024 for 64 or 4096 for \
+                    \(founding.partitionCount); choose 256 for up to about 16 nodes, 1024 for 64 or 4096 for \
                     256 (it cannot be changed later)
                     """)
             }
             let files = MemberFiles(path)
             let store = try files.beginDraft()
             let constants = ClusterConstants(
-                cluster: restored?.cluster ?? .random(using: &generator), ring: ring, formats: .ofThisProgram)
+                cluster: restored?.cluster ?? .random(using: &generator), ring: ring, formats: .newestSupported)
             let first = try Self.initialRaftState(
                 constants, founding.settings, store, profile, grants: try restoredGrants(), at: now)
             let record = MembershipRecord(
@@ -53,14 +53,14 @@ extension MemberDirectory {
             try createStores(record, consensus: first.state)
             let (authority, credentials) = try mappingCertificateError { () throws(CertificateError) in
                 let authority = try ClusterAuthority(cluster: constants.cluster, at: now)
-                try authority.save(in: files.cluster)
+                try authority.save(in: files.clusterPath)
                 let credentials = try authority.credentials(for: first.node, at: now)
-                try credentials.save(in: files.cluster)
+                try credentials.save(in: files.clusterPath)
                 return (authority, credentials)
             }
             let membership = Membership(
                 record: record, peers: [Peer(node: first.node, address: address)], credentials: credentials)
-            try finish(membership, authority)
+            try commitMembership(membership, authority)
             return membership
         }
     }
@@ -156,7 +156,7 @@ extension MemberDirectory {
     }
 
     /// Writes the membership file, which makes the node a member.
-    func finish(_ membership: Membership, _ authority: ClusterAuthority?) throws(MembershipError) {
+    func commitMembership(_ membership: Membership, _ authority: ClusterAuthority?) throws(MembershipError) {
         let files = MemberFiles(path)
         try files.write(membership.peers)
         try files.write(membership.record)

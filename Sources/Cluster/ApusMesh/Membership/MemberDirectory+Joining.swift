@@ -46,7 +46,7 @@ extension MemberDirectory {
         try beginAttempt()
         defer { endAttempt() }
         let store = try MemberFiles(path).beginDraft()
-        let details = JoinDetails(store: store, profile: profile, formats: .ofThisProgram)
+        let details = JoinDetails(store: store, profile: profile, formats: .newestSupported)
         let (key, request) = try mappingCertificateError { () throws(CertificateError) in
             let key = try PrivateKey()
             return (key, try JoinRequest(with: token, key: key, details: details.encoded()))
@@ -54,8 +54,8 @@ extension MemberDirectory {
         let answer = try await Self.sendJoinRequest(seed, request, over: caller)
         let (credentials, admission) = try Self.authenticateResponse(
             answer, to: request, key: key, token: token)
-        guard FormatVersions.ofThisProgram.canRead(admission.constants.formats) else {
-            throw .refused("\(Refusal.oldProgram)")
+        guard FormatVersions.newestSupported.canRead(admission.constants.formats) else {
+            throw .refused("\(CommandRejection.oldProgram)")
         }
         let membership = Membership(
             record: MembershipRecord(
@@ -65,9 +65,9 @@ extension MemberDirectory {
         // Start with an empty Raft state. The controller adds this node as a voter if one is needed.
         try createStores(membership.record, consensus: Raft.PersistentState())
         try mappingCertificateError { () throws(CertificateError) in
-            try credentials.save(in: MemberFiles(path).cluster)
+            try credentials.save(in: MemberFiles(path).clusterPath)
         }
-        try finish(membership, nil)
+        try commitMembership(membership, nil)
         return membership
     }
 

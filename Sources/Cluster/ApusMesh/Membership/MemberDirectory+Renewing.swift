@@ -14,7 +14,7 @@ extension MemberDirectory {
             guard var authority = state.authority else { return nil }
             if now >= authority.certificate.renewAt {
                 authority = try authority.extended(at: now)
-                try authority.save(in: MemberFiles(path).cluster)
+                try authority.save(in: MemberFiles(path).clusterPath)
                 state.authority = authority
             }
             // Start the validity period at the authority's start date, so that it does not depend on this
@@ -40,7 +40,7 @@ extension MemberDirectory {
             guard membership.credentials.certificate.isSigned(by: authority.certificate) else {
                 throw .wrongAuthority
             }
-            try authority.save(in: MemberFiles(path).cluster)
+            try authority.save(in: MemberFiles(path).clusterPath)
             state.authority = authority
         }
     }
@@ -48,7 +48,7 @@ extension MemberDirectory {
     /// Stores renewed credentials for the next startup.
     package func replace(_ credentials: NodeCredentials) throws(CertificateError) {
         try state.withLock { (state) throws(CertificateError) in
-            try credentials.save(in: MemberFiles(path).cluster)
+            try credentials.save(in: MemberFiles(path).clusterPath)
             state.membership?.credentials = credentials
         }
     }

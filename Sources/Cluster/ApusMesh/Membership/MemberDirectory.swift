@@ -58,11 +58,11 @@ package final class MemberDirectory: Sendable {
     package var membership: Membership? { state.withLock { $0.membership } }
 
     /// Whether this node can admit new nodes.
-    package var admits: Bool { authority != nil }
+    package var canAdmitNodes: Bool { authority != nil }
 
     /// The directory of the `ConsensusStore`. Its files exist once the node is a member. Open them without
     /// `creating`, so that their loss is detected.
-    package var consensusDirectory: String { MemberFiles(path).control }
+    package var consensusDirectory: String { MemberFiles(path).controlPath }
 
     /// The configuration for opening the member's `PartitionStore`, together with `lock`.
     package var storeConfiguration: StoreConfiguration? {
@@ -80,8 +80,8 @@ package final class MemberDirectory: Sendable {
     }
 
     /// Saves the map for an offline recovery, unless this node has it in its control log. Blocks on disk I/O.
-    package func remember(_ map: ClusterMap) throws(MembershipError) {
-        guard let node = membership?.record.node, !map.voters.holds(node) else { return }
+    package func saveMap(_ map: ClusterMap) throws(MembershipError) {
+        guard let node = membership?.record.node, !map.voters.includes(node) else { return }
         try mappingStoreError { () throws(StoreError) in
             try StoreFile.replace(MemberFiles(path).mapPath, with: MapUpdate.snapshot(map).encoded())
         }
@@ -124,7 +124,7 @@ extension ClusterMap {
 
     /// Returns a warning if a cluster of several nodes has only one voter.
     func onlyVoterWarning(at now: Timestamp) -> String? {
-        let settled = nodes.filter { $0.isUp && now > $0.since + Self.voterWarningDelay }
+        let settled = nodes.filter { $0.isUp && now > $0.changedAt + Self.voterWarningDelay }
         guard voters.voters.count == 1, settled.count > 1, let voter = voters.voters.first else { return nil }
         return
             """

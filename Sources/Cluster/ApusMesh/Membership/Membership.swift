@@ -62,5 +62,5 @@ package struct MembershipRecord: Hashable, Sendable {
 
 extension FormatVersions {
     /// The newest formats that this release supports. New clusters are bootstrapped with these formats.
-    package static let ofThisProgram = FormatVersions(.current)
+    package static let newestSupported = FormatVersions(.current)
 }

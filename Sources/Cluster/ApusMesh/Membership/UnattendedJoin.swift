@@ -5,7 +5,7 @@ import Foundation
 /// responds.
 package struct UnattendedJoin: Sendable {
     package static let attemptsMax = 60
-    static let pause = Duration.seconds(2)
+    static let retryDelay = Duration.seconds(2)
     /// The number of polls of the token file between progress messages.
     static let pollsPerMessage = 15
 
@@ -26,7 +26,7 @@ package struct UnattendedJoin: Sendable {
         _ administrator: ClusterAdministrator, announce: @Sendable (String) -> Void,
         sleep: @Sendable (Duration) async throws -> Void
     ) async throws {
-        let token = try await token(administrator, announce, sleep)
+        let token = try await waitForToken(administrator, announce, sleep)
         guard let token else { return }
         for attempt in 1...Self.attemptsMax {
             if administrator.directory.membership != nil { return }
@@ -39,12 +39,12 @@ package struct UnattendedJoin: Sendable {
                 guard error.isTemporary, attempt < Self.attemptsMax else { throw error }
                 announce("could not join, attempt \(attempt) of \(Self.attemptsMax): \(error)")
             }
-            try await sleep(Self.pause)
+            try await sleep(Self.retryDelay)
         }
     }
 
     /// Waits for the token file and parses it. Returns nil if the node becomes a member in the meantime.
-    private func token(
+    private func waitForToken(
         _ administrator: ClusterAdministrator, _ announce: @Sendable (String) -> Void,
         _ sleep: @Sendable (Duration) async throws -> Void
     ) async throws -> JoinToken? {
@@ -62,7 +62,7 @@ package struct UnattendedJoin: Sendable {
             if poll % Self.pollsPerMessage == 0 {
                 announce("waiting for the join token in \(tokenFile); create one with `apus cluster token`")
             }
-            try await sleep(Self.pause)
+            try await sleep(Self.retryDelay)
         }
         return nil
     }

@@ -15,9 +15,9 @@ struct UpgradeCommand: Sendable {
         guard map.formatVersion < .current else {
             return DoneDocument(message: "the cluster is already at format version \(map.formatVersion)")
         }
-        let blockers = map.nodes.compactMap { Self.blocker($0, upgrade.program(of: $0)) }
+        let blockers = map.nodes.compactMap { Self.blocker($0, upgrade.release(of: $0)) }
         guard blockers.isEmpty else {
-            throw .refused(
+            throw .commandRejected(
                 "cannot raise the format version to \(FormatVersion.current): "
                     + blockers.joined(separator: "; "))
         }
@@ -34,10 +34,10 @@ struct UpgradeCommand: Sendable {
         throw .unknownOutcome
     }
 
-    private static func blocker(_ node: NodeState, _ program: FormatUpgrade.Program) -> String? {
+    private static func blocker(_ node: NodeState, _ program: FormatUpgrade.MemberRelease) -> String? {
         let name = "node \(node.id.rawValue)"
         switch program {
-        case .known(let status) where status.supported >= .current: return nil
+        case .known(let status) where status.supportedVersion >= .current: return nil
         case .known, .legacy: return "\(name) runs an older release, upgrade it first"
         case .unknown: return "\(name) is down or unreachable, start it or remove it from the cluster"
         }
@@ -45,15 +45,15 @@ struct UpgradeCommand: Sendable {
 }
 
 extension ClusterDocument.NodeRelease {
-    init(_ node: NodeID, _ program: FormatUpgrade.Program) {
+    init(_ node: NodeID, _ program: FormatUpgrade.MemberRelease) {
         self.init(node: node.rawValue)
         switch program {
         case .unknown: break
         case .legacy: release = "0.2.0 or older"
         case .known(let status):
             release = status.release
-            supportedFormatVersion = Int(status.supported.rawValue)
-            if status.automatic < status.supported { keptFormatVersion = Int(status.automatic.rawValue) }
+            supportedFormatVersion = Int(status.supportedVersion.rawValue)
+            if status.automaticVersion < status.supportedVersion { keptFormatVersion = Int(status.automaticVersion.rawValue) }
         }
     }
 }

@@ -6,34 +6,34 @@ import CApusOpenSSL
 /// so that cost is unnecessary.
 final class CiphertextQueue {
     private var storage = UnsafeMutableRawBufferPointer(start: nil, count: 0)
-    private var unread = 0..<0
+    private var unreadRange = 0..<0
 
     deinit { storage.deallocate() }
 
     /// The unread bytes. The pointer is valid until the queue changes.
-    var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: storage[unread]) }
+    var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(rebasing: storage[unreadRange]) }
 
     func append(_ more: UnsafeRawBufferPointer) {
-        if more.count > storage.count - unread.upperBound {
+        if more.count > storage.count - unreadRange.upperBound {
             let larger = UnsafeMutableRawBufferPointer.allocate(
-                byteCount: (unread.count + more.count) * 3 / 2, alignment: 16)
+                byteCount: (unreadRange.count + more.count) * 3 / 2, alignment: 16)
             larger.copyMemory(from: bytes)
             storage.deallocate()
-            (storage, unread) = (larger, 0..<unread.count)
+            (storage, unreadRange) = (larger, 0..<unreadRange.count)
         }
-        UnsafeMutableRawBufferPointer(rebasing: storage[unread.upperBound...]).copyMemory(from: more)
-        unread = unread.lowerBound..<unread.upperBound + more.count
+        UnsafeMutableRawBufferPointer(rebasing: storage[unreadRange.upperBound...]).copyMemory(from: more)
+        unreadRange = unreadRange.lowerBound..<unreadRange.upperBound + more.count
     }
 
     /// Moves as many of the oldest bytes as fit into `target`, and returns their number.
     func take(into target: UnsafeMutableRawBufferPointer) -> Int {
         let taken = UnsafeRawBufferPointer(rebasing: bytes.prefix(target.count))
         target.copyMemory(from: taken)
-        unread = taken.count == unread.count ? 0..<0 : unread.dropFirst(taken.count)
+        unreadRange = taken.count == unreadRange.count ? 0..<0 : unreadRange.dropFirst(taken.count)
         return taken.count
     }
 
-    func removeAll() { unread = 0..<0 }
+    func removeAll() { unreadRange = 0..<0 }
 
     // MARK: For OpenSSL
 
@@ -46,7 +46,7 @@ final class CiphertextQueue {
         return bio
     }
 
-    private static func of(_ bio: OpaquePointer?) -> CiphertextQueue {
+    private static func fromHandle(_ bio: OpaquePointer?) -> CiphertextQueue {
         Unmanaged<CiphertextQueue>.fromOpaque(BIO_get_data(bio)).takeUnretainedValue()
     }
 
@@ -54,13 +54,13 @@ final class CiphertextQueue {
     private nonisolated(unsafe) static let method: OpaquePointer? = {
         guard let method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "ciphertext") else { return nil }
         BIO_meth_set_write(method) { bio, bytes, count in
-            CiphertextQueue.of(bio).append(UnsafeRawBufferPointer(start: bytes, count: Int(count)))
+            CiphertextQueue.fromHandle(bio).append(UnsafeRawBufferPointer(start: bytes, count: Int(count)))
             return count
         }
         BIO_meth_set_read(method) { bio, bytes, count in
             let retry = BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY
             let target = UnsafeMutableRawBufferPointer(start: bytes, count: Int(count))
-            let taken = CiphertextQueue.of(bio).take(into: target)
+            let taken = CiphertextQueue.fromHandle(bio).take(into: target)
             if taken > 0 { BIO_clear_flags(bio, retry) } else { BIO_set_flags(bio, retry) }
             return taken > 0 ? Int32(taken) : -1
         }

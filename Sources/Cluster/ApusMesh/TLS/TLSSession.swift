@@ -44,10 +44,10 @@ package final class TLSSession {
             isEstablished = true
             return .done
         }
-        return isWaiting(code) ? .waiting : .failed
+        return wouldBlock(code) ? .waiting : .failed
     }
 
-    package enum Reading {
+    package enum ReadResult {
         case bytes(Int)
         case nothing
         case closed
@@ -56,14 +56,14 @@ package final class TLSSession {
     }
 
     /// Decrypts at most one record of the buffered input.
-    package func read(into buffer: UnsafeMutableRawBufferPointer) -> Reading {
+    package func read(into buffer: UnsafeMutableRawBufferPointer) -> ReadResult {
         // Return early, because OpenSSL allocates a record buffer even when there is no input.
         if incoming.bytes.isEmpty, SSL_has_pending(handle) == 0 { return .nothing }
         clearErrors()
         let count = SSL_read(handle, buffer.baseAddress, Int32(buffer.count))
         if count > 0 { return .bytes(Int(count)) }
         if SSL_get_error(handle, count) == SSL_ERROR_ZERO_RETURN { return .closed }
-        return isWaiting(count) ? .nothing : .failed
+        return wouldBlock(count) ? .nothing : .failed
     }
 
     /// Encrypts all of the bytes into TLS records of up to 16 KiB, and returns whether it succeeded.
@@ -87,7 +87,7 @@ package final class TLSSession {
     /// connections. Peeking first is cheaper than always clearing.
     private func clearErrors() { if ERR_peek_error() != 0 { ERR_clear_error() } }
 
-    private func isWaiting(_ code: Int32) -> Bool {
+    private func wouldBlock(_ code: Int32) -> Bool {
         let error = SSL_get_error(handle, code)
         return error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE
     }

@@ -15,7 +15,7 @@ package struct MeshConfiguration: Sendable {
     package var catalog: FrameCatalog
     package var settings = MeshSettings()
     /// The numeric source address of outgoing connections, or nil to let the system choose.
-    package var dialFrom: String?
+    package var sourceAddress: String?
     /// The seed for the reconnection jitter. It should differ between nodes.
     package var seed: UInt64
 

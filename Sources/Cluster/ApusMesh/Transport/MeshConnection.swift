@@ -30,7 +30,7 @@ final class MeshConnection {
         self.buffers = buffers
         if let context {
             guard let made = TLSSession(context.handle, isDialler: isDialler) else {
-                throw .last("starting TLS")
+                throw .takeOpenSSLError("starting TLS")
             }
             session = made
         } else {
@@ -53,10 +53,10 @@ final class MeshConnection {
     var peerAddress: String { socket?.peerAddress.map { "\($0)" } ?? "an unknown address" }
 
     /// Starts the TLS handshake once TCP is connected. Without TLS, the connection opens immediately.
-    func begin() {
-        socket?.tune()
+    func startHandshake() {
+        socket?.setSocketOptions()
         state = .securing
-        read(true)
+        setReading(true)
         guard session != nil else {
             state = .open
             transport?.linkSecured(id, nil)
@@ -88,7 +88,7 @@ final class MeshConnection {
     }
 
     /// Starts or stops reading. While reading is stopped, TCP flow control slows the peer.
-    func read(_ isReading: Bool) { socket?.read(isReading) }
+    func setReading(_ isReading: Bool) { socket?.setReading(isReading) }
 
     // MARK: Writing
 
@@ -119,7 +119,7 @@ final class MeshConnection {
     }
 
     private func send(_ bytes: UnsafeRawBufferPointer, plainBytes: Int) -> Bool {
-        transport?.writtenCount.add(UInt64(bytes.count), ordering: .relaxed)
+        transport?.writtenByteCount.add(UInt64(bytes.count), ordering: .relaxed)
         guard let socket, !socket.write(bytes) else { return true }
         unsentPlainBytes = plainBytes
         return false
@@ -162,7 +162,7 @@ extension MeshConnection: TCPSocketOwner {
     func socketConnected() {
         guard state == .connecting else { return }
         transport?.linkConnected(id)
-        if state == .connecting { begin() }
+        if state == .connecting { startHandshake() }
     }
 
     func socketReadBuffer() -> UnsafeMutableRawBufferPointer { buffers.incoming }

@@ -12,16 +12,16 @@ extension MeshTransport {
     nonisolated func linkReceived(_ id: LinkID, _ bytes: UnsafeRawBufferPointer) {
         // Safe: the pointer is used only during this synchronous call, on the same thread.
         nonisolated(unsafe) let bytes = bytes
-        assumeIsolated { $0.received(id, bytes) }
+        assumeIsolated { $0.handleRead(id, bytes) }
     }
 
-    nonisolated func linkWrote(_ id: LinkID, _ bytes: Int) { assumeIsolated { $0.wrote(id, bytes) } }
+    nonisolated func linkWrote(_ id: LinkID, _ bytes: Int) { assumeIsolated { $0.handleWrite(id, bytes) } }
 
     nonisolated func linkTLSFailed(_ id: LinkID, _ message: String) {
         assumeIsolated { $0.tlsFailed(id, message) }
     }
 
-    nonisolated func linkEnded(_ id: LinkID, _ failure: String?) { assumeIsolated { $0.ended(id, failure) } }
+    nonisolated func linkEnded(_ id: LinkID, _ failure: String?) { assumeIsolated { $0.handleDisconnect(id, failure) } }
 
     nonisolated func handleClosed() { assumeIsolated { $0.handleReleased() } }
 }

@@ -16,14 +16,14 @@ package actor MeshTransport {
     package nonisolated var unownedExecutor: UnownedSerialExecutor { loop.asUnownedSerialExecutor() }
 
     /// The total number of bytes written to sockets, including TLS overhead.
-    package nonisolated var bytesWritten: UInt64 { writtenCount.load(ordering: .relaxed) }
-    nonisolated let writtenCount = Atomic<UInt64>(0)
+    package nonisolated var bytesWritten: UInt64 { writtenByteCount.load(ordering: .relaxed) }
+    nonisolated let writtenByteCount = Atomic<UInt64>(0)
 
     private let handler: Handler
     private var core: MeshCore
     private var random: SplitMix64
     private var context: TLSContext?
-    private let source: SocketAddress?
+    private let sourceAddress: SocketAddress?
     private var connections: [LinkID: MeshConnection] = [:]
     private var listener: TCPListener?
     private let buffers = SharedBuffers()
@@ -36,7 +36,7 @@ package actor MeshTransport {
     private var timers: [MeshTimer: LoopTimer] = [:]
     private var lastTimer = MeshTimer(rawValue: 0)
     /// The number of sockets that libuv has not released yet.
-    private(set) var openHandles = 0
+    private(set) var openHandleCount = 0
     private var isClosing = false
     private var isClosed = false
     private var closeWaiters: [CheckedContinuation<Void, Never>] = []
@@ -49,7 +49,7 @@ package actor MeshTransport {
         core = MeshCore(
             configuration.identity, catalog: configuration.catalog, settings: configuration.settings)
         random = SplitMix64(seed: configuration.seed)
-        source = try configuration.dialFrom.map { host throws(MeshTransportError) in
+        sourceAddress = try configuration.sourceAddress.map { host throws(MeshTransportError) in
             guard let address = SocketAddress(numeric: MeshAddress(host: host, port: 0)) else {
                 throw .dialFrom(host)
             }
@@ -57,11 +57,11 @@ package actor MeshTransport {
         }
         switch configuration.security {
         case .plainTCP: context = nil
-        case .mutualTLS(let credentials): context = try Self.context(credentials, of: configuration.identity)
+        case .mutualTLS(let credentials): context = try Self.makeTLSContext(credentials, of: configuration.identity)
         }
     }
 
-    private static func context(
+    private static func makeTLSContext(
         _ credentials: NodeCredentials, of identity: NodeIdentity
     ) throws(MeshTransportError) -> TLSContext {
         let own = CertificateIdentity(cluster: identity.cluster, node: identity.node)
@@ -81,13 +81,13 @@ package actor MeshTransport {
         guard let numeric = SocketAddress(numeric: address) else {
             throw .listen(address, reason: "expected an IP address")
         }
-        openHandles += 1
+        openHandleCount += 1
         do {
             let listener = try TCPListener(numeric, on: loop.thread, for: self)
             self.listener = listener
             return listener.address ?? address
         } catch {
-            openHandles -= 1
+            openHandleCount -= 1
             throw .listen(address, reason: "\(error)")
         }
     }
@@ -101,17 +101,17 @@ package actor MeshTransport {
     package func disconnect(_ node: NodeID) { handle(.disconnect(node)) }
 
     /// Dials an address once to discover which node listens there.
-    package func introduce(_ address: MeshAddress) { handle(.introduce(address)) }
+    package func discoverNode(_ address: MeshAddress) { handle(.introduce(address)) }
 
     /// Updates a node's store and incarnation from the partition map.
-    package func learn(_ node: NodeID, _ record: PeerDirectory.Record) { handle(.learn(node, record)) }
+    package func updatePeer(_ node: NodeID, _ record: PeerDirectory.Record) { handle(.learn(node, record)) }
 
     /// Sets the cluster's members. Former members are rejected from now on.
-    package func learn(members: [NodeID], issued: NodeID) { handle(.members(members, issued: issued)) }
+    package func update(members: [NodeID], issued: NodeID) { handle(.members(members, issued: issued)) }
 
     /// Adopts the incarnation that the control plane has issued, and reconnects so that every peer learns it
     /// (R8).
-    package func become(_ incarnation: Incarnation) { handle(.become(incarnation)) }
+    package func adoptIncarnation(_ incarnation: Incarnation) { handle(.become(incarnation)) }
 
     /// Pauses or resumes reading from a peer, to apply back pressure. The peer closes the connection if the
     /// pause exceeds its timeouts.
@@ -137,7 +137,7 @@ package actor MeshTransport {
 
     /// Uses new credentials for future connections. Existing connections are unaffected.
     package func renew(_ credentials: NodeCredentials) throws(MeshTransportError) {
-        context = try Self.context(credentials, of: core.identity)
+        context = try Self.makeTLSContext(credentials, of: core.identity)
     }
 
     /// Closes all connections gracefully, and returns when libuv has released every socket.
@@ -215,12 +215,12 @@ package actor MeshTransport {
             case .success(let connection):
                 connection.id = id
                 connections[id] = connection
-                connection.dial(address, from: source)
+                connection.dial(address, from: sourceAddress)
             case .failure(let error): handle(.ended(id, failure: "\(error)"))
             }
         case .finish(let id): connections[id]?.finish()
         case .abort(let id): connections.removeValue(forKey: id)?.close()
-        case .read(let id, let isPaused): connections[id]?.read(!isPaused)
+        case .read(let id, let isPaused): connections[id]?.setReading(!isPaused)
         }
     }
 
@@ -228,7 +228,7 @@ package actor MeshTransport {
         do throws(CertificateError) {
             let connection = try MeshConnection(
                 of: self, context: context, isDialler: isDialler, buffers: buffers)
-            openHandles += 1
+            openHandleCount += 1
             return .success(connection)
         } catch { return .failure(error) }
     }
@@ -285,7 +285,7 @@ package actor MeshTransport {
     }
 
     private func closeIfDone() {
-        guard isClosing, !isClosed, core.linkCount == 0, openHandles == 0 else { return }
+        guard isClosing, !isClosed, core.linkCount == 0, openHandleCount == 0 else { return }
         isClosed = true
         deadlineTimer?.close()
         deadlineTimer = nil
@@ -295,12 +295,12 @@ package actor MeshTransport {
 
     // MARK: Socket events
 
-    func received(_ id: LinkID, _ bytes: UnsafeRawBufferPointer) {
-        perform(core.received(bytes, on: id, now: EventLoop.now, random: &random))
+    func handleRead(_ id: LinkID, _ bytes: UnsafeRawBufferPointer) {
+        perform(core.receive(bytes, on: id, now: EventLoop.now, random: &random))
         armDeadlineTimer()
     }
 
-    func ended(_ id: LinkID, _ failure: String?) {
+    func handleDisconnect(_ id: LinkID, _ failure: String?) {
         connections[id] = nil
         handle(.ended(id, failure: failure))
     }
@@ -310,7 +310,7 @@ package actor MeshTransport {
         handle(.tlsFailed(id, message))
     }
 
-    func wrote(_ id: LinkID, _ bytes: Int) {
+    func handleWrite(_ id: LinkID, _ bytes: Int) {
         handle(.wrote(id, bytes))
         scheduleFlush(id)
     }
@@ -322,12 +322,12 @@ package actor MeshTransport {
         else { return connection.close() }
         connection.id = id
         connections[id] = connection
-        connection.begin()
+        connection.startHandshake()
         armDeadlineTimer()
     }
 
     func handleReleased() {
-        openHandles -= 1
+        openHandleCount -= 1
         closeIfDone()
     }
 }

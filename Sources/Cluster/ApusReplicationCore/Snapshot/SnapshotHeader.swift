@@ -56,9 +56,9 @@ package struct SnapshotHeader: Hashable, Sendable {
     /// is used.
     private static func epochs(_ epochs: [EpochStart], upTo mark: LogMark) -> [EpochStart] {
         guard mark.position > .zero else { return [] }
-        var starts = epochs.filter { $0.first <= mark.position && $0.epoch <= mark.epoch }
+        var starts = epochs.filter { $0.firstPosition <= mark.position && $0.epoch <= mark.epoch }
         if starts.last?.epoch != mark.epoch {
-            starts.removeAll { $0.first == mark.position }
+            starts.removeAll { $0.firstPosition == mark.position }
             starts.append(EpochStart(epoch: mark.epoch, first: mark.position))
         }
         return Array(starts.suffix(epochsMax))
@@ -98,7 +98,7 @@ package struct SnapshotHeader: Hashable, Sendable {
         guard let format = UInt32(exactly: rawFormat) else {
             throw .unknown(what: "table format", value: rawFormat)
         }
-        let bytes = try reader.varint().countable("the length of a snapshot")
+        let bytes = try reader.varint().validatedCounter("the length of a snapshot")
         let chunkBytes = try reader.count("a chunk", limit: chunkBytesMax)
         guard bytes > 0, chunkBytes > 0, bytes / UInt64(chunkBytes) < UInt64(UInt32.max) else {
             throw .invalid("invalid snapshot size: \(bytes) bytes in chunks of \(chunkBytes)")

@@ -52,7 +52,7 @@ package enum SnapshotMessage: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> SnapshotMessage {
         var reader = ByteReader(bytes)
-        try reader.version("snapshot message", newest: version)
+        try reader.checkVersion("snapshot message", newest: version)
         let message: SnapshotMessage
         switch try reader.byte() {
         case 1: message = .offer(try SnapshotHeader.read(&reader))
@@ -87,10 +87,10 @@ package struct SnapshotReply: Hashable, Sendable {
         case received(next: Int)
         /// The snapshot is installed and durable.
         case installed
-        case refused(Refusal)
+        case refused(Rejection)
     }
 
-    package enum Refusal: UInt8, CaseIterable, Hashable, Sendable {
+    package enum Rejection: UInt8, CaseIterable, Hashable, Sendable {
         /// The receiver does not need the snapshot, or is in another epoch.
         case notWanted = 1
         /// The receiver has too many incoming snapshots. Retry later.
@@ -135,7 +135,7 @@ package struct SnapshotReply: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> SnapshotReply {
         var reader = ByteReader(bytes)
-        try reader.version("snapshot response", newest: version)
+        try reader.checkVersion("snapshot response", newest: version)
         let kind = try reader.byte()
         let partition = try reader.partition()
         let id: UInt64 = try reader.fixed()
@@ -146,7 +146,7 @@ package struct SnapshotReply: Hashable, Sendable {
         case 3: body = .installed
         case 4:
             let raw = try reader.byte()
-            guard let reason = Refusal(rawValue: raw) else {
+            guard let reason = Rejection(rawValue: raw) else {
                 throw .unknown(what: "snapshot rejection", value: UInt64(raw))
             }
             body = .refused(reason)
@@ -158,7 +158,7 @@ package struct SnapshotReply: Hashable, Sendable {
 }
 
 extension ByteReader {
-    fileprivate mutating func version(_ what: String, newest: UInt8) throws(WireError) {
+    fileprivate mutating func checkVersion(_ what: String, newest: UInt8) throws(WireError) {
         let version = try byte()
         guard version == newest else {
             throw .version(what: what, found: UInt64(version), newest: UInt64(newest))

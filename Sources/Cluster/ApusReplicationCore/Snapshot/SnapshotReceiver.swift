@@ -40,10 +40,10 @@ package struct SnapshotReceiver: Hashable, Sendable {
 
     package let header: SnapshotHeader
     private let settings: SnapshotSettings
-    private var quietTicks = 0
+    private var idleTicks = 0
     /// The index of the next chunk to accept.
     private var nextChunkIndex = 0
-    package private(set) var written = 0
+    package private(set) var writtenChunks = 0
     private var isInstalling = false
     private var hasEnded = false
 
@@ -52,20 +52,20 @@ package struct SnapshotReceiver: Hashable, Sendable {
         self.settings = settings
     }
 
-    package var writtenBytes: Int { min(header.byteCount, written * header.chunkBytes) }
+    package var writtenBytes: Int { min(header.byteCount, writtenChunks * header.chunkBytes) }
 
     package mutating func handle(_ event: Event) -> [Effect] {
         guard !hasEnded else { return [] }
         switch event {
         case .message(let message):
             guard message.partition == header.partition, message.id == header.id else { return [] }
-            quietTicks = 0
+            idleTicks = 0
             return handleMessage(message)
         case .written(let next):
-            guard next > written, next <= nextChunkIndex else { return [] }
-            written = next
-            let answer = [answer(.received(next: next))]
-            guard written == header.chunkCount else { return answer }
+            guard next > writtenChunks, next <= nextChunkIndex else { return [] }
+            writtenChunks = next
+            let answer = [replyEffect(.received(next: next))]
+            guard writtenChunks == header.chunkCount else { return answer }
             isInstalling = true
             return answer + [.install]
         case .failed: return end(.failed, replying: .refused(.failed))
@@ -73,16 +73,16 @@ package struct SnapshotReceiver: Hashable, Sendable {
         case .notWanted: return end(.notWanted, replying: .refused(.notWanted))
         case .linkDown: return []
         case .tick:
-            quietTicks += 1
+            idleTicks += 1
             // An installation does not depend on the sender, so it does not time out.
-            guard quietTicks >= settings.giveUpTicks, !isInstalling else { return [] }
+            guard idleTicks >= settings.timeoutTicks, !isInstalling else { return [] }
             return end(.abandoned, replying: nil)
         }
     }
 
     private mutating func handleMessage(_ message: SnapshotMessage) -> [Effect] {
         switch message {
-        case .offer: return [answer(.accepted(next: nextChunkIndex))]
+        case .offer: return [replyEffect(.accepted(next: nextChunkIndex))]
         case .chunk(_, _, let chunk):
             // Ignore out-of-order chunks from around a reconnection. The sender resends any that are missing.
             guard chunk.index == nextChunkIndex, !isInstalling else { return [] }
@@ -92,12 +92,12 @@ package struct SnapshotReceiver: Hashable, Sendable {
         }
     }
 
-    private func answer(_ body: SnapshotReply.Body) -> Effect {
+    private func replyEffect(_ body: SnapshotReply.Body) -> Effect {
         .answer(SnapshotReply(header.partition, id: header.id, body))
     }
 
     private mutating func end(_ outcome: Outcome, replying body: SnapshotReply.Body?) -> [Effect] {
         hasEnded = true
-        return (body.map { [answer($0)] } ?? []) + [.ended(outcome)]
+        return (body.map { [replyEffect($0)] } ?? []) + [.ended(outcome)]
     }
 }

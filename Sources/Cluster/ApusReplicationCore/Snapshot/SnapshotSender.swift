@@ -26,7 +26,7 @@ package struct SnapshotSender: Hashable, Sendable {
 
     package enum Outcome: Hashable, Sendable {
         case installed
-        case refused(SnapshotReply.Refusal)
+        case refused(SnapshotReply.Rejection)
         /// The snapshot could not be read to its end.
         case broken
         /// The receiver did not respond in time.
@@ -43,9 +43,9 @@ package struct SnapshotSender: Hashable, Sendable {
     private let settings: SnapshotSettings
     private var phase = Phase.offering
     private var isLinked = false
-    private var quietTicks = 0
+    private var idleTicks = 0
     /// The number of chunks that the receiver has acknowledged as written.
-    package private(set) var acknowledged = 0
+    package private(set) var acknowledgedChunks = 0
     /// The index of the next chunk to send.
     private var nextToSend = 0
     private var nextToRead = 0
@@ -56,7 +56,7 @@ package struct SnapshotSender: Hashable, Sendable {
         self.settings = settings
     }
 
-    package var acknowledgedBytes: Int { min(header.byteCount, acknowledged * header.chunkBytes) }
+    package var acknowledgedBytes: Int { min(header.byteCount, acknowledgedChunks * header.chunkBytes) }
 
     package mutating func handle(_ event: Event) -> [Effect] {
         guard phase != .ended else { return [] }
@@ -70,9 +70,9 @@ package struct SnapshotSender: Hashable, Sendable {
             return []
         case .answer(let answer):
             guard answer.partition == header.partition, answer.id == header.id, isLinked else { return [] }
-            quietTicks = 0
+            idleTicks = 0
             return handleReply(answer.body)
-        case .chunk(let chunk): return read(chunk)
+        case .chunk(let chunk): return handleChunkRead(chunk)
         case .broken: return end(.broken)
         case .tick: return tick()
         }
@@ -85,11 +85,11 @@ package struct SnapshotSender: Hashable, Sendable {
         case .accepted(let next):
             guard next <= header.chunkCount else { return end(.refused(.failed)) }
             phase = .streaming
-            (acknowledged, nextToSend, nextToRead) = (next, next, next)
+            (acknowledgedChunks, nextToSend, nextToRead) = (next, next, next)
             return fillWindow()
         case .received(let next):
-            guard phase == .streaming, next > acknowledged, next <= nextToSend else { return [] }
-            acknowledged = next
+            guard phase == .streaming, next > acknowledgedChunks, next <= nextToSend else { return [] }
+            acknowledgedChunks = next
             return fillWindow()
         case .installed: return end(.installed)
         case .refused(.busy):
@@ -101,7 +101,7 @@ package struct SnapshotSender: Hashable, Sendable {
 
     /// Sends a chunk if it is the next in order. Other chunks come from reads that started before a
     /// reconnection.
-    private mutating func read(_ chunk: SnapshotChunk) -> [Effect] {
+    private mutating func handleChunkRead(_ chunk: SnapshotChunk) -> [Effect] {
         readsInFlight = max(0, readsInFlight - 1)
         guard phase == .streaming, chunk.index == nextToSend else { return fillWindow() }
         nextToSend += 1
@@ -111,7 +111,7 @@ package struct SnapshotSender: Hashable, Sendable {
     private mutating func fillWindow() -> [Effect] {
         guard phase == .streaming else { return [] }
         var effects: [Effect] = []
-        while nextToRead < min(header.chunkCount, acknowledged + settings.windowChunks),
+        while nextToRead < min(header.chunkCount, acknowledgedChunks + settings.windowChunks),
             readsInFlight < settings.windowChunks
         {
             effects.append(.read(chunk: nextToRead))
@@ -122,9 +122,9 @@ package struct SnapshotSender: Hashable, Sendable {
     }
 
     private mutating func tick() -> [Effect] {
-        quietTicks += 1
-        if quietTicks >= settings.giveUpTicks { return end(.gaveUp) }
-        guard isLinked, quietTicks % settings.offerAgainTicks == 0 else { return [] }
+        idleTicks += 1
+        if idleTicks >= settings.timeoutTicks { return end(.gaveUp) }
+        guard isLinked, idleTicks % settings.offerRetryTicks == 0 else { return [] }
         return offer()
     }
 

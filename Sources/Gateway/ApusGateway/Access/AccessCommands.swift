@@ -19,7 +19,7 @@ package enum AccessOperation: Hashable, Sendable {
 
 extension AccessGate {
     /// The maximum token lifetime in seconds.
-    private static let secondsMax: UInt64 = 10 * 366 * 86_400
+    private static let lifetimeSecondsMax: UInt64 = 10 * 366 * 86_400
 
     func perform(_ operation: AccessOperation, _ body: Payload) async throws(ActorError) -> Payload {
         guard policy.operatorDigest != nil else {
@@ -32,7 +32,7 @@ extension AccessGate {
         }
         switch operation {
         case .list:
-            let grants = (register.table?.grants ?? []).sorted {
+            let grants = (registry.table?.grants ?? []).sorted {
                 ($0.createdAt, $0.id) < ($1.createdAt, $1.id)
             }
             let revoked = grants.filter { $0.scopes.isEmpty && $0.isUnexpired(at: now) }.map {
@@ -43,8 +43,8 @@ extension AccessGate {
                 encoding: TokenDocument.Page { ($0.tokens, $0.revocations) = (tokens, revoked.nonEmpty) })
         case .create:
             let token = AccessToken.make()
-            let grant = try Self.grant(for: token, body, at: now)
-            guard (register.table?.found(by: grant.name) ?? []).allSatisfy({ !$0.isUnexpired(at: now) })
+            let grant = try Self.makeGrant(for: token, body, at: now)
+            guard (registry.table?.findGrants(matching: grant.name) ?? []).allSatisfy({ !$0.isUnexpired(at: now) })
             else {
                 throw .validation("token \"\(grant.name)\" already exists; revoke it first", field: "name")
             }
@@ -52,20 +52,20 @@ extension AccessGate {
                 throw .validation(
                     "names that begin with \(Claims.namePrefix) are reserved for JWTs", field: "name")
             }
-            try await register.add(grant)
+            try await registry.add(grant)
             return Payload(encoding: Self.document(grant, token))
         case .revoke(let name) where jwtCallers != nil && name.utf8.starts(with: Claims.namePrefix.utf8):
             let subject = String(name.unicodeScalars.dropFirst(Claims.namePrefix.count))
-            try await register.add(JWTCallers.revocation(of: subject, at: now))
+            try await registry.add(JWTCallers.revocation(of: subject, at: now))
             return Payload(
                 encoding: DoneDocument(message: "all JWTs issued until now for \(subject) are revoked"))
         case .revoke(let name):
-            let found = register.table?.found(by: name) ?? []
+            let found = registry.table?.findGrants(matching: name) ?? []
             guard !found.isEmpty else {
                 throw ActorError(
                     .unknownAccessToken, "token \"\(name.prefix(80))\" does not exist")
             }
-            try await register.revoke(found.map(\.digest))
+            try await registry.revoke(found.map(\.digest))
             return Payload(encoding: DoneDocument(message: "token revoked"))
         }
     }
@@ -84,7 +84,7 @@ extension AccessGate {
 
     /// Creates the grant for a new token from a request body such as `{"may": ["call"], "name": "", "kinds":
     /// [], "keys": [], "expiresInSeconds": 3600, "requestsPerSecond": 50}`.
-    private static func grant(
+    private static func makeGrant(
         for token: String, _ body: Payload, at now: Timestamp
     ) throws(ActorError) -> AccessGrant {
         let arguments = OperationArguments(body)
@@ -118,7 +118,7 @@ extension AccessGate {
             }
             keys += patterns
         }
-        let end = try arguments.integer("expiresInSeconds", in: 1...secondsMax).map { now + .seconds($0) }
+        let end = try arguments.integer("expiresInSeconds", in: 1...lifetimeSecondsMax).map { now + .seconds($0) }
         let rate = try arguments.integer("requestsPerSecond", in: 1...UInt64(AccessGrant.rateMax)).map {
             Int($0)
         }

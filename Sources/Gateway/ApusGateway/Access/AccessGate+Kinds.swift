@@ -20,13 +20,13 @@ extension AccessGate {
         reply: @autoclosure () -> @Sendable (KindDecision) -> Void
     ) -> Bool {
         guard let authorizer = policy.authorizers[actor.kind.name], let operation,
-            let caller = try? caller(credentials), case let scope = operation.scope(for: caller),
+            let caller = try? authenticate(credentials), case let scope = operation.scope(for: caller),
             !caller.bypassesAuthorize(for: scope), caller.may(scope, at: actor)
         else { return false }
         let reply = reply()
         // A rate-limited caller must not occupy the kind's only authorization thread.
-        guard !isLimited(caller, credentials) else {
-            reply(.refused(.limited))
+        guard !isRateLimited(caller, credentials) else {
+            reply(.refused(.callerRateLimited))
             return true
         }
         var request = AccessRequest(key: actor.key, operation: operation)
@@ -38,7 +38,7 @@ extension AccessGate {
     }
 
     /// Whether the `authorize` function of the actor's kind applies to this caller.
-    func kindAuthorizes(about caller: Caller, for scope: AccessScopes, at actor: ActorAddress) -> Bool {
+    func needsKindAuthorization(of caller: Caller, for scope: AccessScopes, at actor: ActorAddress) -> Bool {
         policy.authorizers[actor.kind.name] != nil && !caller.bypassesAuthorize(for: scope)
     }
 }
@@ -63,7 +63,7 @@ extension AccessRequest.Operation {
         case .connection(let request) where request.command != .list: self = .connect
         case .awaitRun: self = .awaitRun
         case .blob(let request) where request.definition.scope == .call:
-            self = request.definition.repetition == .readOnly ? .download : .upload
+            self = request.definition.idempotency == .readOnly ? .download : .upload
         // The actor rejects an input without a name.
         case .readStream(let input): self = .subscribe(event: input["name"]?.string ?? "")
         case _ where operation.definition.scope == .cancel: self = .cancelRun
@@ -78,7 +78,7 @@ extension AccessRequest.Operation {
         return self == .read ? .follow : .call
     }
 
-    init(event: String) { self = event == ClientWire.changes ? .read : .subscribe(event: event) }
+    init(event: String) { self = event == ClientWire.changesEvent ? .read : .subscribe(event: event) }
 }
 
 extension AccessRequest.HTTP {

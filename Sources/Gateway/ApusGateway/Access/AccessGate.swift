@@ -8,26 +8,26 @@ import Synchronization
 /// All HTTP, WebSocket and event stream handlers of a gateway share one gate, and call it from any thread.
 final class AccessGate: Sendable {
     let policy: AccessPolicy
-    let register: any TokenRegistry
+    let registry: any TokenRegistry
     let jwtCallers: JWTCallers?
-    private let callers = Mutex(RateTable<[UInt8]>())
-    private let actors = Mutex(RateTable<ActorAddress>())
+    private let callerRates = Mutex(RateTable<[UInt8]>())
+    private let actorRates = Mutex(RateTable<ActorAddress>())
 
     init(_ policy: AccessPolicy, _ register: any TokenRegistry) {
-        (self.policy, self.register) = (policy, register)
+        (self.policy, self.registry) = (policy, register)
         jwtCallers = policy.jwtVerifier.map(JWTCallers.init)
     }
 
     var now: Timestamp { Timestamp(rawValue: AuditTrail.now) }
 
     /// Authenticates the credentials against the currently valid tokens.
-    func caller(_ credentials: ClientAuth) throws(ActorError) -> Caller {
+    func authenticate(_ credentials: ClientAuth) throws(ActorError) -> Caller {
         guard let operatorDigest = policy.operatorDigest else {
-            return Caller(scopes: policy.isOpen || credentials.isLocal ? .all : [.read, .call])
+            return Caller(scopes: policy.trustsRemoteClients || credentials.isLocal ? .all : [.read, .call])
         }
         guard let digest = credentials.digest else { throw .tokenNeeded }
         if digest == operatorDigest { return Caller(operator: "operator") }
-        guard let table = register.table else { throw .tokensNotLoaded }
+        guard let table = registry.table else { throw .tokensNotLoaded }
         if let jwt = credentials.jwt {
             guard let jwtCallers else { throw .jwtDisabled }
             return try jwtCallers.caller(jwt, table, now: now)
@@ -54,16 +54,16 @@ final class AccessGate: Sendable {
 
     /// Whether the token is known to be invalid. Returns `false` if the node cannot check it right now.
     func rejects(_ credentials: ClientAuth) -> Bool {
-        do throws(ActorError) { _ = try caller(credentials) } catch { return error.is(.unauthenticated) }
+        do throws(ActorError) { _ = try authenticate(credentials) } catch { return error.is(.unauthenticated) }
         return false
     }
 
     /// Returns the part of an event that a subscriber may see, or `nil` if authentication now fails.
     func visiblePart(of event: EventDelivery, to credentials: ClientAuth) -> EventDelivery? {
-        guard event.event == ClientWire.changes, event.ending == nil else { return event }
-        guard let caller = try? caller(credentials) else { return nil }
+        guard event.event == ClientWire.changesEvent, event.ending == nil else { return event }
+        guard let caller = try? authenticate(credentials) else { return nil }
         var event = event
-        if !caller.scopes.contains(.read) { event.payload = FollowerView.changes(event.payload) }
+        if !caller.scopes.contains(.read) { event.payload = FollowerView.filterChanges(event.payload) }
         return event
     }
 
@@ -77,14 +77,14 @@ final class AccessGate: Sendable {
         kind: String? = nil,
         operation: AccessRequest.Operation? = nil, verdict: KindDecision = .notEvaluated
     ) throws(ActorError) -> Caller {
-        let caller = try caller(credentials)
+        let caller = try authenticate(credentials)
         // Count before authorizing, so that rejected requests also use the caller's allowance.
-        try count(caller, credentials)
+        try countRequest(caller, credentials)
         guard caller.may(scope, at: actor, kind: kind) else {
             throw policy.operatorDigest == nil ? .remoteOperator : .outOfScope(scope, caller)
         }
         if scope == .call, actor != nil, !caller.mayCall(operation) { throw .operationExcluded(operation) }
-        if let actor, kindAuthorizes(about: caller, for: scope, at: actor) {
+        if let actor, needsKindAuthorization(of: caller, for: scope, at: actor) {
             switch verdict {
             case .allowed: break
             case .refused(let error): throw error
@@ -93,7 +93,7 @@ final class AccessGate: Sendable {
             }
         }
         // Count after authorizing, so that rejected requests do not use the actor's allowance.
-        if let actor { try count(caller, at: actor) }
+        if let actor { try countRequest(caller, at: actor) }
         return caller
     }
 
@@ -101,17 +101,17 @@ final class AccessGate: Sendable {
         _ credentials: ClientAuth, toEvents event: String, of actor: ActorAddress, verdict: KindDecision
     ) throws(ActorError) {
         // Change events reveal actor state, so they need the same scope as reading it.
-        let scope: AccessScopes = event == ClientWire.changes ? .follow : .call
+        let scope: AccessScopes = event == ClientWire.changesEvent ? .follow : .call
         try admit(credentials, for: scope, at: actor, operation: .init(event: event), verdict: verdict)
     }
 
     /// Whether `admit` would reject the caller for exceeding its rate limit.
-    func isLimited(_ caller: Caller, _ credentials: ClientAuth) -> Bool {
-        guard let (key, rate) = limit(of: caller, credentials) else { return false }
-        return !callers.withLock { $0.allows(key, rate: rate, now: NIODeadline.now().uptimeNanoseconds) }
+    func isRateLimited(_ caller: Caller, _ credentials: ClientAuth) -> Bool {
+        guard let (key, rate) = rateLimit(of: caller, credentials) else { return false }
+        return !callerRates.withLock { $0.allows(key, rate: rate, now: NIODeadline.now().uptimeNanoseconds) }
     }
 
-    private func limit(of caller: Caller, _ credentials: ClientAuth) -> (key: [UInt8], rate: Int)? {
+    private func rateLimit(of caller: Caller, _ credentials: ClientAuth) -> (key: [UInt8], rate: Int)? {
         guard let rate = caller.rate ?? policy.callerRate, !caller.isOperator else { return nil }
         // Limit by subject, so that a user does not get a new allowance with each new JWT.
         if let claims = caller.claims { return (Array(claims.callerName.utf8), rate) }
@@ -122,16 +122,16 @@ final class AccessGate: Sendable {
         )
     }
 
-    private func count(_ caller: Caller, _ credentials: ClientAuth) throws(ActorError) {
-        guard let (key, rate) = limit(of: caller, credentials) else { return }
+    private func countRequest(_ caller: Caller, _ credentials: ClientAuth) throws(ActorError) {
+        guard let (key, rate) = rateLimit(of: caller, credentials) else { return }
         let now = NIODeadline.now().uptimeNanoseconds
-        guard callers.withLock({ $0.take(key, rate: rate, now: now) }) else { throw .limited }
+        guard callerRates.withLock({ $0.tryAcquire(key, rate: rate, now: now) }) else { throw .callerRateLimited }
     }
 
-    private func count(_ caller: Caller, at actor: ActorAddress) throws(ActorError) {
+    private func countRequest(_ caller: Caller, at actor: ActorAddress) throws(ActorError) {
         guard let rate = policy.actorRate, !caller.isOperator else { return }
         let now = NIODeadline.now().uptimeNanoseconds
-        guard actors.withLock({ $0.take(actor, rate: rate, now: now) }) else { throw .actorLimited }
+        guard actorRates.withLock({ $0.tryAcquire(actor, rate: rate, now: now) }) else { throw .actorRateLimited }
     }
 }
 
@@ -149,7 +149,7 @@ struct ClientAuth: Sendable {
     /// treated as an unknown token.
     init(from address: SocketAddress?, token: String?) {
         isLocal = address.map(Self.isLocal) ?? false
-        self.address = Self.bytes(address)
+        self.address = Self.addressBytes(address)
         setToken(token)
     }
 
@@ -162,19 +162,19 @@ struct ClientAuth: Sendable {
     private var wasAccepted = false
 
     /// Records that the node has accepted these credentials.
-    mutating func noteAccepted() { wasAccepted = true }
+    mutating func markAccepted() { wasAccepted = true }
 
-    mutating func noteAccepted(ifValidAt gate: AccessGate) {
-        if (try? gate.caller(self)) != nil { wasAccepted = true }
+    mutating func markAccepted(ifValidAt gate: AccessGate) {
+        if (try? gate.authenticate(self)) != nil { wasAccepted = true }
     }
 
     /// Whether the error means that previously accepted credentials are no longer valid.
     func hasExpired(by error: ActorError) -> Bool { wasAccepted && error.is(.unauthenticated) }
 
     /// Whether a token that was valid has since expired or been revoked.
-    func hasEnded(at gate: AccessGate) -> Bool { wasAccepted && gate.rejects(self) }
+    func isInvalidated(at gate: AccessGate) -> Bool { wasAccepted && gate.rejects(self) }
 
-    private static func bytes(_ address: SocketAddress?) -> [UInt8] {
+    private static func addressBytes(_ address: SocketAddress?) -> [UInt8] {
         // In a `sockaddr`, the host address follows the family, the port and the IPv6 flow label. Use only 64
         // bits of an IPv6 address, because providers assign a /64 to each customer.
         let place: Range<Int>
@@ -214,7 +214,7 @@ extension ClusterOperation {
     }
 
     /// Whether the operation is audited. Admissions are already recorded in the partition map.
-    var isChange: Bool {
+    var isAudited: Bool {
         switch self {
         case .describe, .nodes, .partitions, .map, .tokens, .admit: false
         default: true

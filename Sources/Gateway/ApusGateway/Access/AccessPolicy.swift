@@ -6,7 +6,7 @@ package struct AccessPolicy: Sendable {
     private(set) var operatorDigest: [UInt8]?
     /// Whether remote clients have all scopes when authentication is disabled. If `false`, operator commands
     /// are accepted only from the node's own machine.
-    package var isOpen = false
+    package var trustsRemoteClients = false
 
     /// The limit in requests per second for each token or client address, or `nil` for no limit.
     /// Authenticated operators are exempt.
@@ -61,24 +61,24 @@ package protocol TokenRegistry: Sendable {
 package struct NoTokenRegistry: TokenRegistry {
     package init() {}
     package var table: AccessTable? { AccessTable() }
-    package func add(_ grant: AccessGrant) async throws(ActorError) { throw .noTokens }
-    package func revoke(_ digests: [[UInt8]]) async throws(ActorError) { throw .noTokens }
+    package func add(_ grant: AccessGrant) async throws(ActorError) { throw .tokensUnsupported }
+    package func revoke(_ digests: [[UInt8]]) async throws(ActorError) { throw .tokensUnsupported }
 }
 
 extension ActorError {
-    fileprivate static let noTokens = ActorError(
+    fileprivate static let tokensUnsupported = ActorError(
         .tokensUnsupported, "this node does not store tokens")
     static let tokenNeeded = ActorError(
         .unauthenticated, "authentication is required: send the header Authorization: Bearer TOKEN")
     static let tokensNotLoaded = ActorError(
         .nodeUnavailable, "the node has not loaded its tokens yet; try again shortly")
-    static let limited = ActorError(
+    static let callerRateLimited = ActorError(
         .rateLimited, "rate limit exceeded for this client; try again in a second")
-    static let actorLimited = ActorError(
+    static let actorRateLimited = ActorError(
         .rateLimited, "rate limit exceeded for this actor; try again in a second")
     static let tokenUnknown = ActorError(
         .unauthenticated, "the token is invalid, expired or revoked")
-    static let tokenEnded = ActorError(
+    static let tokenInvalidated = ActorError(
         .unauthenticated, "the token expired or was revoked during the request, which may have been executed")
     static let jwtDisabled = ActorError(
         .unauthenticated,

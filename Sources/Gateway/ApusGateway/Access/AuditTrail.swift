@@ -18,9 +18,9 @@ package final class AuditTrail: Sendable {
 
     /// One operator command and its result.
     struct Entry {
-        var by: String
+        var caller: String
         /// The client's address.
-        var from: String
+        var clientAddress: String
         var command: String
         var actor: String?
         /// The error with which the command failed, or `nil` if it succeeded.
@@ -47,16 +47,16 @@ package final class AuditTrail: Sendable {
     /// Logs a person's decision, such as an approval, that an actor has committed. The entry has no client
     /// address, because the actor does not know it.
     package func add(decision: String, by person: String, about actor: ActorAddress) {
-        add(Entry(by: person, from: "", command: decision, actor: "\(actor)"))
+        add(Entry(caller: person, clientAddress: "", command: decision, actor: "\(actor)"))
     }
 
     func add(_ entry: Entry) {
         if entry.error?.group == "access" {
             let now = Self.now * 1_000
-            guard rejectionLogLimiter.withLock({ $0.take(entry.from, rate: 1, now: now) }) else { return }
+            guard rejectionLogLimiter.withLock({ $0.tryAcquire(entry.clientAddress, rate: 1, now: now) }) else { return }
         }
         let document = AuditDocument {
-            ($0.at, $0.by, $0.from) = (Self.now.instant, entry.by, entry.from)
+            ($0.at, $0.by, $0.from) = (Self.now.instant, entry.caller, entry.clientAddress)
             ($0.command, $0.actor) = (entry.command, entry.actor)
             $0.result =
                 entry.error.map { "\($0.group).\($0.code): \($0.message.prefix(300))" } ?? entry.outcome
@@ -80,7 +80,7 @@ package final class AuditTrail: Sendable {
     }
 
     /// Returns the last `count` entries as JSON, oldest first.
-    func last(_ count: Int) -> Payload {
+    func lastEntries(_ count: Int) -> Payload {
         let lines = (Self.read(path + ".1") + Self.read(path)).split(separator: 0x0A).suffix(count)
         // Skip lines that were truncated by a full disk.
         return .object([

@@ -8,14 +8,14 @@ enum FollowerView {
     private static let runMembers = ["status", "since", "startedAt", "waitingFor", "output", "failure"]
 
     /// Filters the reply to `describe`.
-    static func reply(_ reply: ActorReply) -> ActorReply {
+    static func filterReply(_ reply: ActorReply) -> ActorReply {
         guard case .document(let document) = reply else { return reply }
-        return .document(actor(document))
+        return .document(filterActor(document))
     }
 
-    /// Filters a `@changes` event, and removes its history entries.
-    static func changes(_ event: Payload) -> Payload {
-        let (actor, none) = (actor(event["actor"] ?? .null).verbatim, [Int]())
+    /// Filters a `@filterChanges` event, and removes its history entries.
+    static func filterChanges(_ event: Payload) -> Payload {
+        let (actor, none) = (filterActor(event["actor"] ?? .null).verbatim, [Int]())
         return .object(event.members(["at", "more"]) + ["actor": actor, "entries": none, "retained": none])
     }
 
@@ -34,7 +34,7 @@ enum FollowerView {
         }
     }
 
-    private static func actor(_ actor: Payload) -> Payload {
+    private static func filterActor(_ actor: Payload) -> Payload {
         actor == .null
             ? actor : .object(actor.members(actorMembers) + ["run": actor["run"]?.members(runMembers)])
     }

@@ -14,7 +14,7 @@ extension GatewayContext {
             let kinds =
                 search.filter.kinds.isEmpty ? "*" : search.filter.kinds.sorted().joined(separator: ",")
             var entry = AuditTrail.Entry(
-                by: try access.caller(credentials).name ?? "", from: address, command: steering.name,
+                caller: try access.authenticate(credentials).name ?? "", clientAddress: address, command: steering.name,
                 actor: "\(kinds)/*")
             entry.error = error
             configuration.audit?.add(entry)
@@ -55,6 +55,6 @@ extension GatewayContext {
                 throw .badRequest("this request ID was already used for a different request")
             }
             return output.members(["changed", "detail"])
-        } catch { return Payload(HTTPAnswer(error).body).members(["error"]) }
+        } catch { return Payload(GatewayResponse(error).body).members(["error"]) }
     }
 }

@@ -11,8 +11,8 @@ final class GatewayContext: Sendable {
     let logger: Logger
     let access: AccessGate
     let backups: any BackupSource
-    let departure = DrainTracker()
-    let requests: RequestMonitor
+    let drainTracker = DrainTracker()
+    let requestMonitor: RequestMonitor
 
     init(
         service: any ActorService, cluster: any ClusterAdministration, access: any TokenRegistry,
@@ -21,7 +21,7 @@ final class GatewayContext: Sendable {
     ) {
         (self.service, self.cluster, self.configuration) = (service, cluster, configuration)
         (self.logger, self.backups) = (logger, backups)
-        requests = RequestMonitor(service, configuration)
+        requestMonitor = RequestMonitor(service, configuration)
         self.access = AccessGate(configuration.access, access)
     }
 
@@ -33,7 +33,7 @@ final class GatewayContext: Sendable {
         reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) throws(ActorError) -> RequestToken {
         var request = request
-        if case .key = request.identity { request.caller = try access.caller(credentials).identity }
+        if case .key = request.identity { request.caller = try access.authenticate(credentials).identity }
         let scope = request.operation.definition.scope
         let operation = AccessRequest.Operation(request.operation)
         guard scope == .operate || scope == .cancel, let trail = configuration.audit else {
@@ -42,33 +42,33 @@ final class GatewayContext: Sendable {
             for webhook in configuration.webhooks {
                 if let rejection = webhook.rejection(of: request, from: caller) { throw rejection }
             }
-            request.identify(caller)
+            request.setCaller(caller)
             if let name = caller.name, let decision = request.operation.decision {
                 configuration.audit?.add(
                     .init(
-                        by: name, from: address(), command: decision, actor: "\(request.target)",
+                        caller: name, clientAddress: address(), command: decision, actor: "\(request.target)",
                         outcome: "submitted"))
             }
             if scope == .follow, !caller.scopes.contains(.read) {
-                return requests.submit(request) { reply($0.map(FollowerView.reply)) }
+                return requestMonitor.submit(request) { reply($0.map(FollowerView.filterReply)) }
             }
             let mayReadActor =
                 caller.may(.read, at: request.target)
-                && !access.kindAuthorizes(about: caller, for: .read, at: request.target)
+                && !access.needsKindAuthorization(of: caller, for: .read, at: request.target)
             if case .describe = request.operation, mayReadActor, caller.may(.read, at: nil) {
-                return requests.submit(request, reply: LimitHolders.adding(from: service, to: reply))
+                return requestMonitor.submit(request, reply: LimitHolders.addingHolders(from: service, to: reply))
             }
-            return requests.submit(request, reply: mayReadActor ? reply : Self.hidingDescription(reply))
+            return requestMonitor.submit(request, reply: mayReadActor ? reply : Self.hidingDescription(reply))
         }
         var entry = AuditTrail.Entry(
-            by: try access.caller(credentials).name ?? "", from: address(),
+            caller: try access.authenticate(credentials).name ?? "", clientAddress: address(),
             command: request.operation.definition.label,
             actor: "\(request.target)")
         if case .steer(let steering) = request.operation, !access.policy.requiresTokens {
-            entry.by = steering.by.prefix(bytes: 512)
+            entry.caller = steering.by.prefix(bytes: 512)
         }
         do throws(ActorError) {
-            request.identify(try access.admit(credentials, for: scope, at: request.target, verdict: verdict))
+            request.setCaller(try access.admit(credentials, for: scope, at: request.target, verdict: verdict))
         } catch {
             entry.error = error
             trail.add(entry)
@@ -76,7 +76,7 @@ final class GatewayContext: Sendable {
         }
         let asked = entry
         let progressMember: String? = Self.progressMember(of: request.operation)
-        return requests.submit(request) { result in
+        return requestMonitor.submit(request) { result in
             // Only the last chunk of an import changes anything. The others would flood the audit log.
             if let progressMember, case .success(.output(let progress)) = result,
                 progress[progressMember] != nil
@@ -107,9 +107,9 @@ final class GatewayContext: Sendable {
     /// Collects the node's service, request, backup and certificate metrics.
     func metrics() async -> [NodeMetric] {
         let certificate =
-            configuration.secure.map { [NodeMetric.certificateExpiry("clients", $0.certificate.expiry)] }
+            configuration.tlsListener.map { [NodeMetric.certificateExpiry("clients", $0.certificate.expiry)] }
             ?? []
-        return await service.metrics() + requests.metrics + backups.metrics() + certificate
+        return await service.metrics() + requestMonitor.metrics + backups.metrics() + certificate
     }
 
     /// Removes the actor's description from a creation reply, for callers that cannot read the actor.
@@ -127,11 +127,11 @@ final class GatewayContext: Sendable {
         _ command: String, authenticatedBy credentials: ClientAuth, from address: String, isChange: Bool,
         needs scope: AccessScopes?, _ body: () async throws(ActorError) -> Payload
     ) async throws(ActorError) -> Payload {
-        var entry = AuditTrail.Entry(by: "", from: address, command: command)
+        var entry = AuditTrail.Entry(caller: "", clientAddress: address, command: command)
         let trail = isChange ? configuration.audit : nil
         do throws(ActorError) {
             if let scope {
-                entry.by = try access.caller(credentials).name ?? ""
+                entry.caller = try access.authenticate(credentials).name ?? ""
                 try access.admit(credentials, for: scope)
             }
             let answer = try await body()
@@ -152,14 +152,14 @@ extension GatewayContext {
     /// `GET /cluster`. Callers without the `cluster` scope learn only whether the node is a member.
     func describeCluster(to credentials: ClientAuth?) async throws(ActorError) -> Payload {
         let whole = try await cluster.perform(.describe, .null)
-        let isTrusted = (try? credentials.map(access.caller))?.may(.cluster, at: nil) ?? false
+        let isTrusted = (try? credentials.map(access.authenticate))?.may(.cluster, at: nil) ?? false
         return isTrusted ? whole : .object(whole.members(["member"]))
     }
 }
 
 extension ActorRequest {
     /// Records the authenticated caller in the request's context, and keeps its connection ID and trace.
-    fileprivate mutating func identify(_ caller: Caller) {
+    fileprivate mutating func setCaller(_ caller: Caller) {
         context = RequestContext(
             name: caller.name, scopes: caller.scopes, connection: context?.connection, trace: context?.trace)
         context?.claims = caller.claims

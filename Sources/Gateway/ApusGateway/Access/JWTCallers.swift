@@ -26,12 +26,12 @@ final class JWTCallers: Sendable {
     fileprivate struct Entry {
         var token: VerifiedJWT
         /// The digest under which a revocation of the token's subject would be stored.
-        var revocation: [UInt8]
+        var revocationDigest: [UInt8]
     }
 
     /// The maximum number of entries in each of the cache's two generations. The older generation is dropped
     /// when the newer generation is full.
-    private static let generationMax = 8_192
+    private static let generationEntriesMax = 8_192
 
     private let verifier: any JWTVerifier
     private let cache = Mutex<(newer: [[UInt8]: Entry], older: [[UInt8]: Entry])>(([:], [:]))
@@ -43,12 +43,12 @@ final class JWTCallers: Sendable {
         guard entry.token.grant.isUnexpired(at: now) else {
             throw ActorError(.unauthenticated, "the JWT has expired")
         }
-        guard verifier.trusts(key: entry.token.key) else {
+        guard verifier.trusts(key: entry.token.keyID) else {
             throw ActorError(.unauthenticated, "the JWT's signing key has been revoked")
         }
         // Allow for clock skew: if the issuer's clock is ahead, a token that was issued before the revocation
         // can have an `iat` after it.
-        if let revocation = table[entry.revocation], revocation.isUnexpired(at: now),
+        if let revocation = table[entry.revocationDigest], revocation.isUnexpired(at: now),
             entry.token.grant.createdAt <= revocation.createdAt + VerifiedJWT.clockSkewMax
         {
             throw ActorError(
@@ -73,11 +73,11 @@ final class JWTCallers: Sendable {
 
     private func verify(_ jwt: PresentedJWT, now: Timestamp) throws(ActorError) -> Entry {
         if let outcome = jwt.state.withLock({ $0.outcome }) { return try outcome.get() }
-        if let entry = cached(jwt) { return entry }
+        if let entry = cachedEntry(jwt) { return entry }
         do throws(ActorError) {
             let token = try verifier.verify(jwt.text, now: now)
-            let entry = Entry(token: token, revocation: Self.revocationDigest(of: token.claims.subject))
-            remember(entry, for: jwt)
+            let entry = Entry(token: token, revocationDigest: Self.revocationDigest(of: token.claims.subject))
+            store(entry, for: jwt)
             return entry
         } catch {
             // Cache only definite rejections, so that a connection can retry after a provider outage.
@@ -86,16 +86,16 @@ final class JWTCallers: Sendable {
         }
     }
 
-    private func cached(_ jwt: PresentedJWT) -> Entry? {
+    private func cachedEntry(_ jwt: PresentedJWT) -> Entry? {
         guard let entry = cache.withLock({ $0.newer[jwt.digest] ?? $0.older[jwt.digest] }) else { return nil }
-        remember(entry, for: jwt)
+        store(entry, for: jwt)
         return entry
     }
 
-    private func remember(_ entry: Entry, for jwt: PresentedJWT) {
+    private func store(_ entry: Entry, for jwt: PresentedJWT) {
         jwt.state.withLock { $0.outcome = .success(entry) }
         cache.withLock { cache in
-            if cache.newer.count >= Self.generationMax { cache = ([:], cache.newer) }
+            if cache.newer.count >= Self.generationEntriesMax { cache = ([:], cache.newer) }
             cache.newer[jwt.digest] = entry
         }
     }

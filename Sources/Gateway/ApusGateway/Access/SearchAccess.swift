@@ -74,9 +74,9 @@ struct SearchAccess {
     private func fullPage(_ asked: ActorSearch) async throws(ActorError) -> ActorPage {
         let search = try await restricted(asked)
         // An unfiltered search by key needs no index, because the actor table is sorted by address.
-        if search.isBasic, !search.filter.leavesOut { return try await scan(search) }
+        if search.isLegacyCompatible, !search.filter.leavesOut { return try await scan(search) }
         do { return try await result(of: search).page(for: search) } catch  where error.is(.upgradePending) {
-            guard search.isBasic else { throw asked.isBasic ? forbidden(scope) : error }
+            guard search.isLegacyCompatible else { throw asked.isLegacyCompatible ? forbidden(scope) : error }
             return try await scan(search)
         }
     }
@@ -87,7 +87,7 @@ struct SearchAccess {
     }
 
     private func result(of search: ActorSearch) async throws(ActorError) -> SearchResult {
-        let result = try await service.searching.search(search)
+        let result = try await service.searchIndex.search(search)
         guard result.isComplete else { throw .moved }
         return result
     }
@@ -100,7 +100,7 @@ struct SearchAccess {
             return ActorPage()
         }
         let page = try await service.list(
-            kind: filter.kinds.first, after: search.after?.address,
+            kind: filter.kinds.first, after: search.cursor?.address,
             limit: filter.leavesOut ? ActorFilter.lookedAtMax : limit)
         return try filter.selectMatches(from: page, limit: limit, now: search.now)
     }
@@ -108,7 +108,7 @@ struct SearchAccess {
     /// The search attributes of the kinds that the caller may list.
     func attributes() throws(ActorError) -> Payload {
         guard caller.scopes.allow(scope) else { throw forbidden(scope) }
-        let schemas = try service.searching.attributeSchemas.filter { mayList($0.key) }
+        let schemas = try service.searchIndex.attributeSchemas.filter { mayList($0.key) }
         let kinds: [(String, [JSONMembers])] = schemas.sorted { $0.key < $1.key }.map { kind, schema in
             (kind, schema.attributes.map { ["name": $0.name, "type": $0.type.name, "list": $0.isList] })
         }

@@ -25,7 +25,7 @@ final class TokenWatch: Sendable {
             defer { state.isScheduled = true }
             return !state.isScheduled
         }
-        if isFirst { schedule() }
+        if isFirst { scheduleCheck() }
     }
 
     func remove(_ holder: any TokenHolder) {
@@ -33,14 +33,14 @@ final class TokenWatch: Sendable {
         state.withLock { $0.holders[id] = nil }
     }
 
-    private func schedule() {
+    private func scheduleCheck() {
         loop.scheduleTask(in: .milliseconds(500)) { [self] in
             let holders = state.withLock { state in
                 state.isScheduled = !state.holders.isEmpty
                 return state.holders.values
             }
             for holder in holders { holder.value.checkToken() }
-            if !holders.isEmpty { schedule() }
+            if !holders.isEmpty { scheduleCheck() }
         }
     }
 }

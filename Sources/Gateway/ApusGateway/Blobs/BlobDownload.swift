@@ -13,8 +13,8 @@ package struct BlobDownload: Hashable, Sendable {
 
     func start(_ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
         handler.admit(.download, at: address, exchange) { result in
-            guard handler.isAnswering(exchange), let head = exchange.raw?.head else { return }
-            if case .failure(let error) = result { return handler.answer(HTTPAnswer(error)) }
+            guard handler.isPending(exchange), let head = exchange.raw?.head else { return }
+            if case .failure(let error) = result { return handler.respond(GatewayResponse(error)) }
             let (inbox, number, gateway) = (handler.inbox, exchange.number, handler.gateway)
             let receiver = NIOLoopBound<any DeliveryReceiver>(handler, eventLoop: inbox.loop)
             let channel = ReplyChannel(StreamStart(credit: BlobRecord.chunkBytes)) {
@@ -34,7 +34,7 @@ package struct BlobDownload: Hashable, Sendable {
         to head: HTTPRequestHead, on channel: ReplyChannel, _ gateway: GatewayContext
     ) async throws(ActorError) {
         let description = try await ActorRequest(target: address, operation: .blob(.get(id: id)))
-            .reply(from: gateway.requests.submit)
+            .reply(from: gateway.requestMonitor.submit)
         guard let blob = Blob(description.blobOutput) else { throw .internalError }
         let response = BlobResponse(blob, head, forcesDownload: forcesDownload)
         let (signals, continuation) = AsyncStream<Void>.makeStream(bufferingPolicy: .bufferingNewest(1))

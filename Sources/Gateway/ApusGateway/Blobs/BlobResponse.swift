@@ -37,15 +37,15 @@ struct BlobResponse {
             headers.append(RawHeader("content-range", "bytes \(bytes)/\(blob.size)"))
         }
         headers += [RawHeader("content-length", "\(range.count)"), RawHeader("accept-ranges", "bytes")]
-        headers += Self.presentation(of: blob, forcesDownload: forcesDownload)
+        headers += Self.contentHeaders(of: blob, forcesDownload: forcesDownload)
     }
 
-    private static func presentation(of blob: Blob, forcesDownload: Bool) -> [RawHeader] {
+    private static func contentHeaders(of blob: Blob, forcesDownload: Bool) -> [RawHeader] {
         // The type is rebuilt, because browsers use the last type of a list such as `text/plain;,text/html`.
         let words = blob.contentType.lowercased().split { "; ".contains($0) }.map(String.init)
         var type = words.first ?? ""
         let isInline = inlineTypes.contains(type)
-        if !isInline, !attachmentTypes.contains(type) { type = Blob.unknownType }
+        if !isInline, !attachmentTypes.contains(type) { type = Blob.defaultContentType }
         if type.hasPrefix("text/") {
             let declared = words.first { $0.hasPrefix("charset=") }?.dropFirst(8) ?? "utf-8"
             type += "; charset=" + declared.filter { $0.isLetter || $0.isNumber || "-_".contains($0) }

@@ -15,7 +15,7 @@ final class BlobUpload {
     /// Deletes the incomplete blob. It is nil before the first part and after the last.
     private var abort: (@Sendable () -> Void)?
 
-    init(to address: ActorAddress, name: String?, _ headers: HTTPHeaders) throws(HTTPRoute.Refusal) {
+    init(to address: ActorAddress, name: String?, _ headers: HTTPHeaders) throws(HTTPRoute.Rejection) {
         var type = headers.first(name: "content-type")
         if type?.lowercased().hasPrefix("multipart/form-data") == true {
             throw .init(
@@ -32,14 +32,14 @@ final class BlobUpload {
     deinit { abort?() }
 
     /// Sends the next part if it is complete. Called when more of the body has arrived, and at its end.
-    func proceed(_ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
-        let hasFullPart = exchange.body.readableBytes > BlobWrite.binaryBytes
+    func sendNextPart(_ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
+        let hasFullPart = exchange.body.readableBytes > BlobWrite.nodePartBytes
         guard !isBusy else { return setPaused(hasFullPart, handler) }
         setPaused(false, handler)
-        guard handler.current === exchange, hasFullPart || handler.isAnswering(exchange) else { return }
+        guard handler.currentExchange === exchange, hasFullPart || handler.isPending(exchange) else { return }
         isBusy = true
         guard let context else { return authorize(exchange, handler) }
-        let count = min(exchange.body.readableBytes, BlobWrite.binaryBytes)
+        let count = min(exchange.body.readableBytes, BlobWrite.nodePartBytes)
         part.advance(to: exchange.body.readBytes(length: count) ?? [], isLast: !hasFullPart)
         exchange.body.discardReadBytes()
         abort = { [service = handler.gateway.service, address, id = part.id] in
@@ -49,18 +49,18 @@ final class BlobUpload {
         request.context = context
         let reply = handler.inbox.replyCallback(for: handler) { [self] result in
             switch result {
-            case .failure(let error): finish(HTTPAnswer(error), exchange, handler)
+            case .failure(let error): finish(GatewayResponse(error), exchange, handler)
             case .success(let reply) where part.isLast:
                 abort = nil
-                var answer = HTTPAnswer(status: .created, body: reply.blobOutput.bytes)
+                var answer = GatewayResponse(status: .created, body: reply.blobOutput.bytes)
                 answer.headers = [("location", Blob(reply.blobOutput)?.path ?? "")]
                 finish(answer, exchange, handler)
             case .success:
                 isBusy = false
-                proceed(exchange, handler)
+                sendNextPart(exchange, handler)
             }
         }
-        _ = handler.gateway.requests.submit(request, reply: reply)
+        _ = handler.gateway.requestMonitor.submit(request, reply: reply)
     }
 
     private func authorize(_ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
@@ -74,14 +74,14 @@ final class BlobUpload {
                 context = RequestContext(name: caller.name, scopes: caller.scopes, trace: exchange.trace)
                 context?.claims = caller.claims
                 (part.size, isBusy) = (exchange.declaredBytes, false)
-                proceed(exchange, handler)
-            } catch { finish(HTTPAnswer(error), exchange, handler) }
+                sendNextPart(exchange, handler)
+            } catch { finish(GatewayResponse(error), exchange, handler) }
         }
     }
 
-    private func finish(_ answer: HTTPAnswer, _ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
+    private func finish(_ answer: GatewayResponse, _ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
         setPaused(false, handler)
-        if handler.current === exchange { handler.answer(answer, closing: !handler.isAnswering(exchange)) }
+        if handler.currentExchange === exchange { handler.respond(answer, closing: !handler.isPending(exchange)) }
     }
 
     private func setPaused(_ pauses: Bool, _ handler: HTTPConnectionHandler) {

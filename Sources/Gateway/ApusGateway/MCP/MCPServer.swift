@@ -9,7 +9,7 @@ import NIOHTTP1
 /// begin with `initialize`. A tool call becomes an ordinary request with the usual access checks.
 package struct MCPServer: Sendable {
     enum Outcome {
-        case response(HTTPAnswer)
+        case response(GatewayResponse)
         case call(MCPCall, ActorRequest, timeout: Duration?)
     }
 
@@ -17,13 +17,13 @@ package struct MCPServer: Sendable {
     /// The supported earlier revisions, newest first.
     private static let earlierVersions = ["2025-11-25", "2025-06-18", "2025-03-26"]
     private static let versions: [String] = [currentVersion] + earlierVersions
-    private static let prefix = "io.modelcontextprotocol/"
+    private static let metaKeyPrefix = "io.modelcontextprotocol/"
     private static let capabilities: JSONValue = ["tools": [:]]
     /// The maximum length of a tool name that the major model providers accept.
     private static let nameBytesMax = 64
 
     private var tools: [MCPTool] = []
-    private var indices: [String: Int] = [:]
+    private var toolIndices: [String: Int] = [:]
     private let serverInfo: JSONValue
 
     /// Creates a server. Renames tools whose names are duplicates or would be rejected by model providers.
@@ -40,7 +40,7 @@ package struct MCPServer: Sendable {
                 }
                 tool.name = plain.prefix(Self.nameBytesMax - 9) + "_" + String(hash, radix: 16)
             }
-            indices[tool.name] = self.tools.count
+            toolIndices[tool.name] = self.tools.count
             self.tools.append(tool)
         }
     }
@@ -54,7 +54,7 @@ package struct MCPServer: Sendable {
         // A notification needs no response, and this server sends no requests to which a client could
         // respond.
         guard let id = message["id"], message["result"] == nil, message["error"] == nil else {
-            return .response(HTTPAnswer(status: .accepted, body: []))
+            return .response(GatewayResponse(status: .accepted, body: []))
         }
         guard let method = message["method"]?.string, id.string != nil || Int64(id.text) != nil,
             let parameters = message["params"] == nil ? [:] : message["params"]?.members
@@ -63,14 +63,14 @@ package struct MCPServer: Sendable {
             return .response(MCPCall().failure(.invalidRequest, text))
         }
         let meta = parameters["_meta"]?.members ?? [:]
-        var call = MCPCall(id: id, isCurrent: meta[Self.prefix + "protocolVersion"] != nil)
+        var call = MCPCall(id: id, usesCurrentVersion: meta[Self.metaKeyPrefix + "protocolVersion"] != nil)
         if let rejection = check(headers, method, parameters["name"]?.string, meta, call) {
             return .response(rejection)
         }
         guard method == "tools/call" else {
             return .response(respond(to: method, parameters, call, isVisible))
         }
-        guard let name = parameters["name"]?.string, let index = indices[name] else {
+        guard let name = parameters["name"]?.string, let index = toolIndices[name] else {
             let text = "unknown tool \(parameters["name"]?.text.prefix(100) ?? "null"); see tools/list"
             return .response(call.failure(.invalidParameters, text))
         }
@@ -82,17 +82,17 @@ package struct MCPServer: Sendable {
                     TraceContext(traceparent: $0, tracestate: meta["tracestate"]?.string ?? "")
                 })
             return .call(call, request, timeout: timeout)
-        } catch { return .response(call.result(from: HTTPAnswer(error))) }
+        } catch { return .response(call.result(from: GatewayResponse(error))) }
     }
 
     /// Checks the protocol version, and that the MCP headers match the body, because proxies route by header.
     private func check(
         _ headers: HTTPHeaders, _ method: String, _ name: String?, _ meta: [String: Payload], _ call: MCPCall
-    ) -> HTTPAnswer? {
+    ) -> GatewayResponse? {
         let version = headers.first(name: "mcp-protocol-version")
-        if call.isCurrent {
+        if call.usesCurrentVersion {
             var expected = [
-                ("MCP-Protocol-Version", meta[Self.prefix + "protocolVersion"]?.string),
+                ("MCP-Protocol-Version", meta[Self.metaKeyPrefix + "protocolVersion"]?.string),
                 ("Mcp-Method", method),
             ]
             if method == "tools/call", let name { expected.append(("Mcp-Name", name)) }
@@ -106,15 +106,15 @@ package struct MCPServer: Sendable {
             let data: JSONMembers = ["supported": Self.versions, "requested": version ?? ""]
             return call.failure(.unsupportedVersion, "unsupported protocol version", data: data)
         }
-        guard !call.isCurrent || meta[Self.prefix + "clientCapabilities"] == nil else { return nil }
-        let text = "params._meta needs \(Self.prefix)protocolVersion and \(Self.prefix)clientCapabilities"
-        return MCPCall(id: call.id, isCurrent: true).failure(.invalidParameters, text)
+        guard !call.usesCurrentVersion || meta[Self.metaKeyPrefix + "clientCapabilities"] == nil else { return nil }
+        let text = "params._meta needs \(Self.metaKeyPrefix)protocolVersion and \(Self.metaKeyPrefix)clientCapabilities"
+        return MCPCall(id: call.id, usesCurrentVersion: true).failure(.invalidParameters, text)
     }
 
     private func respond(
         to method: String, _ parameters: [String: Payload], _ call: MCPCall, _ isVisible: (ActorKind) -> Bool
-    ) -> HTTPAnswer {
-        switch (method, call.isCurrent) {
+    ) -> GatewayResponse {
+        switch (method, call.usesCurrentVersion) {
         case ("initialize", false):
             let offered = parameters["protocolVersion"]?.string
             let version = Self.earlierVersions.first { $0 == offered } ?? Self.earlierVersions[0]
@@ -123,7 +123,7 @@ package struct MCPServer: Sendable {
             ])
         case ("ping", false): return call.success([:])
         case ("server/discover", true):
-            let meta: JSONMembers = [Self.prefix + "serverInfo": serverInfo]
+            let meta: JSONMembers = [Self.metaKeyPrefix + "serverInfo": serverInfo]
             return call.success(
                 ["supportedVersions": Self.versions, "capabilities": Self.capabilities, "_meta": meta],
                 isCacheable: true)
@@ -145,14 +145,14 @@ struct MCPCall {
     var id = Payload.null
     /// Whether the request uses the current MCP revision, rather than an earlier revision that begins with
     /// `initialize`.
-    var isCurrent = false
+    var usesCurrentVersion = false
     var startsRun = false
 
     /// Converts the response of the HTTP API into the result of a tool.
     ///
     /// Errors become results that the model can read. An expired token, a rate limit and an unavailable node
     /// concern the client instead, and keep their HTTP status.
-    func result(from answer: HTTPAnswer) -> HTTPAnswer {
+    func result(from answer: GatewayResponse) -> GatewayResponse {
         let isError = answer.status.code >= 400
         let group = isError ? Payload(answer.body).members?["error"]?.members?["group"]?.string : nil
         if group == "node" || group == "access" && answer.status != .forbidden { return answer }
@@ -163,25 +163,25 @@ struct MCPCall {
         return success(["content": content, "structuredContent": structured, "isError": isError])
     }
 
-    func success(_ members: JSONMembers, isCacheable: Bool = false) -> HTTPAnswer {
+    func success(_ members: JSONMembers, isCacheable: Bool = false) -> GatewayResponse {
         // The cache is private, because the list of tools depends on the token.
         let caching: JSONMembers = isCacheable ? ["ttlMs": 60_000, "cacheScope": "private"] : [:]
-        return response(.ok, "result", isCurrent ? members + ["resultType": "complete"] + caching : members)
+        return response(.ok, "result", usesCurrentVersion ? members + ["resultType": "complete"] + caching : members)
     }
 
-    func failure(_ failure: Failure, _ message: String, data: JSONMembers? = nil) -> HTTPAnswer {
+    func failure(_ failure: Failure, _ message: String, data: JSONMembers? = nil) -> GatewayResponse {
         let status: HTTPResponseStatus =
             switch failure {
             // Clients of earlier revisions receive 200, because they interpret 404 as an expired session.
-            case .methodNotFound: isCurrent ? .notFound : .ok
-            case .invalidParameters: isCurrent ? .badRequest : .ok
+            case .methodNotFound: usesCurrentVersion ? .notFound : .ok
+            case .invalidParameters: usesCurrentVersion ? .badRequest : .ok
             default: .badRequest
             }
         return response(status, "error", ["code": failure.rawValue, "message": message, "data": data])
     }
 
-    private func response(_ status: HTTPResponseStatus, _ name: String, _ body: JSONMembers) -> HTTPAnswer {
-        HTTPAnswer(
+    private func response(_ status: HTTPResponseStatus, _ name: String, _ body: JSONMembers) -> GatewayResponse {
+        GatewayResponse(
             status: status, body: Payload.object(["jsonrpc": "2.0", "id": id.verbatim, name: body]).bytes)
     }
 }

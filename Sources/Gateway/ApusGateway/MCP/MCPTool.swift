@@ -64,7 +64,7 @@ package struct MCPTool: Sendable {
         if case .action(_, let isQuery) = operation { isQuery } else { operation == .awaitRun }
     }
 
-    private var waits: Bool {
+    private var awaitsCompletion: Bool {
         if case .send(_, let awaitsReply) = operation { awaitsReply } else { operation == .awaitRun }
     }
 
@@ -85,7 +85,7 @@ package struct MCPTool: Sendable {
             "maximum":\(Self.waitSecondsMax),"default":\(Self.waitSecondsDefault)}
             """
         return [("key", key)] + (isReadOnly ? [] : [("idempotencyKey", identity)])
-            + (waits ? [("waitSeconds", wait)] : [])
+            + (awaitsCompletion ? [("waitSeconds", wait)] : [])
     }
 
     /// The tool's entry in `tools/list`.

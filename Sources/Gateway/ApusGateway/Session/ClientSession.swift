@@ -17,7 +17,7 @@ package struct ClientSession: Sendable {
         case subscribe(SubscriptionTable.SubscriptionRequest)
         case unsubscribe(SubscriptionID)
         case abandon(RequestToken)
-        /// Fetch the routing map, then call `mapReplied` and send the reply or the error.
+        /// Fetch the routing map, then call `completeMapRequest` and send the reply or the error.
         case map(id: UInt64, after: UInt64?, waitMillis: UInt64)
         case close(CloseReason)
     }
@@ -51,7 +51,7 @@ package struct ClientSession: Sendable {
     package var inFlightCount: Int { inFlight.count }
 
     /// Handles one client frame. `bytes` is the size of the message that carried it.
-    package mutating func received(_ frame: ClientFrame, bytes: Int = 0) -> Directive {
+    package mutating func receive(_ frame: ClientFrame, bytes: Int = 0) -> Directive {
         guard let session else {
             guard case .hello(let version, let session, _) = frame else {
                 return .close(.violation("the first frame must be hello"))
@@ -68,7 +68,7 @@ package struct ClientSession: Sendable {
             guard !mapRequests.contains(id), !inFlight.contains(id) else {
                 return .close(.violation("request id \(id) is already in use"))
             }
-            if let refusal = refusal(ofStream: request) { return .send(.error(id: id, refusal)) }
+            if let refusal = rejectionError(ofStream: request) { return .send(.error(id: id, refusal)) }
             let submitted: ActorRequest
             do { submitted = try request.actorRequest(session: session) } catch {
                 return .send(.error(id: id, error))
@@ -110,7 +110,7 @@ package struct ClientSession: Sendable {
         }
     }
 
-    private func refusal(ofStream request: RequestFrame) -> ActorError? {
+    private func rejectionError(ofStream request: RequestFrame) -> ActorError? {
         guard request.credit != nil else { return nil }
         if let position = request.after, !ReplyPart.isValid(position: position) { return .invalidPosition }
         guard streams.openCount >= limits.streamsMax else { return nil }
@@ -134,18 +134,18 @@ package struct ClientSession: Sendable {
     package func token(of id: UInt64) -> RequestToken? { inFlight.token(of: id) }
 
     /// Records the host's token for a submitted request.
-    package mutating func submitted(id: UInt64, token: RequestToken) {
+    package mutating func recordSubmission(id: UInt64, token: RequestToken) {
         inFlight.set(token, of: id)
     }
 
     /// Completes a request. Returns `false` if the client no longer waits for it.
-    package mutating func replied(id: UInt64) -> Bool {
+    package mutating func completeRequest(id: UInt64) -> Bool {
         streams.remove(id)
         return inFlight.remove(id) != nil
     }
 
     /// Completes a map request. Returns `false` if the client no longer waits for it.
-    package mutating func mapReplied(id: UInt64) -> Bool { mapRequests.remove(id) != nil }
+    package mutating func completeMapRequest(id: UInt64) -> Bool { mapRequests.remove(id) != nil }
 
     /// Returns whether to read more input. Reading pauses at a limit and resumes at half of it.
     package mutating func mayRead() -> Bool {
@@ -185,15 +185,15 @@ package struct ClientSession: Sendable {
 
 extension ClientSession {
     /// Decides how to handle an event for a subscription.
-    package mutating func delivered(
+    package mutating func handleEvent(
         _ event: EventDelivery, id: UInt64, pauses: Int
     ) -> SubscriptionTable.EventDecision {
-        subscriptions.delivered(event, id: id, pauses: pauses, outbound)
+        subscriptions.handleEvent(event, id: id, pauses: pauses, outbound)
     }
 
     /// Returns the paused subscriptions that can now resume.
-    package mutating func renewals() -> [SubscriptionTable.SubscriptionRequest] {
-        isStopping ? [] : subscriptions.renewals(outbound)
+    package mutating func takeResumable() -> [SubscriptionTable.SubscriptionRequest] {
+        isStopping ? [] : subscriptions.takeResumable(outbound)
     }
 }
 

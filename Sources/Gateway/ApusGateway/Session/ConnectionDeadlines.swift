@@ -1,6 +1,6 @@
 /// Computes the timeouts of a connection, which depend on its current activity.
 ///
-/// Times are durations since any fixed instant. `ConnectionWatch` keeps a timer for `next` and calls `check`
+/// Times are durations since any fixed instant. `ConnectionTimer` keeps a timer for `nextDeadline` and calls `check`
 /// when it fires, so individual messages need no timers.
 package struct ConnectionDeadlines: Sendable {
     package struct Settings: Hashable, Sendable {
@@ -39,7 +39,7 @@ package struct ConnectionDeadlines: Sendable {
         case pinged
     }
 
-    package enum Verdict: Hashable, Sendable {
+    package enum CheckResult: Hashable, Sendable {
         case wait
         case ping
         case close(CloseReason)
@@ -47,50 +47,50 @@ package struct ConnectionDeadlines: Sendable {
 
     private let settings: Settings
     package private(set) var activity = Activity.handshake
-    private var since: Duration
+    private var timerStart: Duration
     private var writePendingSince: Duration?
 
     package init(settings: Settings, now: Duration) {
         self.settings = settings
-        since = now
+        timerStart = now
     }
 
     /// Records activity. Progress within a message restarts its deadline, so slow uploads can complete.
-    package mutating func note(_ activity: Activity, now: Duration) {
+    package mutating func record(_ activity: Activity, now: Duration) {
         // A handshake or a head has one overall deadline. Otherwise a client could extend it forever by
         // sending one byte at a time.
         guard !(self.activity == activity && (activity == .handshake || activity == .partialHead)) else {
             return
         }
         self.activity = activity
-        since = now
+        timerStart = now
     }
 
     /// Restarts the handshake deadline after a WebSocket upgrade, so that the client has time to send
     /// `hello`.
-    package mutating func upgraded(now: Duration) {
+    package mutating func recordUpgrade(now: Duration) {
         activity = .handshake
-        since = now
+        timerStart = now
     }
 
     /// Records whether any output still waits to be written to the socket.
-    package mutating func noteWrite(pending: Bool, now: Duration) {
+    package mutating func setWriteState(pending: Bool, now: Duration) {
         writePendingSince = pending ? writePendingSince ?? now : nil
     }
 
     /// Records that part of the pending output was written.
-    package mutating func noteWriteProgress(now: Duration) {
+    package mutating func recordWriteProgress(now: Duration) {
         if writePendingSince != nil { writePendingSince = now }
     }
 
     /// The earliest deadline, at which the caller must call `check(now:)`.
-    package var next: Duration {
-        let moment = since + limit
+    package var nextDeadline: Duration {
+        let moment = timerStart + currentTimeout
         guard let writePendingSince else { return moment }
         return min(moment, writePendingSince + settings.stalledWrite)
     }
 
-    private var limit: Duration {
+    private var currentTimeout: Duration {
         switch activity {
         case .handshake: settings.handshake
         case .partialHead, .partialMessage: settings.partialMessage
@@ -102,24 +102,24 @@ package struct ConnectionDeadlines: Sendable {
     }
 
     /// Returns the action that is due at `now`.
-    package mutating func check(now: Duration) -> Verdict {
+    package mutating func check(now: Duration) -> CheckResult {
         if let pendingSince = writePendingSince, now >= pendingSince + settings.stalledWrite {
             return .close(.notReading)
         }
-        guard now >= since + limit else { return .wait }
+        guard now >= timerStart + currentTimeout else { return .wait }
         switch activity {
         case .handshake: return .close(.handshakeTimedOut)
         case .partialHead, .partialMessage: return .close(.partialMessage)
         case .betweenRequests: return .close(.idle)
         case .pinged: return .close(.noPong)
         case .answering:
-            since = now
+            timerStart = now
             return .wait
         case .streaming:
-            since = now
+            timerStart = now
             return .ping
         case .open:
-            note(.pinged, now: now)
+            record(.pinged, now: now)
             return .ping
         }
     }

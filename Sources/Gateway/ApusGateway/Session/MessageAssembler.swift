@@ -48,7 +48,7 @@ package struct MessageAssembler: Sendable {
 
     package var isInsideMessage: Bool { joinedBytes != nil }
 
-    package mutating func received(_ frame: Frame) -> Decision {
+    package mutating func receive(_ frame: Frame) -> Decision {
         guard frame.isMasked == expectsMask else {
             return .close(
                 .violation(
@@ -60,7 +60,7 @@ package struct MessageAssembler: Sendable {
             return .close(.violation("a control frame must be at most 125 bytes and not fragmented"))
         }
         switch frame.opcode {
-        case 0: return continuation(frame)
+        case 0: return handleContinuation(frame)
         case dataOpcode:
             guard joinedBytes == nil else {
                 return .close(.violation("a new message started inside a fragmented message"))
@@ -69,8 +69,8 @@ package struct MessageAssembler: Sendable {
             guard !frame.isFinal else { return .message }
             joinedBytes = frame.byteCount
             return .fragment
-        case 1: return .close(.text)
-        case 2: return .close(.binary)
+        case 1: return .close(.unexpectedText)
+        case 2: return .close(.unexpectedBinary)
         case 8: return .peerCloses
         case 9: return .ping
         case 10: return .pong
@@ -78,7 +78,7 @@ package struct MessageAssembler: Sendable {
         }
     }
 
-    private mutating func continuation(_ frame: Frame) -> Decision {
+    private mutating func handleContinuation(_ frame: Frame) -> Decision {
         guard let joined = joinedBytes else {
             return .close(.violation("a continuation frame arrived without a first frame"))
         }

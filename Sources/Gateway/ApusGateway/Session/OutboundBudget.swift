@@ -18,13 +18,13 @@ package struct OutboundBudget: Sendable {
         pendingBytes <= limits.pendingBytesMax / 2 && pendingFrames <= limits.pendingFramesMax / 2
     }
 
-    package mutating func wrote(bytes: Int) {
+    package mutating func recordWrite(bytes: Int) {
         pendingBytes += bytes
         pendingFrames += 1
     }
 
     /// Records that frames were written to the socket.
-    package mutating func flushed(bytes: Int, frames: Int) {
+    package mutating func recordFlush(bytes: Int, frames: Int) {
         pendingBytes = max(0, pendingBytes - bytes)
         pendingFrames = max(0, pendingFrames - frames)
     }

@@ -24,7 +24,7 @@ package struct OutboundStreams: Sendable {
     }
 
     private var streams: [UInt64: Stream] = [:]
-    private var ready: ArraySlice<UInt64> = []
+    private var readyIDs: ArraySlice<UInt64> = []
     package private(set) var openCount = 0
 
     package init() {}
@@ -69,7 +69,7 @@ package struct OutboundStreams: Sendable {
 
     /// The next frame of the stream that has waited longest, or nil if no stream can send.
     package mutating func next() -> Output? {
-        while let id = ready.popFirst() {
+        while let id = readyIDs.popFirst() {
             streams[id]?.isScheduled = false
             guard streams[id]?.isReady == true else { continue }
             if let value = streams[id]?.values.popFirst() {
@@ -87,6 +87,6 @@ package struct OutboundStreams: Sendable {
     private mutating func schedule(_ id: UInt64) {
         guard streams[id]?.isReady == true, streams[id]?.isScheduled == false else { return }
         streams[id]?.isScheduled = true
-        ready.append(id)
+        readyIDs.append(id)
     }
 }

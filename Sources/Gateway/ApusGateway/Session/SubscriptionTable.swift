@@ -9,79 +9,79 @@ package struct SubscriptionTable: Sendable {
         package var actor: ActorAddress
         package var event: String
         /// The position of the last event that the client received.
-        package var after: String?
+        package var lastPosition: String?
         /// The number of times the subscription was paused. Deliveries with an older count are dropped.
-        package var pauses = 0
+        package var pauseCount = 0
 
         package init(id: UInt64, actor: ActorAddress, event: String, after position: String?) {
             self.id = id
             self.actor = actor
             self.event = event
-            after = position
+            lastPosition = position
         }
     }
 
     private struct Subscription {
         var request: SubscriptionRequest
         /// The ID that the `ActorService` assigned to the subscription, or `nil` while it is paused.
-        var host: SubscriptionID?
+        var hostID: SubscriptionID?
     }
 
     package enum EventDecision: Hashable, Sendable {
         case send, drop
-        /// Send the event if `sends` is true, and unsubscribe until `renewals` returns the subscription.
+        /// Send the event if `sends` is true, and unsubscribe until `takeResumable` returns the subscription.
         case pause(SubscriptionID, sends: Bool)
         case close(CloseReason)
     }
 
     private var subscriptions: [UInt64: Subscription] = [:]
     /// The subscriptions that resume when the client has read the pending output.
-    private var paused: Set<UInt64> = []
+    private var pausedIDs: Set<UInt64> = []
 
     package init() {}
 
     package var count: Int { subscriptions.count }
     package func contains(_ id: UInt64) -> Bool { subscriptions[id] != nil }
     /// The IDs that the `ActorService` assigned to the subscriptions that are not paused.
-    package var activeHostIDs: [SubscriptionID] { subscriptions.values.compactMap(\.host) }
+    package var activeHostIDs: [SubscriptionID] { subscriptions.values.compactMap(\.hostID) }
 
-    package mutating func subscribed(_ request: SubscriptionRequest, as subscription: SubscriptionID) {
-        subscriptions[request.id] = Subscription(request: request, host: subscription)
+    package mutating func add(_ request: SubscriptionRequest, as subscription: SubscriptionID) {
+        subscriptions[request.id] = Subscription(request: request, hostID: subscription)
     }
 
     /// Decides how to handle an event.
     ///
     /// For a slow reader, change events are paused, because they can be delivered later in combined form.
     /// Other events would be lost, so they close the connection.
-    package mutating func delivered(
+    package mutating func handleEvent(
         _ event: EventDelivery, id: UInt64, pauses: Int, _ outbound: OutboundBudget
     ) -> EventDecision {
-        guard let known = subscriptions[id], let host = known.host, known.request.pauses == pauses else {
+        guard let known = subscriptions[id], let host = known.hostID, known.request.pauseCount == pauses else {
             return .drop
         }
-        guard event.event == ClientWire.changes else { return outbound.isFull ? .close(.slowReader) : .send }
-        if !outbound.isFull { subscriptions[id]?.request.after = event.position }
+        guard event.event == ClientWire.changesEvent else { return outbound.isFull ? .close(.slowReader) : .send }
+        if !outbound.isFull { subscriptions[id]?.request.lastPosition = event.position }
         guard outbound.isFull || event.isPartial else { return .send }
-        subscriptions[id]?.host = nil
-        paused.insert(id)
+        subscriptions[id]?.hostID = nil
+        pausedIDs.insert(id)
         return .pause(host, sends: !outbound.isFull)
     }
 
     /// Returns the paused subscriptions to resume, once the pending output is low.
-    package mutating func renewals(_ outbound: OutboundBudget) -> [SubscriptionRequest] {
-        guard !paused.isEmpty, outbound.isLow else { return [] }
-        let ready = paused.sorted()
-        paused = []
+    package mutating func takeResumable(_ outbound: OutboundBudget) -> [SubscriptionRequest] {
+        guard !pausedIDs.isEmpty, outbound.isLow else { return [] }
+        let ready = pausedIDs.sorted()
+        pausedIDs = []
         return ready.compactMap { id in
-            subscriptions[id]?.request.pauses += 1
+            subscriptions[id]?.request.pauseCount += 1
             return subscriptions[id]?.request
         }
     }
 
     /// Removes a subscription that the host ended.
     /// - Returns: The ID to unsubscribe, or `nil` if the notification is stale.
-    package mutating func ended(id: UInt64, pauses: Int) -> SubscriptionID? {
-        guard let known = subscriptions[id], known.host != nil, known.request.pauses == pauses else {
+    package mutating func removeEnded(id: UInt64, pauses: Int) -> SubscriptionID? {
+        guard let known = subscriptions[id], known.hostID != nil, known.request.pauseCount == pauses else {
             return nil
         }
         return remove(id)
@@ -89,7 +89,7 @@ package struct SubscriptionTable: Sendable {
 
     /// Removes a subscription, and returns the host's ID to unsubscribe.
     package mutating func remove(_ id: UInt64) -> SubscriptionID? {
-        paused.remove(id)
-        return subscriptions.removeValue(forKey: id)?.host
+        pausedIDs.remove(id)
+        return subscriptions.removeValue(forKey: id)?.hostID
     }
 }

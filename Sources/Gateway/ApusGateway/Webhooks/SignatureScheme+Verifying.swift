@@ -26,12 +26,12 @@ extension SignatureScheme {
         guard !keys.isEmpty || !publicKeys.isEmpty else {
             throw ActorError(.webhookUnconfigured, "this webhook has no valid signing secret")
         }
-        let claimed = try claimed(by: request)
+        let claimed = try signatureHeaders(of: request)
         let key = keys.first { key in
-            let code = Self.code(claimed.prefix, request.body, key: key)
+            let code = Self.hmac(claimed.prefix, request.body, key: key)
             let (hex, base64) = (code.hex, Data(code).base64EncodedString())
             return !code.isEmpty
-                && claimed.signatures.contains { Self.equal($0.lowercased(), hex) || Self.equal($0, base64) }
+                && claimed.signatures.contains { Self.constantTimeEquals($0.lowercased(), hex) || Self.constantTimeEquals($0, base64) }
         }
         guard key != nil || hasEd25519Signature(claimed, of: request.body) else {
             throw ActorError(
@@ -51,7 +51,7 @@ extension SignatureScheme {
     private func hasEd25519Signature(_ claimed: SignatureHeaders, of body: [UInt8]) -> Bool {
         // Check at most four signatures, because each check hashes the whole body and the client is not
         // authenticated yet.
-        claimed.ed25519Signatures.prefix(4).compactMap { Self.decoded($0[...]) }.contains { signature in
+        claimed.ed25519Signatures.prefix(4).compactMap { Self.base64Decoded($0[...]) }.contains { signature in
             publicKeys.contains { $0.isValid(signature: signature, of: Array(claimed.prefix.utf8) + body) }
         }
     }
@@ -84,7 +84,7 @@ extension SignatureScheme {
                 test.event == "endpoint.url_validation"
             else { return nil }
             let token = test.payload.plainToken
-            members = ["plainToken": token, "encryptedToken": Self.code(token, [], key: key).hex]
+            members = ["plainToken": token, "encryptedToken": Self.hmac(token, [], key: key).hex]
         default: return nil
         }
         return try? Array(JSONEncoder().encode(members))
@@ -92,29 +92,29 @@ extension SignatureScheme {
 
     /// The header name prefix for Slack or Zoom. Apart from this prefix, their signature schemes are
     /// identical.
-    private var vendor: String { if case .slack = format { "X-Slack" } else { "X-Zm" } }
+    private var headerPrefix: String { if case .slack = format { "X-Slack" } else { "X-Zm" } }
 
     /// The headers with which the provider would sign a body, for tests.
     package func headers(signing body: [UInt8], now: UInt64) -> [RawHeader] {
         guard let key = keys.first else { return [] }
         switch format {
         case .stripe:
-            let code = Self.code("\(now).", body, key: key).hex
+            let code = Self.hmac("\(now).", body, key: key).hex
             return [RawHeader("Stripe-Signature", "t=\(now),v1=\(code)")]
         case .standardWebhooks:
-            let id = "msg_" + Self.code("", body, key: key).hex.prefix(24)
-            let code = Data(Self.code("\(id).\(now).", body, key: key)).base64EncodedString()
+            let id = "msg_" + Self.hmac("", body, key: key).hex.prefix(24)
+            let code = Data(Self.hmac("\(id).\(now).", body, key: key)).base64EncodedString()
             return [
                 RawHeader("webhook-id", id), RawHeader("webhook-timestamp", "\(now)"),
                 RawHeader("webhook-signature", "v1,\(code)"),
             ]
         case .slack, .zoom:
             return [
-                RawHeader("\(vendor)-Request-Timestamp", "\(now)"),
-                RawHeader("\(vendor)-Signature", "v0=" + Self.code("v0:\(now):", body, key: key).hex),
+                RawHeader("\(headerPrefix)-Request-Timestamp", "\(now)"),
+                RawHeader("\(headerPrefix)-Signature", "v0=" + Self.hmac("v0:\(now):", body, key: key).hex),
             ]
         case .header(let name, let prefix):
-            return [RawHeader(name, prefix + Self.code("", body, key: key).hex)]
+            return [RawHeader(name, prefix + Self.hmac("", body, key: key).hex)]
         }
     }
 
@@ -122,25 +122,25 @@ extension SignatureScheme {
         guard case .standardWebhooks = format else { return secrets.map { Array($0.utf8) } }
         // Supabase writes the version before the secret. A public key must never serve as a secret.
         return secrets.filter { !$0.contains("whpk_") }.compactMap {
-            Self.decoded($0.trimmingPrefix("v1,").trimmingPrefix("whsec_"))
+            Self.base64Decoded($0.trimmingPrefix("v1,").trimmingPrefix("whsec_"))
         }
     }
 
     private var publicKeys: [VerifyingKey] {
         guard case .standardWebhooks = format else { return [] }
         return secrets.map { $0.trimmingPrefix("v1a,") }.filter { $0.hasPrefix("whpk_") }
-            .compactMap { Self.decoded($0.dropFirst(5)) }.compactMap {
+            .compactMap { Self.base64Decoded($0.dropFirst(5)) }.compactMap {
                 VerifyingKey(raw: $0, scheme: .ed25519)
             }
     }
 
     /// Decodes base64 with or without padding. Returns `nil` for empty text.
-    private static func decoded(_ text: Substring) -> [UInt8]? {
+    private static func base64Decoded(_ text: Substring) -> [UInt8]? {
         let padding = String(repeating: "=", count: (4 - text.utf8.count % 4) % 4)
         return Data(base64Encoded: text + padding).flatMap { $0.isEmpty ? nil : Array($0) }
     }
 
-    private func claimed(by request: RawRequest) throws(ActorError) -> SignatureHeaders {
+    private func signatureHeaders(of request: RawRequest) throws(ActorError) -> SignatureHeaders {
         func header(_ names: String...) throws(ActorError) -> String {
             let wanted = names.map { $0.lowercased() }
             guard let header = request.headers.first(where: { wanted.contains($0.name.lowercased()) }) else {
@@ -167,8 +167,8 @@ extension SignatureScheme {
                 prefix: "\(id).\(time).", timestamp: time, signatures: values(after: "v1,", in: text),
                 ed25519Signatures: values(after: "v1a,", in: text))
         case .slack, .zoom:
-            let time = try header("\(vendor)-Request-Timestamp")
-            let signatures = values(after: "v0=", in: try header("\(vendor)-Signature"))
+            let time = try header("\(headerPrefix)-Request-Timestamp")
+            let signatures = values(after: "v0=", in: try header("\(headerPrefix)-Signature"))
             return SignatureHeaders(prefix: "v0:\(time):", timestamp: time, signatures: signatures)
         case .header(let name, let prefix):
             return SignatureHeaders(signatures: [String(try header(name).trimmingPrefix(prefix))])
@@ -176,12 +176,12 @@ extension SignatureScheme {
     }
 
     /// The HMAC-SHA256 of the prefix and the body; empty if OpenSSL fails.
-    private static func code(_ prefix: String, _ body: [UInt8], key: [UInt8]) -> [UInt8] {
+    private static func hmac(_ prefix: String, _ body: [UInt8], key: [UInt8]) -> [UInt8] {
         HashFunction.sha256.hmac(Array(prefix.utf8) + body, key: key)
     }
 
     /// Compares in constant time, so that response times do not reveal the expected signature.
-    private static func equal(_ given: String, _ expected: String) -> Bool {
+    private static func constantTimeEquals(_ given: String, _ expected: String) -> Bool {
         given.utf8.count == expected.utf8.count
             && CRYPTO_memcmp(Array(given.utf8), Array(expected.utf8), expected.utf8.count) == 0
     }

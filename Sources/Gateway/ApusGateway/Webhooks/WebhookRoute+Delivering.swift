@@ -60,7 +60,7 @@ extension WebhookRoute {
         for (blob, bytes) in blobs {
             var part = BlobWrite(blob, from: origin)
             repeat {
-                part.advance(to: Array(bytes[part.end...].prefix(BlobWrite.binaryBytes)))
+                part.advance(to: Array(bytes[part.end...].prefix(BlobWrite.nodePartBytes)))
                 var request = ActorRequest(target: message.target, operation: .blob(.write(part)))
                 request.context = message.context
                 if case .accepted = try await request.reply(from: submit) { return }
@@ -88,10 +88,10 @@ extension GatewayConfiguration {
     }
 }
 
-extension HTTPAnswer {
+extension GatewayResponse {
     init(_ response: WebhookRoute.Response) {
         self.init(status: HTTPResponseStatus(statusCode: response.status), body: response.body)
-        type = response.headers.first { $0.name == "content-type" }?.value ?? "text/plain"
+        contentType = response.headers.first { $0.name == "content-type" }?.value ?? "text/plain"
         headers = response.headers.filter { $0.name != "content-type" }.map { ($0.name, $0.value) }
         // Disable content sniffing, because a verification response echoes text from the URL and shares its
         // origin with the inspector.

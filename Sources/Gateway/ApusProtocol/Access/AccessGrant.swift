@@ -4,7 +4,7 @@ import ApusBase
 package struct AccessGrant: Hashable, Sendable {
     package static let nameBytesMax = 128
     /// The maximum number of kinds, and also of key patterns.
-    package static let limitsMax = 32
+    package static let restrictionsMax = 32
     /// The length of a SHA-256 digest.
     package static let digestBytes = 32
     package static let rateMax = 1_000_000
@@ -41,7 +41,7 @@ package struct AccessGrant: Hashable, Sendable {
     /// Whether all fields are within their limits.
     package var isValid: Bool {
         digest.count == Self.digestBytes && name.utf8.count <= Self.nameBytesMax
-            && max(kinds.count, keys.count) <= Self.limitsMax
+            && max(kinds.count, keys.count) <= Self.restrictionsMax
             && (rate.map { 1...Self.rateMax ~= $0 } ?? true)
             && kinds.allSatisfy { $0.utf8.count <= ActorKind.bytesMax }
     }
@@ -61,9 +61,9 @@ extension AccessGrant {
         name = try reader.string()
         scopes = AccessScopes(rawValue: try reader.byte())
         kinds = []
-        for _ in 0..<(try reader.count("kinds", limit: Self.limitsMax)) { kinds.append(try reader.string()) }
+        for _ in 0..<(try reader.count("kinds", limit: Self.restrictionsMax)) { kinds.append(try reader.string()) }
         keys = []
-        for _ in 0..<(try reader.count("keys", limit: Self.limitsMax)) {
+        for _ in 0..<(try reader.count("keys", limit: Self.restrictionsMax)) {
             guard let pattern = KeyPattern(try reader.string()) else { throw .invalid("invalid key pattern") }
             keys.append(pattern)
         }

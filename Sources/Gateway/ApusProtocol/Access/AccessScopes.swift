@@ -28,28 +28,28 @@ public struct AccessScopes: OptionSet, Hashable, Sendable {
     /// The scopes that together include every permission.
     public static let all: Self = [.read, .call, .operate, .cluster]
 
-    private static let named: [(String, Self)] = [
+    private static let namedScopes: [(String, Self)] = [
         ("read", .read), ("call", .call), ("operate", .operate), ("cluster", .cluster), ("follow", .follow),
         ("cancel", .cancel),
     ]
 
-    package static var allNames: [String] { named.map(\.0) }
+    package static var allNames: [String] { namedScopes.map(\.0) }
 
     /// Creates a scope from its case-insensitive name, such as `read`. Returns `nil` for an unknown name.
     public init?(name: String) {
-        guard let scope = Self.named.first(where: { $0.0 == name.lowercased() }) else { return nil }
+        guard let scope = Self.namedScopes.first(where: { $0.0 == name.lowercased() }) else { return nil }
         self = scope.1
     }
 
     /// The names of the scopes in this set.
-    public var names: [String] { Self.named.filter { contains($0.1) }.map(\.0) }
+    public var names: [String] { Self.namedScopes.filter { contains($0.1) }.map(\.0) }
 
     /// These scopes, plus `read` and `call` if they contain `operate`.
-    var implied: Self { contains(.operate) ? union([.read, .call]) : self }
+    var withImpliedScopes: Self { contains(.operate) ? union([.read, .call]) : self }
 
     /// Whether these scopes, or the narrower scopes that they include, cover `needed`.
     public func allow(_ needed: Self) -> Bool {
-        var granted = implied
+        var granted = withImpliedScopes
         if granted.contains(.read) { granted.insert(.follow) }
         if granted.contains(.operate) { granted.insert(.cancel) }
         return granted.isSuperset(of: needed)

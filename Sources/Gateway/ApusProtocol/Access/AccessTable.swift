@@ -52,13 +52,13 @@ package struct AccessTable: Hashable, Sendable {
     }
 
     /// Returns the grants with this ID or, if there are none, with this name.
-    package func found(by text: String) -> [AccessGrant] {
+    package func findGrants(matching text: String) -> [AccessGrant] {
         let known = grants.filter { $0.id == text.lowercased() }
         return known.isEmpty ? grants.filter { !$0.name.isEmpty && $0.name.exact == text.exact } : known
     }
 
     /// Returns the grants that have expired by `now`.
-    package func expired(at now: Timestamp) -> [AccessGrant] { grants.filter { !$0.isUnexpired(at: now) } }
+    package func expiredGrants(at now: Timestamp) -> [AccessGrant] { grants.filter { !$0.isUnexpired(at: now) } }
 }
 
 extension AccessTable {

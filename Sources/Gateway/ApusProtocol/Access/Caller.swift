@@ -35,7 +35,7 @@ public struct Caller: Hashable, Sendable {
 
     /// Creates an anonymous caller, as on a node that does not require tokens.
     public init(scopes: AccessScopes) {
-        self.scopes = scopes.implied
+        self.scopes = scopes.withImpliedScopes
         grant = nil
     }
 
@@ -52,7 +52,7 @@ public struct Caller: Hashable, Sendable {
 
     package init(_ grant: AccessGrant) {
         name = grant.name.isEmpty ? grant.id : grant.name
-        scopes = grant.scopes.implied
+        scopes = grant.scopes.withImpliedScopes
         self.grant = grant
     }
 

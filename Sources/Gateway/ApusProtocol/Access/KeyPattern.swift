@@ -43,7 +43,7 @@ package struct KeyPattern: Hashable, Sendable, CustomStringConvertible {
 
     /// Returns the patterns for `root` and all keys below it.
     package static func subtree(of root: ActorKey) throws(ActorError) -> [KeyPattern] {
-        if let fault = root.fault { throw .badRequest("cannot search under this key: \(fault)") }
+        if let fault = root.validationError { throw .badRequest("cannot search under this key: \(fault)") }
         guard root.description.utf8.count + 2 <= bytesMax else {
             throw .tooLarge("the percent-encoded key to search under", limit: bytesMax - 2)
         }

@@ -3,7 +3,7 @@
 /// Each key can burst up to one second's allowance, and is then limited to an even rate. The table stores one
 /// number per key, and can drop keys that have been idle for a second.
 package struct RateTable<Key: Hashable & Sendable>: Sendable {
-    private static var second: UInt64 { 1_000_000_000 }
+    private static var nanosPerSecond: UInt64 { 1_000_000_000 }
 
     /// The maximum number of tracked keys, which bounds memory use. If this many keys are active within one
     /// second, all limits are reset.
@@ -20,8 +20,8 @@ package struct RateTable<Key: Hashable & Sendable>: Sendable {
     ///   - key: The key to charge.
     ///   - rate: The limit in requests per second, at least 1.
     ///   - now: The current time in nanoseconds since any fixed instant.
-    package mutating func take(_ key: Key, rate: Int, now: UInt64) -> Bool {
-        guard let next = next(key, rate: rate, now: now) else { return false }
+    package mutating func tryAcquire(_ key: Key, rate: Int, now: UInt64) -> Bool {
+        guard let next = nextArrivalTime(key, rate: rate, now: now) else { return false }
         if nextArrivalTimes.count >= entriesMax, nextArrivalTimes[key] == nil {
             nextArrivalTimes = nextArrivalTimes.filter { $0.value > now }
             if nextArrivalTimes.count >= entriesMax { nextArrivalTimes = [:] }
@@ -30,11 +30,11 @@ package struct RateTable<Key: Hashable & Sendable>: Sendable {
         return true
     }
 
-    /// Returns whether `take` would succeed, without counting a request.
-    package func allows(_ key: Key, rate: Int, now: UInt64) -> Bool { next(key, rate: rate, now: now) != nil }
+    /// Returns whether `tryAcquire` would succeed, without counting a request.
+    package func allows(_ key: Key, rate: Int, now: UInt64) -> Bool { nextArrivalTime(key, rate: rate, now: now) != nil }
 
-    private func next(_ key: Key, rate: Int, now: UInt64) -> UInt64? {
-        let next = max(nextArrivalTimes[key] ?? 0, now) + Self.second / UInt64(max(1, rate))
-        return next <= now + Self.second ? next : nil
+    private func nextArrivalTime(_ key: Key, rate: Int, now: UInt64) -> UInt64? {
+        let next = max(nextArrivalTimes[key] ?? 0, now) + Self.nanosPerSecond / UInt64(max(1, rate))
+        return next <= now + Self.nanosPerSecond ? next : nil
     }
 }

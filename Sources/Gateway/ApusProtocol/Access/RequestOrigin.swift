@@ -7,7 +7,7 @@ import ApusBase
 package struct RequestOrigin: Hashable, Sendable {
     /// The marker byte that starts the encoding of an origin that has only a trace. An encoded
     /// `RequestContext` never starts with this byte.
-    private static let traceOnly: UInt8 = 0x80
+    private static let traceOnlyMarker: UInt8 = 0x80
 
     package private(set) var client: RequestContext?
     private var actorTrace: TraceContext?
@@ -23,10 +23,10 @@ package struct RequestOrigin: Hashable, Sendable {
     }
 
     /// Encodes the origin. Returns `nil` if it has neither a client nor a trace.
-    package func encoded() -> [UInt8]? { client?.encoded() ?? actorTrace?.encoded(after: Self.traceOnly) }
+    package func encoded() -> [UInt8]? { client?.encoded() ?? actorTrace?.encoded(after: Self.traceOnlyMarker) }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> RequestOrigin {
-        guard bytes.first == traceOnly else { return RequestOrigin(client: try RequestContext.decode(bytes)) }
+        guard bytes.first == traceOnlyMarker else { return RequestOrigin(client: try RequestContext.decode(bytes)) }
         return RequestOrigin(trace: try TraceContext(afterFirstOf: bytes))
     }
 }

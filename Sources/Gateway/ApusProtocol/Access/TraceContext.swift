@@ -28,11 +28,11 @@ public struct TraceContext: Hashable, Sendable {
         let text = Array(traceparent.utf8.prefix(56))
         let dash = UInt8(ascii: "-")
         guard text.count >= 55, text[2] == dash, text[35] == dash, text[52] == dash,
-            let version = Self.number(text[0..<2]), version != 0xFF,
+            let version = Self.parseHex(text[0..<2]), version != 0xFF,
             // Later versions may append fields.
             text.count == 55 || (version > 0 && text[55] == dash),
-            let high = Self.number(text[3..<19]), let low = Self.number(text[19..<35]), high | low != 0,
-            let parent = Self.number(text[36..<52]), parent != 0, let flags = Self.number(text[53..<55])
+            let high = Self.parseHex(text[3..<19]), let low = Self.parseHex(text[19..<35]), high | low != 0,
+            let parent = Self.parseHex(text[36..<52]), parent != 0, let flags = Self.parseHex(text[53..<55])
         else { return nil }
         // Only the flags "sampled" and "random" are defined. The others must not be passed on.
         (traceHigh, traceLow, self.parent, self.flags) = (high, low, parent, UInt8(flags & 3))
@@ -45,7 +45,7 @@ public struct TraceContext: Hashable, Sendable {
     }
 
     /// Parses hexadecimal digits, which the standard requires to be lowercase.
-    private static func number(_ digits: ArraySlice<UInt8>) -> UInt64? {
+    private static func parseHex(_ digits: ArraySlice<UInt8>) -> UInt64? {
         var number: UInt64 = 0
         for digit in digits {
             switch digit {

@@ -15,9 +15,9 @@ package struct VerifiedJWT: Sendable {
     /// The operations of the `call` scope that the token is restricted to; nil if it has all of them.
     package var operations: Set<String>?
     /// Identifies the signing key, which the issuer may withdraw later.
-    package var key: UInt64
+    package var keyID: UInt64
 
     package init(grant: AccessGrant, claims: Claims, operations: Set<String>?, key: UInt64) {
-        (self.grant, self.claims, self.operations, self.key) = (grant, claims, operations, key)
+        (self.grant, self.claims, self.operations, self.keyID) = (grant, claims, operations, key)
     }
 }

@@ -27,7 +27,7 @@ package struct JSONMembers: Encodable, ExpressibleByDictionaryLiteral {
     package func encode(to encoder: any Encoder) {
         guard let encoder = encoder as? DocumentEncoder else { return }
         encoder.open("{", "}")
-        for case (let name, let value?) in pairs { encoder.next(name).write(value) }
+        for case (let name, let value?) in pairs { encoder.beginValue(name).write(value) }
     }
 }
 
@@ -79,7 +79,7 @@ private final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
         let depth = closingBrackets.count
         if Value.self == JSONValue.self, case .encoded(let json)? = value as? JSONValue {
             // An invalid or too deeply nested value becomes a string, so that the document stays decodable.
-            let isReadable = Payload(json).fault(inside: outerDepth + depth) == nil
+            let isReadable = Payload(json).validationError(atDepth: outerDepth + depth) == nil
             bytes += isReadable ? json : Payload(textOf: Payload(json)).bytes
         } else if Value.self == [String: Int].self, let counts = value as? [String: Int] {
             write(JSONMembers(pairs: counts.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }))
@@ -95,7 +95,7 @@ private final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
     }
 
     /// Starts the next member or element.
-    func next(_ name: String? = nil) -> DocumentEncoder {
+    func beginValue(_ name: String? = nil) -> DocumentEncoder {
         if bytes.last != UInt8(ascii: "{"), bytes.last != UInt8(ascii: "[") {
             bytes.append(UInt8(ascii: ","))
         }
@@ -133,20 +133,20 @@ private final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
         let codingPath: [any CodingKey] = []
         let count: Int = 0
 
-        func encode<Value: Encodable>(_ value: Value) { encoder.next().write(value) }
-        func encode<Value: Encodable>(_ value: Value, forKey key: Key) { at(key).write(value) }
-        func encodeNil() { encoder.next().encodeNil() }
-        func encodeNil(forKey key: Key) { at(key).encodeNil() }
-        func superEncoder() -> any Encoder { encoder.next() }
-        func superEncoder(forKey key: Key) -> any Encoder { at(key) }
-        func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { encoder.next().unkeyedContainer() }
+        func encode<Value: Encodable>(_ value: Value) { encoder.beginValue().write(value) }
+        func encode<Value: Encodable>(_ value: Value, forKey key: Key) { beginMember(key).write(value) }
+        func encodeNil() { encoder.beginValue().encodeNil() }
+        func encodeNil(forKey key: Key) { beginMember(key).encodeNil() }
+        func superEncoder() -> any Encoder { encoder.beginValue() }
+        func superEncoder(forKey key: Key) -> any Encoder { beginMember(key) }
+        func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { encoder.beginValue().unkeyedContainer() }
         func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
-            at(key).unkeyedContainer()
+            beginMember(key).unkeyedContainer()
         }
-        func nestedContainer<K>(keyedBy type: K.Type) -> Keyed<K> { encoder.next().container(keyedBy: type) }
+        func nestedContainer<K>(keyedBy type: K.Type) -> Keyed<K> { encoder.beginValue().container(keyedBy: type) }
         func nestedContainer<K>(keyedBy type: K.Type, forKey key: Key) -> Keyed<K> {
-            at(key).container(keyedBy: type)
+            beginMember(key).container(keyedBy: type)
         }
-        private func at(_ key: Key) -> DocumentEncoder { encoder.next(key.stringValue) }
+        private func beginMember(_ key: Key) -> DocumentEncoder { encoder.beginValue(key.stringValue) }
     }
 }

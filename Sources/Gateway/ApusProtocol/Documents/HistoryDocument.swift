@@ -31,12 +31,12 @@ package struct EntryDocument: WireDocument {
     package var failures: [FailureDocument]?
     package var until: Instant?
     package var deadline: Instant?
-    package var messages: [Taken]?
+    package var messages: [ReceivedMessage]?
     package var message: UInt64?
     package var branches: [Branch]?
     package init() {}
 
-    package struct Taken: WireDocument {
+    package struct ReceivedMessage: WireDocument {
         package var id: UInt64 = 0
         package var queue: String = ""
         package var body: JSONValue?

@@ -2,20 +2,20 @@
 ///
 /// The accessors of objects validate the JSON. Use the others only on the members that those return.
 extension Payload {
-    private var whole: JSONSlice { JSONSlice(place: bytes.indices) }
+    private var rootSlice: JSONSlice { JSONSlice(place: bytes.indices) }
 
-    package var string: String? { whole.string(in: bytes.span) }
+    package var string: String? { rootSlice.string(in: bytes.span) }
     /// A string or an array of strings.
-    package var strings: [String]? { whole.strings(in: bytes.span) }
-    package var integer: UInt64? { whole.integer(in: bytes.span) }
-    package var boolean: Bool? { whole.boolean(in: bytes.span) }
+    package var strings: [String]? { rootSlice.strings(in: bytes.span) }
+    package var integer: UInt64? { rootSlice.integer(in: bytes.span) }
+    package var boolean: Bool? { rootSlice.boolean(in: bytes.span) }
 
     package var elements: [Payload]? {
         (try? JSONScanner.elements(bytes.span, in: bytes.indices))?.map { Payload(Array(bytes[$0])) }
     }
 
     package func allMembers() throws(JSONError) -> [String: Payload] {
-        try JSONSlice.members(of: bytes.span).mapValues { Payload(Array(bytes[$0.place])) }
+        try JSONSlice.members(of: bytes.span).mapValues { Payload(Array(bytes[$0.range])) }
     }
 
     /// The members of an object that are not null.
@@ -37,7 +37,7 @@ extension Collection {
 
 extension Bool {
     /// `true` if the value is true, and `nil` otherwise. Use it to omit a false flag from a document.
-    package var ifTrue: Bool? { self ? true : nil }
+    package var nilIfFalse: Bool? { self ? true : nil }
 }
 
 extension Sequence where Element: Encodable {

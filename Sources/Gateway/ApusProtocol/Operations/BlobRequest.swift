@@ -91,9 +91,9 @@ package struct BlobWrite: Hashable, Sendable {
     }
 
     /// The size of the parts that nodes send.
-    package static let binaryBytes: Int = 4 * BlobRecord.chunkBytes
+    package static let nodePartBytes: Int = 4 * BlobRecord.chunkBytes
     /// The size of the parts that clients send. It fits a WebSocket message after base64 encoding.
-    package static let textBytes: Int = 2 * BlobRecord.chunkBytes
+    package static let clientPartBytes: Int = 2 * BlobRecord.chunkBytes
 
     package var id: String
     package var name: String?

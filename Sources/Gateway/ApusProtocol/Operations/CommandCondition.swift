@@ -4,14 +4,14 @@ import ApusBase
 /// the command, because the actor can change after an operator has selected it.
 package struct CommandCondition: Hashable, Sendable {
     /// The `run.id` of the selected actor. A restart and a new actor with the same key have other IDs.
-    package var run: String?
+    package var runID: String?
     /// The filter that selected the actor.
     package var filter: ActorFilter?
     /// Whether to skip an actor that is exempt from retention.
     package var skipsKept: Bool = false
 
     package init(run: String? = nil, filter: ActorFilter? = nil, skipsKept: Bool = false) {
-        (self.run, self.filter, self.skipsKept) = (run, filter, skipsKept)
+        (self.runID, self.filter, self.skipsKept) = (run, filter, skipsKept)
         self.filter?.fields = []
         if self.filter == ActorFilter() { self.filter = nil }
     }
@@ -34,7 +34,7 @@ package struct CommandCondition: Hashable, Sendable {
         }
     }
 
-    var members: JSONMembers { ["ifRun": run, "ifMatch": filter.map { ActorSearch($0).query }] }
+    var members: JSONMembers { ["ifRun": runID, "ifMatch": filter.map { ActorSearch($0).query }] }
 }
 
 extension OperationDefinition {

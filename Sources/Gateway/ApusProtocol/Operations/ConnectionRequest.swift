@@ -36,8 +36,8 @@ package struct ConnectionRequest: Hashable, Sendable {
             "connections", "GET /connections", "List the open connections",
             example: #"{"after":0,"limit":100}"#
         ) {
-            let query = Payload.object(["after": $0.texts["after"], "limit": $0.texts["limit"]])
-            return .connection(Self(.list, $0.texts.isEmpty ? $0.document : query))
+            let query = Payload.object(["after": $0.urlValues["after"], "limit": $0.urlValues["limit"]])
+            return .connection(Self(.list, $0.urlValues.isEmpty ? $0.document : query))
         },
     ]
 }

@@ -28,7 +28,7 @@ package struct DatabaseRequest: Hashable, Sendable {
 
     private static func define(
         _ command: Command, _ summary: String, _ example: String?, _ scope: AccessScopes,
-        _ repetition: OperationDefinition.Repetition
+        _ repetition: OperationDefinition.Idempotency
     ) -> OperationDefinition {
         OperationDefinition(
             "database:\(command)", command == .describe ? "GET /database" : "POST /database/\(command)",

@@ -6,20 +6,20 @@ package final class OperationArguments {
     /// The JSON input, which is `null` if the request has none.
     package let document: Payload
     /// The values from the URL, which take precedence over members.
-    package let texts: [String: String]
+    package let urlValues: [String: String]
     private let acceptsQuotedValues: Bool
-    private var parsed: [String: Payload]?
+    private var cachedMembers: [String: Payload]?
 
     /// - Parameter acceptsQuotedValues: Whether numbers in `document` may be strings.
     package init(_ document: Payload, texts: [String: String] = [:], acceptsQuotedValues: Bool = false) {
-        (self.document, self.texts, self.acceptsQuotedValues) = (document, texts, acceptsQuotedValues)
+        (self.document, self.urlValues, self.acceptsQuotedValues) = (document, texts, acceptsQuotedValues)
     }
 
     package func members() throws(ActorError) -> [String: Payload] {
-        do { if parsed == nil, document != .null { parsed = try document.allMembers() } } catch {
+        do { if cachedMembers == nil, document != .null { cachedMembers = try document.allMembers() } } catch {
             throw .validation("the request body is \(error)", field: "body")
         }
-        return parsed ?? [:]
+        return cachedMembers ?? [:]
     }
 
     /// Reads an optional argument. The error for a value that `read` rejects is "NAME must be `expected`".
@@ -27,7 +27,7 @@ package final class OperationArguments {
         _ name: String, _ expected: String, _ read: (Payload) -> Value?
     ) throws(ActorError) -> Value? {
         let member = try members()[name]
-        guard let json = texts[name].map({ Payload(encoding: $0) }) ?? member, json != .null else {
+        guard let json = urlValues[name].map({ Payload(encoding: $0) }) ?? member, json != .null else {
             return nil
         }
         guard let value = read(json) else { throw .validation("\(name) must be \(expected)", field: name) }
@@ -45,14 +45,14 @@ package final class OperationArguments {
     }
 
     package func flag(_ name: String) throws(ActorError) -> Bool? {
-        try value(name, "true or false") { $0.boolean ?? texts[name].flatMap { Bool($0) } }
+        try value(name, "true or false") { $0.boolean ?? urlValues[name].flatMap { Bool($0) } }
     }
 
     package func integer(_ name: String, in range: ClosedRange<UInt64>? = nil) throws(ActorError) -> UInt64? {
         try value(name, range.map { "between \($0.lowerBound) and \($0.upperBound)" } ?? "an integer") {
             json in
             let number =
-                json.integer ?? (acceptsQuotedValues ? json.string : texts[name]).flatMap { UInt64($0) }
+                json.integer ?? (acceptsQuotedValues ? json.string : urlValues[name]).flatMap { UInt64($0) }
             return number.flatMap { range?.contains($0) == false ? nil : $0 }
         }
     }

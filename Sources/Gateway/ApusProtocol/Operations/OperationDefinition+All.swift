@@ -32,7 +32,7 @@ extension OperationDefinition {
         "call", "POST /actions/{name}", "Call an action or a query", example: "1", scope: .call,
         activation: .creates, repetition: .needsIdentity, reply: .singleOrStreamed, needsCode: true,
         label: "action"
-    ) { try .init(calling: $0.texts["name"] ?? "", input: $0.document) }
+    ) { try .init(calling: $0.urlValues["name"] ?? "", input: $0.document) }
 
     package static let send: OperationDefinition = .init(
         "send", "POST /queues/{name}", "Send a message", example: #"{"body":1}"#, scope: .call,
@@ -44,7 +44,7 @@ extension OperationDefinition {
     package static let request: OperationDefinition = .init(
         "http", "ANY /request", "Pass an HTTP request to `onRequest`", scope: .call, activation: .creates,
         repetition: .needsIdentity, reply: .streamed, needsCode: true, label: "request"
-    ) { .http(RawRequest(method: $0.texts["method"] ?? "GET", target: $0.texts["target"] ?? "/")) }
+    ) { .http(RawRequest(method: $0.urlValues["method"] ?? "GET", target: $0.urlValues["target"] ?? "/")) }
 
     package static let awaitRun: OperationDefinition = .init(
         "await-run", "POST /await", "Wait for the output of the run", scope: .call, activation: .watches,
@@ -116,12 +116,12 @@ extension ActorRequest.Operation {
         if case .steer(let command) = self {
             command.isIdempotent
         } else {
-            definition.repetition != .needsIdentity
+            definition.idempotency != .needsIdentity
         }
     }
 
     /// Whether runs may call this reserved action on actors of any kind.
-    package static func isForRuns(_ action: String) -> Bool {
+    package static func isCallableByRuns(_ action: String) -> Bool {
         OperationDefinition.named(action: action).map([.awaitRun, .getOrCreate, Steering.cancel].contains)
             ?? false
     }

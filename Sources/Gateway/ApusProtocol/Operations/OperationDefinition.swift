@@ -16,7 +16,7 @@ package final class OperationDefinition: Sendable, Hashable {
     }
 
     /// What happens if the operation is executed twice.
-    package enum Repetition: Sendable {
+    package enum Idempotency: Sendable {
         case readOnly
         case idempotent
         /// A retry needs a request identity.
@@ -43,29 +43,29 @@ package final class OperationDefinition: Sendable, Hashable {
     package let example: String?
     package let scope: AccessScopes
     package let activation: Activation
-    package let repetition: Repetition
+    package let idempotency: Idempotency
     package let reply: Reply
     /// Whether the operation runs the actor's own code. A parked actor rejects such operations.
-    package let needsCode: Bool
+    package let runsUserCode: Bool
     /// The name in the audit log and in metrics.
     package let label: String
     /// The format version from which every node knows the operation. Until then, the owner rejects it,
     /// because an older node forwards it as an ordinary action without checking its scope.
-    package let since: FormatVersion
+    package let firstVersion: FormatVersion
     package let parse: Parser
 
     /// Creates a definition. The defaults describe a read that does not wake the actor.
     package init(
         _ name: String, _ route: String?, _ summary: String, example: String? = nil,
-        scope: AccessScopes = .read, activation: Activation = .never, repetition: Repetition = .readOnly,
+        scope: AccessScopes = .read, activation: Activation = .never, repetition: Idempotency = .readOnly,
         reply: Reply = .single, needsCode: Bool = false, label: String = "read", since: FormatVersion = .v1,
         parse: @escaping @Sendable (OperationArguments) throws -> ActorRequest.Operation
     ) {
         (self.name, self.route, self.summary) = (name, route.map(OperationRoute.init), summary)
-        (self.example, self.scope, self.activation, self.repetition) = (
+        (self.example, self.scope, self.activation, self.idempotency) = (
             example, scope, activation, repetition
         )
-        (self.reply, self.needsCode, self.label, self.since) = (reply, needsCode, label, since)
+        (self.reply, self.runsUserCode, self.label, self.firstVersion) = (reply, needsCode, label, since)
         self.parse = { arguments throws(ActorError) in
             do { return try parse(arguments) } catch { throw error as? ActorError ?? .internalError }
         }
@@ -92,7 +92,7 @@ package struct OperationRoute: Sendable {
     package let method: String
     package let target: String
     /// The segments before the placeholder.
-    package let words: [String]
+    package let literalSegments: [String]
     package let placeholder: String?
     /// The query parameter that distinguishes the route from others with the same path.
     package let selector: (name: String, value: String)?
@@ -102,8 +102,8 @@ package struct OperationRoute: Sendable {
         target = String(text.dropFirst(method.count + 1))
         let parts = target.split { $0 == "?" || $0 == "=" }.map(String.init)
         let segments = parts.first?.split(separator: "/").map(String.init) ?? []
-        words = segments.filter { !$0.hasPrefix("{") }
-        placeholder = segments.dropFirst(words.count).first.map { String($0.dropFirst().dropLast()) }
+        literalSegments = segments.filter { !$0.hasPrefix("{") }
+        placeholder = segments.dropFirst(literalSegments.count).first.map { String($0.dropFirst().dropLast()) }
         selector = parts.count == 3 ? (parts[1], parts[2]) : nil
     }
 

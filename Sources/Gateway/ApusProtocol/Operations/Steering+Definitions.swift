@@ -57,8 +57,8 @@ extension Steering {
         case .park: ("park", [:])
         case .pause: ("pause", [:])
         case .retryNow: ("retry", [:])
-        case .cancel(let rollback): ("cancel", ["rollback": rollback.ifTrue])
-        case .rewind(let step, let isPreview): ("rewind", ["step": step, "preview": isPreview.ifTrue])
+        case .cancel(let rollback): ("cancel", ["rollback": rollback.nilIfFalse])
+        case .rewind(let step, let isPreview): ("rewind", ["step": step, "preview": isPreview.nilIfFalse])
         case .restart(let input): ("restart", ["input": input.map { JSONValue.encoded($0.bytes) }])
         case .unschedule(let name): ("unschedule", ["schedule": name])
         case .cancelMessage(let message, let queue): ("cancel-message", ["queue": queue, "message": message])
@@ -71,7 +71,7 @@ extension Steering {
     private static func define(
         _ name: String, _ summary: String, _ example: String = #"{"by":"ada"}"#,
         scope: AccessScopes = .operate,
-        repetition: OperationDefinition.Repetition = .idempotent, hasRoute: Bool = true,
+        repetition: OperationDefinition.Idempotency = .idempotent, hasRoute: Bool = true,
         _ command: @escaping @Sendable (OperationArguments) throws -> Command
     ) -> OperationDefinition {
         OperationDefinition(

@@ -2,7 +2,7 @@ import Synchronization
 
 /// Connects the producer of a streamed reply with its consumer in the same process.
 ///
-/// The consumer creates the channel, passes it in `ActorRequest.stream`, calls `consumed` as it disposes of
+/// The consumer creates the channel, passes it in `ActorRequest.stream`, calls `returnCredit` as it disposes of
 /// parts, and calls `close` when it has received the final reply or no longer waits for it.
 package final class ReplyChannel: ReplyStream {
     private struct State {
@@ -53,7 +53,7 @@ package final class ReplyChannel: ReplyStream {
     // MARK: Consumer
 
     /// Gives credit back to the producer for parts that the consumer no longer buffers.
-    package func consumed(_ cost: Int) {
+    package func returnCredit(_ cost: Int) {
         let credit = state.withLock { state in
             state.pendingCredit += cost
             guard state.pendingCredit >= StreamStart.windowBytes / 2 else { return 0 }

@@ -45,10 +45,10 @@ extension ActorFilter {
         case "parent":
             try Self.set(
                 &parent, name, to: ActorAddress(path: value)?.description, "an actor address: kind/key")
-        case "older": try Self.set(&olderSeconds, name, to: Self.seconds(ofAge: value), Self.ages)
-        case "newer": try Self.set(&newerSeconds, name, to: Self.seconds(ofAge: value), Self.ages)
-        case "createdAfter": try Self.set(&createdAfter, name, to: SearchTime(value), Self.times)
-        case "createdBefore": try Self.set(&createdBefore, name, to: SearchTime(value), Self.times)
+        case "older": try Self.set(&olderSeconds, name, to: Self.seconds(ofAge: value), Self.ageFormatHint)
+        case "newer": try Self.set(&newerSeconds, name, to: Self.seconds(ofAge: value), Self.ageFormatHint)
+        case "createdAfter": try Self.set(&createdAfter, name, to: SearchTime(value), Self.timeFormatHint)
+        case "createdBefore": try Self.set(&createdBefore, name, to: SearchTime(value), Self.timeFormatHint)
         default:
             guard name.hasPrefix("attr.") else { return false }
             attributes.append(try AttributeCondition(parameter: name.dropFirst(5), text: value))
@@ -64,8 +64,8 @@ extension ActorFilter {
         return parsed.attention.flatMap(AttentionReason.init)
     }
 
-    private static let ages = "a duration such as 90s, 15m, 1h or 2d"
-    private static let times = "a time such as 2026-07-01 or 2026-07-01T09:00:00Z, or an age such as 2d"
+    private static let ageFormatHint = "a duration such as 90s, 15m, 1h or 2d"
+    private static let timeFormatHint = "a time such as 2026-07-01 or 2026-07-01T09:00:00Z, or an age such as 2d"
 
     private static func set<Value: Equatable>(
         _ field: inout Value?, _ name: String, to value: Value?,

@@ -10,7 +10,7 @@ package struct ActorSearch: Hashable, Sendable {
 
     package var filter = ActorFilter()
     package var sort = ActorSort()
-    package var after: SearchPosition?
+    package var cursor: SearchPosition?
     /// The maximum number of actors or groups in the response.
     package var limit = 100
     /// The properties by which to group a count, or `nil` to request a page of actors.
@@ -24,7 +24,7 @@ package struct ActorSearch: Hashable, Sendable {
         _ filter: ActorFilter = ActorFilter(), sort: ActorSort = ActorSort(), after: SearchPosition? = nil,
         limit: Int = 100, groupings: [ActorGrouping]? = nil
     ) {
-        (self.filter, self.sort, self.after) = (filter, sort, after)
+        (self.filter, self.sort, self.cursor) = (filter, sort, after)
         (self.limit, self.groupings) = (limit, groupings)
     }
 
@@ -52,15 +52,15 @@ package struct ActorSearch: Hashable, Sendable {
                 }
                 try set(name, to: value)
             } else if !others.contains(name), try !filter.set(name, to: value) {
-                throw Self.unknown(name, among: ActorFilter.parameterNames + own)
+                throw Self.unknownNameError(name, among: ActorFilter.parameterNames + own)
             }
         }
-        if let after, after.value.isEmpty != (sort.field == .key) {
+        if let cursor, cursor.value.isEmpty != (sort.field == .key) {
             throw .validation("after must be the \"next\" of a page with the same sort order", field: "after")
         }
     }
 
-    private static func unknown(_ name: String, among known: [String]) -> ActorError {
+    private static func unknownNameError(_ name: String, among known: [String]) -> ActorError {
         let hint =
             Spelling.nearest(to: name, among: known).map { "did you mean \"\($0)\"?" }
             ?? "expected attr.NAME for a search attribute, or one of: \(known.joined(separator: ", "))"
@@ -81,8 +81,8 @@ package struct ActorSearch: Hashable, Sendable {
                 throw .validation("group by at most \(Self.groupingsMax) properties", field: "group")
             }
         case "after":
-            after = SearchPosition(value)
-            guard after != nil || value.isEmpty else {
+            cursor = SearchPosition(value)
+            guard cursor != nil || value.isEmpty else {
                 throw .validation(
                     "expected an actor address (kind/key) or the \"next\" of a page", field: name)
             }
@@ -105,7 +105,7 @@ package struct ActorSearch: Hashable, Sendable {
             if sort != ActorSort() { pairs.append(("sort", "\(sort)")) }
         }
         pairs += filter.parameters
-        if let after { pairs.append(("after", "\(after)")) }
+        if let cursor { pairs.append(("after", "\(cursor)")) }
         return pairs.map { "\(ActorKey.percentEncoded($0))=\(ActorKey.percentEncoded($1))" }
             .joined(separator: "&")
     }
@@ -114,7 +114,7 @@ package struct ActorSearch: Hashable, Sendable {
     package var path: String { (groupings == nil ? "/actors?" : "/actors/count?") + query }
 
     /// Whether the search uses only parameters that releases before format version 3 support.
-    package var isBasic: Bool {
+    package var isLegacyCompatible: Bool {
         var basic = ActorFilter(statuses: filter.statuses, fields: filter.fields)
         (basic.kinds, basic.olderSeconds) = (filter.kinds, filter.olderSeconds)
         return filter == basic && filter.kinds.count <= 1 && sort == ActorSort() && groupings == nil
@@ -142,7 +142,7 @@ package struct ActorSearch: Hashable, Sendable {
     package init(from reader: inout ByteReader) throws(WireError) {
         let (isCount, query) = (try reader.bool(), Self.translatingMissingFilters(in: try reader.string()))
         do { try self.init(query: query[...], isCount: isCount) } catch { throw .invalid(error.message) }
-        for _ in 0..<(try reader.count("key patterns", limit: AccessGrant.limitsMax)) {
+        for _ in 0..<(try reader.count("key patterns", limit: AccessGrant.restrictionsMax)) {
             guard let pattern = KeyPattern(try reader.string()) else { throw .invalid("invalid key pattern") }
             keyPatterns.append(pattern)
         }
@@ -161,7 +161,7 @@ package protocol ActorSearching: Sendable {
 
 extension ActorService {
     /// The service's search index.
-    package var searching: any ActorSearching {
+    package var searchIndex: any ActorSearching {
         get throws(ActorError) {
             guard let searching = self as? any ActorSearching else { throw .searchNeedsUpgrade }
             return searching

@@ -13,12 +13,12 @@ package struct SearchResult: Hashable, Sendable {
 
     /// The run in a group that has been in its current status the longest.
     package struct Example: Hashable, Sendable {
-        package var since: UInt64
+        package var statusChangedAt: UInt64
         package var address: ActorAddress
         package var message: String?
 
         package init(since: UInt64, address: ActorAddress, message: String?) {
-            (self.since, self.address, self.message) = (since, address, message)
+            (self.statusChangedAt, self.address, self.message) = (since, address, message)
         }
     }
 
@@ -31,7 +31,7 @@ package struct SearchResult: Hashable, Sendable {
         package mutating func add(_ other: Group) {
             count += other.count
             guard let new = other.oldest else { return }
-            if oldest.map({ (new.since, new.address) < ($0.since, $0.address) }) ?? true { oldest = new }
+            if oldest.map({ (new.statusChangedAt, new.address) < ($0.statusChangedAt, $0.address) }) ?? true { oldest = new }
         }
     }
 
@@ -41,19 +41,19 @@ package struct SearchResult: Hashable, Sendable {
 
     package var hits: [Hit] = []
     /// The position after which the next page begins; nil on the last page.
-    package var next: SearchPosition?
+    package var nextPosition: SearchPosition?
     package var count = 0
     /// The groups, keyed by one value for each grouping of the search.
     package var groups: [[AttributeValue?]: Group] = [:]
     /// The number of actors whose attributes are not backfilled yet, if the search uses attributes.
-    package var unindexed = 0
+    package var unindexedCount = 0
     /// The number of partitions that were searched. `partitionCount` is the total in the cluster.
-    package var partitions = 0
+    package var searchedPartitions = 0
     package var partitionCount = 0
 
     package init() {}
 
-    package var isComplete: Bool { partitions == partitionCount }
+    package var isComplete: Bool { searchedPartitions == partitionCount }
 
     package init(merging results: [SearchResult], for search: ActorSearch) {
         for result in results {
@@ -64,17 +64,17 @@ package struct SearchResult: Hashable, Sendable {
                 return sum
             }
             count += result.count
-            unindexed += result.unindexed
-            partitions += result.partitions
+            unindexedCount += result.unindexedCount
+            searchedPartitions += result.searchedPartitions
             partitionCount = result.partitionCount
         }
         // Stop at the earliest cursor, because that node's next page may sort before other nodes' hits.
-        next = results.compactMap(\.next).min(by: search.sort.precedes)
-        if let next { hits.removeAll { search.sort.precedes(next, $0.position) } }
+        nextPosition = results.compactMap(\.nextPosition).min(by: search.sort.precedes)
+        if let nextPosition { hits.removeAll { search.sort.precedes(nextPosition, $0.position) } }
         hits.sort { search.sort.precedes($0.position, $1.position) }
         guard hits.count > search.limit else { return }
         hits.removeLast(hits.count - search.limit)
-        next = hits.last?.position
+        nextPosition = hits.last?.position
     }
 
     // MARK: Responses
@@ -83,8 +83,8 @@ package struct SearchResult: Hashable, Sendable {
     package func page(for search: ActorSearch) -> ActorPage {
         var page = ActorPage()
         page.actors = hits.map { ($0.position.address, $0.description) }
-        (page.hasMore, page.next, page.olderSeconds) = (next != nil, next, search.filter.olderSeconds)
-        (page.isIndexed, page.unindexed) = (!search.isBasic, unindexed)
+        (page.hasMore, page.nextCursor, page.olderSeconds) = (nextPosition != nil, nextPosition, search.filter.olderSeconds)
+        (page.isIndexed, page.unindexedCount) = (!search.isLegacyCompatible, unindexedCount)
         return page
     }
 
@@ -100,13 +100,13 @@ package struct SearchResult: Hashable, Sendable {
         }
         var document = CountsDocument()
         (document.count, document.more) = (count, sorted.count > search.limit)
-        document.unindexed = unindexed > 0 ? unindexed : nil
+        document.unindexed = unindexedCount > 0 ? unindexedCount : nil
         document.groups = sorted.prefix(search.limit).map { values, group in
             let members = JSONMembers(
                 pairs: zip(search.groupings ?? [], values).map { ("\($0)", $1?.json ?? JSONValue.null) })
             return CountsDocument.Group {
                 ($0.values, $0.count, $0.oldest) = (
-                    .ordered(members), group.count, group.oldest?.since.instant
+                    .ordered(members), group.count, group.oldest?.statusChangedAt.instant
                 )
                 ($0.example, $0.message) = (group.oldest?.address.description, group.oldest?.message)
             }
@@ -119,8 +119,8 @@ package struct SearchResult: Hashable, Sendable {
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 256)
         writer.byte(Self.version)
-        for number in [count, unindexed, partitions, partitionCount] { writer.varint(number) }
-        writer.optional(next) { $0.position($1) }
+        for number in [count, unindexedCount, searchedPartitions, partitionCount] { writer.varint(number) }
+        writer.optional(nextPosition) { $0.position($1) }
         writer.varint(hits.count)
         for hit in hits {
             writer.position(hit.position)
@@ -132,7 +132,7 @@ package struct SearchResult: Hashable, Sendable {
             for value in values { writer.optional(value) { $0.blob($1.bytes) } }
             writer.varint(group.count)
             writer.optional(group.oldest) { writer, oldest in
-                writer.varint(oldest.since)
+                writer.varint(oldest.statusChangedAt)
                 writer.address(oldest.address)
                 writer.optional(oldest.message) { $0.string($1) }
             }
@@ -147,10 +147,10 @@ package struct SearchResult: Hashable, Sendable {
             throw .version(what: "search result", found: UInt64(found), newest: UInt64(version))
         }
         var result = SearchResult()
-        for number in [\Self.count, \.unindexed, \.partitions, \.partitionCount] {
+        for number in [\Self.count, \.unindexedCount, \.searchedPartitions, \.partitionCount] {
             result[keyPath: number] = try reader.count("actors", limit: countMax)
         }
-        result.next = try reader.optional { reader throws(WireError) in try reader.position() }
+        result.nextPosition = try reader.optional { reader throws(WireError) in try reader.position() }
         for _ in 0..<(try reader.count("actors", limit: ActorSearch.limitMax)) {
             result.hits.append(Hit(position: try reader.position(), description: Payload(try reader.blob())))
         }

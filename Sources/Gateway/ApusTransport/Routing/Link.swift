@@ -20,7 +20,7 @@ struct Link {
 
     let address: NodeAddress
     /// The start time of the connection attempt.
-    let since: Duration
+    let startedAt: Duration
     var phase = Phase.connecting
     /// Whether the node is known to belong to the client's cluster, and may receive requests.
     var isTrusted = false
@@ -39,12 +39,12 @@ struct Link {
     /// The time at which the last request or subscription was sent.
     var usedAt: Duration
     /// The number of pending requests on this connection.
-    var requests = 0
-    var subscriptions = 0
+    var requestCount = 0
+    var subscriptionCount = 0
 
     init(_ address: NodeAddress, at now: Duration) {
         self.address = address
-        since = now
+        startedAt = now
         lastContactAt = now
         usedAt = now
     }
@@ -53,5 +53,5 @@ struct Link {
         phase == .open && isTrusted && avoidUntil.map { $0 <= now } ?? true
     }
 
-    var isIdle: Bool { requests == 0 && subscriptions == 0 }
+    var isIdle: Bool { requestCount == 0 && subscriptionCount == 0 }
 }

@@ -6,7 +6,7 @@ package struct NodeAddress: Hashable, Sendable, CustomStringConvertible {
     package var isSecure: Bool
 
     /// The accepted forms, for error messages.
-    package static let forms = "http://HOST:PORT or https://HOST:PORT"
+    package static let acceptedForms = "http://HOST:PORT or https://HOST:PORT"
 
     package init(host: String, port: Int, isSecure: Bool = false) {
         self.host = host

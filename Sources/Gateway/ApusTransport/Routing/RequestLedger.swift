@@ -8,9 +8,9 @@ import ApusProtocol
 package struct RequestLedger {
     package typealias Reply = @Sendable (Result<ActorReply, ClientError>) -> Void
     /// Receives a value of a streamed reply, and its position.
-    package typealias Receive = @Sendable (Payload, String?) -> Void
+    package typealias ValueHandler = @Sendable (Payload, String?) -> Void
 
-    package struct Pending {
+    package struct PendingRequest {
         var frame: RequestFrame
         var reply: Reply
         /// The deadline, on the client's clock.
@@ -20,15 +20,15 @@ package struct RequestLedger {
         /// The time at which the request was last sent.
         var sentAt = Duration.zero
         /// The number of redirects followed.
-        var redirects = 0
+        var redirectCount = 0
         /// The number of delayed retries.
-        var pauses = 0
+        var retryCount = 0
         /// The number of times that the connection was lost while the request was in flight.
         var connectionLosses = 0
         /// The connection that last rejected the request. The next attempt prefers another one.
         var rejectedBy: ClientLinkID?
         /// The callback for streamed values, or `nil` if the caller expects a single reply.
-        var receive: Receive?
+        var onValue: ValueHandler?
         var progress = StreamProgress.none
     }
 
@@ -38,9 +38,9 @@ package struct RequestLedger {
         package var deliver: @Sendable (EventDelivery) -> Void
         package var fail: @Sendable (ClientError) -> Void
         /// The position of the last received event, after which a new connection resumes.
-        var after: String?
+        var lastPosition: String?
         var link: ClientLinkID?
-        var pauses = 0
+        var retryCount = 0
 
         package init(
             actor: ActorAddress, event: String, after position: String? = nil,
@@ -49,7 +49,7 @@ package struct RequestLedger {
         ) {
             self.actor = actor
             self.event = event
-            after = position
+            lastPosition = position
             self.deliver = deliver
             self.fail = fail
         }
@@ -59,18 +59,18 @@ package struct RequestLedger {
     private var nextID: UInt64 = 1
     private var nextSequence: UInt64 = 1
     /// All requests up to this sequence number are complete or abandoned.
-    package private(set) var acknowledged: UInt64 = 0
+    package private(set) var acknowledgedSequence: UInt64 = 0
     /// The sequenced requests in order. Completed entries are compacted when they outnumber the pending ones,
     /// so one slow request cannot make the list grow without bound.
     private(set) var sequencedRequests: [(id: UInt64, sequence: UInt64)] = []
     /// The index of the first pending entry in `sequencedRequests`.
-    private var first = 0
-    package var pending: [UInt64: Pending] = [:]
+    private var firstPendingIndex = 0
+    package var pending: [UInt64: PendingRequest] = [:]
     var subscriptions: [UInt64: Subscription] = [:]
 
     init(session: SessionID) { self.session = session }
 
-    mutating func takeID() -> UInt64 {
+    mutating func allocateID() -> UInt64 {
         defer { nextID += 1 }
         return nextID
     }
@@ -80,7 +80,7 @@ package struct RequestLedger {
         _ target: ActorAddress, _ operation: RequestFrame.Operation, deadline: Duration?,
         reply: @escaping Reply
     ) -> UInt64 {
-        let id = takeID()
+        let id = allocateID()
         var frame = RequestFrame(target: target, operation: operation)
         // Reads are safe to repeat, so they need no sequence number and the node stores no reply.
         if !operation.isReadOnly {
@@ -88,21 +88,21 @@ package struct RequestLedger {
             sequencedRequests.append((id, nextSequence))
             nextSequence += 1
         }
-        pending[id] = Pending(frame: frame, reply: reply, deadline: deadline)
+        pending[id] = PendingRequest(frame: frame, reply: reply, deadline: deadline)
         return id
     }
 
     /// Builds the request's frame with the current acknowledgement and remaining timeout.
-    func frame(_ id: UInt64, _ request: Pending, epoch: Epoch?, now: Duration) -> ClientFrame {
+    func frame(_ id: UInt64, _ request: PendingRequest, epoch: Epoch?, now: Duration) -> ClientFrame {
         var frame = request.frame
-        frame.acknowledged = acknowledged
+        frame.acknowledged = acknowledgedSequence
         frame.timeLeftMillis = request.deadline.map { ($0 - now).wholeMilliseconds }
         frame.epoch = epoch
         return .request(id: id, frame)
     }
 
     /// Removes a completed or abandoned request. Returns `nil` if it was already removed.
-    mutating func finish(_ id: UInt64) -> Pending? {
+    mutating func finish(_ id: UInt64) -> PendingRequest? {
         guard let found = pending.removeValue(forKey: id) else { return nil }
         if found.frame.sequence != nil { acknowledge() }
         return found
@@ -114,37 +114,37 @@ package struct RequestLedger {
     }
 
     private mutating func acknowledge() {
-        while first < sequencedRequests.count, pending[sequencedRequests[first].id]?.frame.sequence == nil {
-            first += 1
+        while firstPendingIndex < sequencedRequests.count, pending[sequencedRequests[firstPendingIndex].id]?.frame.sequence == nil {
+            firstPendingIndex += 1
         }
-        acknowledged =
-            (first < sequencedRequests.count ? sequencedRequests[first].sequence : nextSequence) - 1
+        acknowledgedSequence =
+            (firstPendingIndex < sequencedRequests.count ? sequencedRequests[firstPendingIndex].sequence : nextSequence) - 1
         guard sequencedRequests.count > 2 * pending.count + 64 else { return }
-        sequencedRequests.removeFirst(first)
+        sequencedRequests.removeFirst(firstPendingIndex)
         sequencedRequests.removeAll { pending[$0.id]?.frame.sequence == nil }
-        first = 0
+        firstPendingIndex = 0
     }
 
     /// Returns the requests whose deadline has passed.
-    func overdue(at now: Duration) -> [UInt64] {
+    func overdueRequests(at now: Duration) -> [UInt64] {
         pending.filter { entry in entry.value.deadline.map { $0 <= now } ?? false }.map(\.key).sorted()
     }
 
     mutating func subscribe(_ subscription: Subscription) -> UInt64 {
-        let id = takeID()
+        let id = allocateID()
         subscriptions[id] = subscription
         return id
     }
 
     /// Counts a lost connection against its requests, and returns those that have reached `limit`.
-    mutating func noteLoss(of link: ClientLinkID, limit: Int) -> [UInt64] {
+    mutating func recordDisconnect(of link: ClientLinkID, limit: Int) -> [UInt64] {
         let lost = pending.filter { $0.value.link == link && $0.value.frame.operation.mayCrashNode }.keys
         for id in lost { pending[id]?.connectionLosses += 1 }
         return lost.filter { pending[$0]?.connectionLosses ?? 0 >= limit }.sorted()
     }
 
     /// Returns the subscriptions and then the requests on a connection, each in their original order.
-    func at(_ link: ClientLinkID) -> [UInt64] {
+    func pendingIDs(_ link: ClientLinkID) -> [UInt64] {
         subscriptions.filter { $0.value.link == link }.keys.sorted()
             + pending.filter { $0.value.link == link }.keys.sorted()
     }
@@ -192,7 +192,7 @@ package struct Backoff {
     }
 
     /// Returns the delay after `attempts` consecutive failures, given a random number from 0 to 1.
-    func pause(attempts: Int, jitter: Double) -> Duration {
+    func delay(attempts: Int, jitter: Double) -> Duration {
         var pause = minimum
         for _ in 1..<max(2, min(attempts, 32)) where attempts > 1 && pause < maximum { pause *= 2 }
         pause = min(pause, maximum)

@@ -23,14 +23,14 @@ package struct RouteTable {
             RoutingMap.Entry(
                 partition: PartitionID($0), epoch: Epoch(rawValue: 0), revision: 0, owner: nil)
         }
-        take(map)
+        merge(map)
     }
 
     /// Whether the map belongs to the same cluster.
     func isSameCluster(_ map: RoutingMap) -> Bool { map.cluster == cluster && map.ring == ring }
 
     /// Merges a map from a node, keeping the newer entry for each partition.
-    mutating func take(_ map: RoutingMap) {
+    mutating func merge(_ map: RoutingMap) {
         for entry in map.entries where entry.isNewer(than: entries[Int(entry.partition.rawValue)]) {
             entries[Int(entry.partition.rawValue)] = entry
         }
@@ -44,7 +44,7 @@ package struct RouteTable {
     /// Merges the entry from a redirect. Unless `comparing` is false, it must be newer than the current one.
     /// - Returns: `false` if the entry is stale or out of range, in which case the client must wait instead
     ///   of following it.
-    mutating func learn(_ entry: RoutingMap.Entry, at address: String, comparing: Bool = true) -> Bool {
+    mutating func mergeRedirect(_ entry: RoutingMap.Entry, at address: String, comparing: Bool = true) -> Bool {
         guard entry.partition.rawValue < entries.count,
             entry.isNewer(than: entries[Int(entry.partition.rawValue)]) || !comparing
         else { return false }

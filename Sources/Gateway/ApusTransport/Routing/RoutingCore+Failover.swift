@@ -13,14 +13,14 @@ extension RoutingCore {
 
     /// Connects to more nodes while a request is slow, so that the client can poll them for map changes.
     mutating func watchSlowRequests(_ now: Duration, _ effects: inout [Effect]) {
-        let sentBefore = now - settings.slowAfter
+        let sentBefore = now - settings.slowThreshold
         hasSlowRequest =
             (table?.members.count ?? 0) > 1
             && ledger.pending.values.contains {
                 $0.link != nil && $0.sentAt <= sentBefore && $0.progress == .none
             }
         guard hasSlowRequest else { return }
-        var missing = settings.watchersMax - links.keys.count { !isDown($0) }
+        var missing = settings.mapPollsMax - links.keys.count { !isDown($0) }
         guard missing > 0 else { return }
         for address in addresses where missing > 0 {
             guard addressStates[address]?.link == nil, (addressStates[address]?.retryAt ?? .zero) <= now
@@ -32,31 +32,31 @@ extension RoutingCore {
 
     /// Handles a map change. Moves requests and subscriptions away from nodes that are down, and immediately
     /// retries delayed requests whose partition has an owner.
-    mutating func followFailover(_ now: Duration, _ effects: inout [Effect]) {
+    mutating func handleMapChange(_ now: Duration, _ effects: inout [Effect]) {
         guard links.contains(where: { $0.value.isUsable(at: now) && !isDown($0.key) }) else { return }
         for link in links.keys.sorted() where isDown(link) && links[link]?.isIdle == false {
             evacuate(link, now, &effects)
         }
-        for id in delayed.keys.sorted() {
+        for id in retryTimes.keys.sorted() {
             guard let target = ledger.pending[id]?.frame.target, table?.owner(of: target) != nil else {
                 continue
             }
-            delayed[id] = nil
-            place(id, now, &effects)
+            retryTimes[id] = nil
+            dispatch(id, now, &effects)
         }
     }
 
     private mutating func evacuate(_ link: ClientLinkID, _ now: Duration, _ effects: inout [Effect]) {
-        for id in ledger.noteLoss(of: link, limit: settings.lossesMax) {
-            giveUp(id, .actor(.outcomeUnknown(after: settings.lossesMax)), now: now, &effects)
+        for id in ledger.recordDisconnect(of: link, limit: settings.connectionLossesMax) {
+            abandon(id, .actor(.outcomeUnknown(after: settings.connectionLossesMax)), now: now, &effects)
         }
-        links[link]?.requests = 0
-        links[link]?.subscriptions = 0
-        for id in ledger.at(link) {
+        links[link]?.requestCount = 0
+        links[link]?.subscriptionCount = 0
+        for id in ledger.pendingIDs(link) {
             effects.append(.send(link, ledger.pending[id] == nil ? .unsubscribe(id: id) : .cancel(id: id)))
             ledger.pending[id]?.link = nil
             ledger.subscriptions[id]?.link = nil
-            place(id, now, &effects)
+            dispatch(id, now, &effects)
         }
     }
 }

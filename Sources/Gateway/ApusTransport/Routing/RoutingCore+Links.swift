@@ -3,7 +3,7 @@ import ApusProtocol
 
 extension RoutingCore {
     /// Handles a frame from a node.
-    package mutating func received(
+    package mutating func receive(
         _ frame: ServerFrame, from id: ClientLinkID, now: Duration, _ effects: inout [Effect]
     ) {
         guard let link = links[id] else { return }
@@ -12,7 +12,7 @@ extension RoutingCore {
         switch frame {
         case .welcome(let version, _): handleWelcome(id, version, now, &effects)
         case .reply(let number, let reply):
-            guard number == link.mapRequest else { return replied(number, reply, by: id, &effects) }
+            guard number == link.mapRequest else { return handleReply(number, reply, from: id, &effects) }
             links[id]?.mapRequest = nil
             guard case .document(let document) = reply, let map = try? RoutingMap.decode(document) else {
                 // Disconnect from a node whose map this release cannot decode.
@@ -21,20 +21,20 @@ extension RoutingCore {
             receiveMap(map, by: id, now, &effects)
         case .error(let number, let error):
             guard number == link.mapRequest else {
-                return refused(number, error, by: id, now: now, &effects)
+                return handleError(number, error, from: id, now: now, &effects)
             }
             links[id]?.mapRequest = nil
             mapRequestFailed(id, error, now, &effects)
         case .event(let number, let name, let payload, let position):
             guard let subscription = ledger.subscriptions[number], subscription.link == id else { return }
-            if let position { ledger.subscriptions[number]?.after = position }
+            if let position { ledger.subscriptions[number]?.lastPosition = position }
             let delivery = EventDelivery(
                 actor: subscription.actor, event: name, payload: payload, position: position)
             effects.append(.deliver(subscription, delivery))
-        case .subscribed(let number): ledger.subscriptions[number]?.pauses = 0
-        case .opened(let number): received(.opened, of: number, from: id, &effects)
+        case .subscribed(let number): ledger.subscriptions[number]?.retryCount = 0
+        case .opened(let number): receive(.opened, of: number, from: id, &effects)
         case .value(let number, let value, let position):
-            received(.value(value, position: position), of: number, from: id, &effects)
+            receive(.value(value, position: position), of: number, from: id, &effects)
         case .pong: break
         }
     }
@@ -50,13 +50,13 @@ extension RoutingCore {
         addressStates[link.address]?.tlsProblem = nil
         hasEverConnected = true
         let isSeed = seeds.contains(link.address)
-        guard version >= ClientWire.versionOfMaps else {
+        guard version >= ClientWire.firstVersionWithMaps else {
             // An old node cannot report its cluster, so trust it only if the user configured it.
             if isSeed { return trust(id, now, &effects) }
             return drop(id, retryAt: now + settings.backoff.maximum, now, &effects)
         }
         links[id]?.providesMap = true
-        mapRequest(id, waits: false, now, &effects)
+        requestMap(id, waits: false, now, &effects)
         // Trust the first seed immediately. Other nodes must report their cluster first, because an
         // advertised address can lead to a different cluster from this network.
         if table == nil && isSeed { trust(id, now, &effects) }
@@ -89,14 +89,14 @@ extension RoutingCore {
         if table == nil {
             table = RouteTable(map, requiresTLS: seeds.contains(where: \.isSecure))
         } else {
-            table?.take(map)
+            table?.merge(map)
         }
         let isNewVersion = before != table?.version
         // A new connection's first map request is not a long poll, so an unchanged map needs no pause.
         links[id]?.nextMapRequestAt =
-            isNewVersion || hasSlowRequest && !link.isTrusted ? now : now + settings.mapPause
+            isNewVersion || hasSlowRequest && !link.isTrusted ? now : now + settings.mapRetryDelay
         trust(id, now, &effects)
-        if isNewVersion { followFailover(now, &effects) }
+        if isNewVersion { handleMapChange(now, &effects) }
         pollMap(now, &effects)
     }
 
@@ -113,7 +113,7 @@ extension RoutingCore {
             return trust(id, now, &effects)
         }
         if error.is(.nodeStopping) { links[id]?.phase = .leaving }
-        links[id]?.nextMapRequestAt = now + settings.mapPause
+        links[id]?.nextMapRequestAt = now + settings.mapRetryDelay
         pollMap(now, &effects)
         ensureConnection(now, &effects)
     }
@@ -138,21 +138,21 @@ extension RoutingCore {
         guard table != nil else { return }
         let mapProviders = links.filter { $0.value.providesMap && $0.value.isUsable(at: now) }
         let pollCount = mapProviders.count { $0.value.mapRequest != nil && !isDown($0.key) }
-        let missing = (hasSlowRequest ? settings.watchersMax : 1) - pollCount
+        let missing = (hasSlowRequest ? settings.mapPollsMax : 1) - pollCount
         guard missing > 0 else { return }
         let free = mapProviders.filter {
             $0.value.mapRequest == nil && $0.value.nextMapRequestAt.map { $0 <= now } ?? true
         }
-        for id in free.keys.sorted().prefix(missing) { mapRequest(id, waits: true, now, &effects) }
+        for id in free.keys.sorted().prefix(missing) { requestMap(id, waits: true, now, &effects) }
     }
 
-    private mutating func mapRequest(
+    private mutating func requestMap(
         _ id: ClientLinkID, waits: Bool, _ now: Duration, _ effects: inout [Effect]
     ) {
-        let number = ledger.takeID()
+        let number = ledger.allocateID()
         links[id]?.mapRequest = number
         links[id]?.nextMapRequestAt = nil
-        let wait = waits ? settings.mapWait.wholeMilliseconds : 0
+        let wait = waits ? settings.mapPollTimeout.wholeMilliseconds : 0
         effects.append(.send(id, .map(id: number, after: table?.version, waitMillis: wait)))
     }
 
@@ -161,13 +161,13 @@ extension RoutingCore {
     /// Processes the timeouts, retries and heartbeats that are due.
     package mutating func tick(_ now: Duration, _ effects: inout [Effect]) {
         guard isActive else { return }
-        for id in ledger.overdue(at: now) { giveUp(id, .timedOut, now: now, &effects) }
-        for id in links.keys.sorted() { checkLink(after: id, now, &effects) }
-        for id in delayed.filter({ $0.value <= now }).keys.sorted() {
-            delayed[id] = nil
-            place(id, now, &effects)
+        for id in ledger.overdueRequests(at: now) { abandon(id, .timedOut, now: now, &effects) }
+        for id in links.keys.sorted() { checkLink(id: id, now, &effects) }
+        for id in retryTimes.filter({ $0.value <= now }).keys.sorted() {
+            retryTimes[id] = nil
+            dispatch(id, now, &effects)
         }
-        if !waiting.isEmpty, links.values.contains(where: { $0.isUsable(at: now) }) {
+        if !waitingIDs.isEmpty, links.values.contains(where: { $0.isUsable(at: now) }) {
             dispatchWaiting(now, &effects)
         }
         watchSlowRequests(now, &effects)
@@ -176,18 +176,18 @@ extension RoutingCore {
         updateStatus(now, &effects)
     }
 
-    private mutating func checkLink(after id: ClientLinkID, _ now: Duration, _ effects: inout [Effect]) {
+    private mutating func checkLink(id: ClientLinkID, _ now: Duration, _ effects: inout [Effect]) {
         guard let link = links[id] else { return }
         switch link.phase {
         case .connecting, .greeting:
-            guard now - link.since >= settings.connectTimeout else { return }
+            guard now - link.startedAt >= settings.connectTimeout else { return }
             effects.append(.close(id))
-            closed(id, now: now, &effects)
+            linkClosed(id, now: now, &effects)
         case .open, .leaving:
             if link.phase == .open, !link.isTrusted, link.mapRequest == nil, link.providesMap,
                 link.nextMapRequestAt.map({ $0 <= now }) ?? true
             {
-                mapRequest(id, waits: false, now, &effects)
+                requestMap(id, waits: false, now, &effects)
             }
             let limit = pingInterval(link)
             if now - link.lastContactAt >= limit {
@@ -197,9 +197,9 @@ extension RoutingCore {
                 }
                 guard now - pinged >= limit else { return }
                 effects.append(.close(id))
-                return closed(id, now: now, &effects)
+                return linkClosed(id, now: now, &effects)
             }
-            if canClose(id, link), now - link.usedAt >= settings.idle {
+            if canClose(id, link), now - link.usedAt >= settings.idleTimeout {
                 drop(id, retryAt: nil, now, &effects)
             }
         }
@@ -208,7 +208,7 @@ extension RoutingCore {
     /// The time without incoming frames after which the node is pinged.
     private func pingInterval(_ link: Link) -> Duration {
         guard knowsMultipleNodes else { return settings.heartbeat }
-        return min(settings.heartbeat, link.requests > 0 ? settings.probe : settings.probe * 5)
+        return min(settings.heartbeat, link.requestCount > 0 ? settings.probeInterval : settings.probeInterval * 5)
     }
 
     /// Whether the connection can be closed, because it is idle and not needed for polling the map.
@@ -223,16 +223,16 @@ extension RoutingCore {
     package func nextTick(after now: Duration) -> Duration? {
         guard isActive else { return nil }
         // Poll while requests are pending, instead of setting a timer for each deadline and delay.
-        if !delayed.isEmpty { return now + settings.retryBackoff.minimum }
+        if !retryTimes.isEmpty { return now + settings.retryBackoff.minimum }
         if !ledger.pending.isEmpty { return now + .milliseconds(100) }
         var due: [Duration] = []
         let isPollingMap = links.values.contains { $0.mapRequest != nil && $0.isUsable(at: now) }
         for (id, link) in links {
             switch link.phase {
-            case .connecting, .greeting: due.append(link.since + settings.connectTimeout)
+            case .connecting, .greeting: due.append(link.startedAt + settings.connectTimeout)
             case .open, .leaving:
                 due.append((link.pingedAt ?? link.lastContactAt) + pingInterval(link))
-                if canClose(id, link) { due.append(link.usedAt + settings.idle) }
+                if canClose(id, link) { due.append(link.usedAt + settings.idleTimeout) }
                 if let avoidUntil = link.avoidUntil, avoidUntil > now { due.append(avoidUntil) }
                 guard link.phase == .open, let nextMapRequestAt = link.nextMapRequestAt,
                     link.mapRequest == nil

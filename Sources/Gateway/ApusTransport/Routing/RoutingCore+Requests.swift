@@ -10,34 +10,34 @@ extension RoutingCore {
     ) -> UInt64 {
         let id = ledger.begin(target, operation, deadline: deadline, reply: reply)
         if let trace { ledger.pending[id]?.frame.trace = trace }
-        place(id, now, &effects)
+        dispatch(id, now, &effects)
         return id
     }
 
     /// Fails a request locally and cancels it on the node.
-    package mutating func giveUp(_ id: UInt64, _ error: ClientError, now: Duration, _ effects: inout [Effect])
+    package mutating func abandon(_ id: UInt64, _ error: ClientError, now: Duration, _ effects: inout [Effect])
     {
         guard let request = finish(id) else { return }
         if let link = request.link { effects.append(.send(link, .cancel(id: id))) }
         effects.append(.answer(request.reply, .failure(error)))
     }
 
-    mutating func finish(_ id: UInt64) -> RequestLedger.Pending? {
+    mutating func finish(_ id: UInt64) -> RequestLedger.PendingRequest? {
         guard let request = ledger.finish(id) else { return nil }
-        if let link = request.link { links[link]?.requests -= 1 } else { removeFromQueues(id) }
+        if let link = request.link { links[link]?.requestCount -= 1 } else { removeFromQueues(id) }
         return request
     }
 
     private mutating func removeFromQueues(_ id: UInt64) {
-        waiting.remove(id)
-        delayed[id] = nil
+        waitingIDs.remove(id)
+        retryTimes[id] = nil
     }
 
     package mutating func subscribe(
         _ subscription: RequestLedger.Subscription, now: Duration, _ effects: inout [Effect]
     ) -> UInt64 {
         let id = ledger.subscribe(subscription)
-        place(id, now, &effects)
+        dispatch(id, now, &effects)
         return id
     }
 
@@ -48,45 +48,45 @@ extension RoutingCore {
 
     mutating func endSubscription(_ id: UInt64) -> RequestLedger.Subscription? {
         guard let subscription = ledger.subscriptions.removeValue(forKey: id) else { return nil }
-        if let link = subscription.link { links[link]?.subscriptions -= 1 } else { removeFromQueues(id) }
+        if let link = subscription.link { links[link]?.subscriptionCount -= 1 } else { removeFromQueues(id) }
         return subscription
     }
 
     // MARK: Dispatch
 
     /// Sends an unassigned request or subscription on the best connection, or queues it if there is none.
-    mutating func place(_ id: UInt64, _ now: Duration, _ effects: inout [Effect]) {
+    mutating func dispatch(_ id: UInt64, _ now: Duration, _ effects: inout [Effect]) {
         if let request = ledger.pending[id], request.link == nil {
             guard request.progress != .unresumable else {
-                return giveUp(id, .actor(.streamInterrupted), now: now, &effects)
+                return abandon(id, .actor(.streamInterrupted), now: now, &effects)
             }
             // After too many redirects, omit the epoch so that the node forwards the request.
-            let follows = request.redirects < settings.redirectsMax
+            let follows = request.redirectCount < settings.redirectsMax
             let (target, avoided) = (request.frame.target, request.rejectedBy)
             guard let (link, epoch) = selectLink(target, follows: follows, avoiding: avoided, now, &effects)
             else {
-                waiting.insert(id)
+                waitingIDs.insert(id)
                 return ensureConnection(now, &effects)
             }
             ledger.pending[id]?.link = link
             ledger.pending[id]?.sentAt = now
-            links[link]?.requests += 1
+            links[link]?.requestCount += 1
             links[link]?.usedAt = now
             effects.append(.send(link, ledger.frame(id, request, epoch: epoch, now: now)))
         } else if let subscription = ledger.subscriptions[id], subscription.link == nil {
             guard let (link, _) = selectLink(subscription.actor, follows: true, avoiding: nil, now, &effects)
             else {
-                waiting.insert(id)
+                waitingIDs.insert(id)
                 return ensureConnection(now, &effects)
             }
             ledger.subscriptions[id]?.link = link
-            links[link]?.subscriptions += 1
+            links[link]?.subscriptionCount += 1
             links[link]?.usedAt = now
             effects.append(
                 .send(
                     link,
                     .subscribe(
-                        id: id, subscription.actor, event: subscription.event, after: subscription.after)))
+                        id: id, subscription.actor, event: subscription.event, after: subscription.lastPosition)))
         }
     }
 
@@ -112,69 +112,69 @@ extension RoutingCore {
 
     /// Sends the queued subscriptions and then the queued requests, each in their original order.
     mutating func dispatchWaiting(_ now: Duration, _ effects: inout [Effect]) {
-        let all = waiting.sorted()
-        waiting = []
-        for id in all where ledger.subscriptions[id] != nil { place(id, now, &effects) }
-        for id in all where ledger.pending[id] != nil { place(id, now, &effects) }
+        let all = waitingIDs.sorted()
+        waitingIDs = []
+        for id in all where ledger.subscriptions[id] != nil { dispatch(id, now, &effects) }
+        for id in all where ledger.pending[id] != nil { dispatch(id, now, &effects) }
     }
 
     // MARK: Replies
 
-    mutating func replied(_ id: UInt64, _ reply: ActorReply, by link: ClientLinkID, _ effects: inout [Effect])
+    mutating func handleReply(_ id: UInt64, _ reply: ActorReply, from link: ClientLinkID, _ effects: inout [Effect])
     {
         // Ignore the final reply of an abandoned stream attempt, because that attempt's values were dropped.
-        if let request = ledger.pending[id], request.receive != nil, request.link != link { return }
+        if let request = ledger.pending[id], request.onValue != nil, request.link != link { return }
         guard let request = finish(id) else { return }
         effects.append(.answer(request.reply, .success(reply)))
     }
 
     /// Handles an error frame by failing, redirecting or delaying the request or subscription.
-    mutating func refused(
-        _ id: UInt64, _ error: ActorError, by link: ClientLinkID, now: Duration, _ effects: inout [Effect]
+    mutating func handleError(
+        _ id: UInt64, _ error: ActorError, from link: ClientLinkID, now: Duration, _ effects: inout [Effect]
     ) {
         if let request = ledger.pending[id] {
             guard request.link == link else { return }
-            guard let next = next(error, about: request.frame.target, at: link, now) else {
+            guard let next = decideRetry(error, about: request.frame.target, at: link, now) else {
                 _ = finish(id)
                 return effects.append(.answer(request.reply, .failure(.actor(error))))
             }
-            links[link]?.requests -= 1
+            links[link]?.requestCount -= 1
             ledger.pending[id]?.link = nil
             ledger.pending[id]?.rejectedBy = link
             if next == .follow {
-                ledger.pending[id]?.redirects += 1
-                return place(id, now, &effects)
+                ledger.pending[id]?.redirectCount += 1
+                return dispatch(id, now, &effects)
             }
-            if next == .elsewhere { return place(id, now, &effects) }
-            ledger.pending[id]?.pauses += 1
+            if next == .elsewhere { return dispatch(id, now, &effects) }
+            ledger.pending[id]?.retryCount += 1
             // After a stale redirect, ask nodes to forward the request instead.
-            if error.isNotOwner { ledger.pending[id]?.redirects = settings.redirectsMax }
-            delay(id, pauses: request.pauses + 1, now)
+            if error.isNotOwner { ledger.pending[id]?.redirectCount = settings.redirectsMax }
+            scheduleRetry(id, retryCount: request.retryCount + 1, now)
         } else if let subscription = ledger.subscriptions[id] {
             guard subscription.link == link else { return }
-            guard let next = next(error, about: subscription.actor, at: link, now) else {
+            guard let next = decideRetry(error, about: subscription.actor, at: link, now) else {
                 _ = endSubscription(id)
                 return effects.append(.fail(subscription, .actor(error)))
             }
-            links[link]?.subscriptions -= 1
+            links[link]?.subscriptionCount -= 1
             ledger.subscriptions[id]?.link = nil
-            if next != .later { return place(id, now, &effects) }
-            ledger.subscriptions[id]?.pauses += 1
-            delay(id, pauses: subscription.pauses + 1, now)
+            if next != .later { return dispatch(id, now, &effects) }
+            ledger.subscriptions[id]?.retryCount += 1
+            scheduleRetry(id, retryCount: subscription.retryCount + 1, now)
         }
     }
 
     private enum RetryDecision { case follow, elsewhere, later }
 
     /// Returns how to retry after an error, or `nil` if the error is final.
-    private mutating func next(
+    private mutating func decideRetry(
         _ error: ActorError, about actor: ActorAddress, at link: ClientLinkID, _ now: Duration
     ) -> RetryDecision? {
         guard error.group == "node" else { return nil }
         switch error.code {
         case "not_owner":
             guard let (entry, address) = error.redirection,
-                table?.learn(entry, at: address, comparing: comparesEpochs) == true
+                table?.mergeRedirect(entry, at: address, comparing: comparesEpochs) == true
             else {
                 return .later
             }
@@ -194,13 +194,13 @@ extension RoutingCore {
 
     /// Temporarily avoids a node that is reachable but cannot serve.
     private mutating func avoidLink(_ link: ClientLinkID, _ now: Duration) -> RetryDecision {
-        links[link]?.avoidUntil = now + settings.mapPause
+        links[link]?.avoidUntil = now + settings.mapRetryDelay
         return links.values.contains { $0.isUsable(at: now) } ? .elsewhere : .later
     }
 
-    private mutating func delay(_ id: UInt64, pauses: Int, _ now: Duration) {
+    private mutating func scheduleRetry(_ id: UInt64, retryCount pauses: Int, _ now: Duration) {
         let jitter = Double.random(in: 0...1, using: &random)
-        delayed[id] = now + settings.retryBackoff.pause(attempts: pauses, jitter: jitter)
+        retryTimes[id] = now + settings.retryBackoff.delay(attempts: pauses, jitter: jitter)
     }
 }
 

@@ -12,14 +12,14 @@ extension RoutingCore {
     package mutating func beginStream(
         _ target: ActorAddress, _ operation: RequestFrame.Operation, credit: UInt64, after position: String?,
         deadline: Duration?, trace: TraceContext? = nil, now: Duration, _ effects: inout [Effect],
-        receive: @escaping RequestLedger.Receive, reply: @escaping RequestLedger.Reply
+        receive: @escaping RequestLedger.ValueHandler, reply: @escaping RequestLedger.Reply
     ) -> UInt64 {
         let id = ledger.begin(target, operation, deadline: deadline, reply: reply)
-        ledger.pending[id]?.receive = receive
+        ledger.pending[id]?.onValue = receive
         ledger.pending[id]?.frame.credit = credit
         ledger.pending[id]?.frame.after = position
         ledger.pending[id]?.frame.trace = trace
-        place(id, now, &effects)
+        dispatch(id, now, &effects)
         return id
     }
 
@@ -30,15 +30,15 @@ extension RoutingCore {
         if let link = request.link { effects.append(.send(link, .credit(id: id, credit))) }
     }
 
-    mutating func received(
+    mutating func receive(
         _ part: ReplyPart, of id: UInt64, from link: ClientLinkID, _ effects: inout [Effect]
     ) {
-        guard var request = ledger.pending[id], request.link == link, let receive = request.receive else {
+        guard var request = ledger.pending[id], request.link == link, let receive = request.onValue else {
             return
         }
         request.progress.advance(by: part)
         request.deadline = nil
-        (request.redirects, request.pauses) = (0, 0)
+        (request.redirectCount, request.retryCount) = (0, 0)
         if case .value(let value, let position) = part {
             request.frame.credit = request.frame.credit.map { $0 - min($0, 1) }
             request.frame.after = position

@@ -14,14 +14,14 @@ package struct RoutingCore {
         /// The maximum number of open connections.
         package var connectionsMax = 64
         /// The time after which an unused connection is closed.
-        package var idle: Duration = .seconds(60)
+        package var idleTimeout: Duration = .seconds(60)
         package var connectTimeout: Duration = .seconds(10)
         /// The delay before trying another node in parallel while no connection is usable.
-        package var stagger: Duration = .milliseconds(500)
+        package var staggerDelay: Duration = .milliseconds(500)
         /// A silent connection is pinged after this long, and closed if it stays silent for as long again.
         package var heartbeat: Duration = .seconds(30)
         /// Replaces `heartbeat` while requests are pending and another node is known.
-        package var probe: Duration = .seconds(2)
+        package var probeInterval: Duration = .seconds(2)
         /// The delay between connection attempts to one address.
         package var backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(30))
         /// The delay before resending a request that no node could serve.
@@ -30,15 +30,15 @@ package struct RoutingCore {
         package var redirectsMax = 4
         /// The number of lost connections after which a mutating request fails. This keeps a request that
         /// crashes its node from crashing the whole cluster.
-        package var lossesMax = 5
+        package var connectionLossesMax = 5
         /// The timeout of a map long poll.
-        package var mapWait: Duration = .seconds(25)
+        package var mapPollTimeout: Duration = .seconds(25)
         /// The delay after a map request that failed or returned no change.
-        package var mapPause: Duration = .seconds(1)
+        package var mapRetryDelay: Duration = .seconds(1)
         /// The time after which a request counts as slow. Its node may be unresponsive or partitioned, and so
-        /// unable to report a failover. The client then polls the map on `watchersMax` nodes.
-        package var slowAfter: Duration = .milliseconds(500)
-        package var watchersMax = 3
+        /// unable to report a failover. The client then polls the map on `mapPollsMax` nodes.
+        package var slowThreshold: Duration = .milliseconds(500)
+        package var mapPollsMax = 3
 
         package init() {}
     }
@@ -49,7 +49,7 @@ package struct RoutingCore {
         /// Closes a connection. Its remaining frames are ignored.
         case close(ClientLinkID)
         case answer(RequestLedger.Reply, Result<ActorReply, ClientError>)
-        case value(RequestLedger.Receive, Payload, position: String?)
+        case value(RequestLedger.ValueHandler, Payload, position: String?)
         case deliver(RequestLedger.Subscription, EventDelivery)
         case fail(RequestLedger.Subscription, ClientError)
         case status(ConnectionStatus)
@@ -78,10 +78,10 @@ package struct RoutingCore {
     /// The connection on which requests are sent to each node.
     var linkOfNode: [NodeID: ClientLinkID] = [:]
     /// The requests and subscriptions that wait for a usable connection.
-    var waiting: Set<UInt64> = []
+    var waitingIDs: Set<UInt64> = []
     /// The retry times of delayed requests and subscriptions.
-    var delayed: [UInt64: Duration] = [:]
-    /// Whether a request had waited for `slowAfter` at the last tick.
+    var retryTimes: [UInt64: Duration] = [:]
+    /// Whether a request had waited for `slowThreshold` at the last tick.
     var hasSlowRequest = false
     /// Whether any node has ever accepted this client.
     var hasEverConnected = false
@@ -130,8 +130,8 @@ package struct RoutingCore {
         for link in links.keys.sorted() { effects.append(.close(link)) }
         links = [:]
         linkOfNode = [:]
-        waiting = []
-        delayed = [:]
+        waitingIDs = []
+        retryTimes = [:]
     }
 
     /// Publishes the status, which is `connected` while any node can receive requests.
@@ -164,14 +164,14 @@ package struct RoutingCore {
 
     /// The start time of the newest connection that is not trusted yet.
     private var latestAttemptStart: Duration? {
-        links.values.lazy.filter { !$0.isTrusted && $0.phase != .leaving }.map(\.since).max()
+        links.values.lazy.filter { !$0.isTrusted && $0.phase != .leaving }.map(\.startedAt).max()
     }
 
     /// While no connection is usable, connects to the address with the fewest failures. Further attempts
-    /// start every `stagger`, because connecting to a dead machine only times out.
+    /// start every `staggerDelay`, because connecting to a dead machine only times out.
     mutating func ensureConnection(_ now: Duration, _ effects: inout [Effect]) {
         guard isActive, !links.values.contains(where: { $0.isUsable(at: now) }) else { return }
-        if let latestAttemptStart, now - latestAttemptStart < settings.stagger { return }
+        if let latestAttemptStart, now - latestAttemptStart < settings.staggerDelay { return }
         let free = addresses.filter {
             addressStates[$0]?.link == nil && (addressStates[$0]?.retryAt ?? .zero) <= now
         }
@@ -189,7 +189,7 @@ package struct RoutingCore {
         guard let first = free.map({ addressStates[$0]?.retryAt ?? .zero }).min(),
             links.count < settings.connectionsMax
         else { return nil }
-        return max(first, latestAttemptStart.map { $0 + settings.stagger } ?? .zero)
+        return max(first, latestAttemptStart.map { $0 + settings.staggerDelay } ?? .zero)
     }
 
     /// Connects to a node, unless it is already connected or in backoff.
@@ -212,7 +212,7 @@ package struct RoutingCore {
 
     /// Sends `hello` on a newly opened socket. `token` overrides the token in the settings.
     /// - Returns: `false` if the connection is no longer needed.
-    package mutating func opened(
+    package mutating func linkOpened(
         _ link: ClientLinkID, token: String? = nil, now: Duration, _ effects: inout [Effect]
     ) -> Bool {
         guard links[link]?.phase == .connecting else { return false }
@@ -226,34 +226,34 @@ package struct RoutingCore {
     }
 
     /// Handles a lost or failed connection, and moves its requests and subscriptions to another node.
-    package mutating func closed(_ link: ClientLinkID, now: Duration, _ effects: inout [Effect]) {
+    package mutating func linkClosed(_ link: ClientLinkID, now: Duration, _ effects: inout [Effect]) {
         guard let place = links[link]?.address else { return }
         addressStates[place, default: AddressState()].attempts += 1
         let attempts = addressStates[place]?.attempts ?? 1
-        let pause = settings.backoff.pause(attempts: attempts, jitter: .random(in: 0...1, using: &random))
+        let pause = settings.backoff.delay(attempts: attempts, jitter: .random(in: 0...1, using: &random))
         addressStates[place]?.retryAt = now + pause
-        for id in ledger.noteLoss(of: link, limit: settings.lossesMax) {
-            giveUp(id, .actor(.outcomeUnknown(after: settings.lossesMax)), now: now, &effects)
+        for id in ledger.recordDisconnect(of: link, limit: settings.connectionLossesMax) {
+            abandon(id, .actor(.outcomeUnknown(after: settings.connectionLossesMax)), now: now, &effects)
         }
-        forget(link, now, &effects)
+        removeLink(link, now, &effects)
     }
 
     /// Handles a connection that failed because of the TLS settings or the node's certificate.
     ///
     /// If TLS fails for every seed before any connection has succeeded, the client is misconfigured, and
     /// queued requests fail with the cause. Otherwise the failure is treated as an ordinary outage.
-    package mutating func rejected(
+    package mutating func tlsFailed(
         _ link: ClientLinkID, because problem: String, now: Duration, _ effects: inout [Effect]
     ) {
         guard let address = links[link]?.address else { return }
         let message = "cannot connect to \(address): \(problem)"
         if addressStates[address]?.tlsProblem != problem { effects.append(.note(message)) }
         addressStates[address]?.tlsProblem = problem
-        closed(link, now: now, &effects)
+        linkClosed(link, now: now, &effects)
         guard !hasEverConnected, seeds.allSatisfy({ addressStates[$0]?.tlsProblem != nil }) else { return }
         let error = ClientError.actor(ActorError(.tlsFailed, message))
-        for id in waiting.sorted() {
-            giveUp(id, error, now: now, &effects)
+        for id in waitingIDs.sorted() {
+            abandon(id, error, now: now, &effects)
             if let subscription = endSubscription(id) { effects.append(.fail(subscription, error)) }
         }
     }
@@ -263,20 +263,20 @@ package struct RoutingCore {
         guard let address = links[link]?.address else { return }
         effects.append(.close(link))
         if let retryAt { addressStates[address]?.retryAt = retryAt }
-        forget(link, now, &effects)
+        removeLink(link, now, &effects)
     }
 
-    private mutating func forget(_ link: ClientLinkID, _ now: Duration, _ effects: inout [Effect]) {
+    private mutating func removeLink(_ link: ClientLinkID, _ now: Duration, _ effects: inout [Effect]) {
         guard let gone = links.removeValue(forKey: link) else { return }
         addressStates[gone.address]?.link = nil
         if let node = gone.node, linkOfNode[node] == link { linkOfNode[node] = nil }
         // Forget an address that is neither a seed nor in the map.
         if !addresses.contains(gone.address) { addressStates[gone.address] = nil }
-        let orphans = gone.isIdle ? [] : ledger.at(link)
+        let orphans = gone.isIdle ? [] : ledger.pendingIDs(link)
         for id in orphans {
             ledger.pending[id]?.link = nil
             ledger.subscriptions[id]?.link = nil
-            place(id, now, &effects)
+            dispatch(id, now, &effects)
         }
         pollMap(now, &effects)
         ensureConnection(now, &effects)

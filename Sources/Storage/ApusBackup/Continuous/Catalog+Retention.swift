@@ -4,29 +4,29 @@ import Foundation
 extension Catalog {
     /// Deletes the files that no restore to `horizon` or later needs. It can be interrupted at any point.
     func deleteFiles(before horizon: UInt64) async throws {
-        if let name = damaged.first {
+        if let name = damagedGenerations.first {
             let file = timeline.store.path(timeline.file(name))
             throw OperatorFailure.ended(
                 "no backups were deleted, because \(file) is damaged; remove that file")
         }
         // While a gap is open, only times before the gap can be restored, so their files must not expire.
-        guard let period = periods().last else { return }
+        guard let period = restorablePeriods().last else { return }
         let horizon = min(horizon, period.upperBound)
         var needed = Set(generations.map(\.name).filter { $0.time >= horizon })
         if let current = generations.last(where: { $0.name.time <= horizon }) { needed.insert(current.name) }
         for (partition, all) in chains {
             let start = chain(of: partition, at: horizon)?.bases.last
             if let start { needed.insert(start.generation) }
-            for name in all.flatMap(\.starts.keys)
-            where (ends[name] ?? lastUploads[name.node] ?? 0) + Timeline.skewMax >= start?.base.time ?? 0 {
+            for name in all.flatMap(\.startPositions.keys)
+            where (generationEndTimes[name] ?? lastUploads[name.node] ?? 0) + Timeline.skewMax >= start?.base.time ?? 0 {
                 needed.insert(name)
             }
         }
         if needed.count < generations.count {
-            try await timeline.write(Timeline.Marker(startedAt: startedAt, earliest: max(earliest, horizon)))
+            try await timeline.write(Timeline.Marker(startedAt: startedAt, earliest: max(earliestTime, horizon)))
             try await deleteGenerations(except: needed)
         }
-        guard periods().contains(where: { $0.lowerBound <= horizon }) else { return }
+        guard restorablePeriods().contains(where: { $0.lowerBound <= horizon }) else { return }
         for other in try await Timeline.all(in: timeline.store)
         where other.cluster == timeline.cluster && other.name != timeline.name {
             // A timeline that continued after this one began belongs to another copy of the cluster.
@@ -47,14 +47,14 @@ extension Catalog {
                 used.formUnion(generation.files)
                 continue
             }
-            for file in generation.files { released[file] = listed["\(name).json"]?.modified }
+            for file in generation.files { released[file] = listed["\(name).json"]?.modifiedAt }
             let log = timeline.logDirectory(name)
             try await delete(Array(store.list(log).keys), in: log)
             try await store.delete(timeline.file(name))
         }
         // A recent file that no generation lists may belong to a base backup in progress.
         let unused = try await store.list(parts).filter { name, file in
-            needed.isEmpty || !used.contains(name) && file.modified <= released[name] ?? Date() - 86_400
+            needed.isEmpty || !used.contains(name) && file.modifiedAt <= released[name] ?? Date() - 86_400
         }
         try await delete(Array(unused.keys), in: parts)
     }

@@ -11,20 +11,20 @@ package struct Catalog: Sendable {
         /// The base backups, the oldest first, each with the last generation that lists it.
         var bases: [(base: Generation.Base, generation: Generation.Name)] = []
         /// The generations that shipped the chain, with the position at which each started.
-        var starts: [Generation.Name: UInt64] = [:]
+        var startPositions: [Generation.Name: UInt64] = [:]
     }
 
     package let timeline: Timeline
     package let startedAt: UInt64
     /// The earliest time that retention has not deleted.
-    let earliest: UInt64
+    let earliestTime: UInt64
     private(set) var generations: [(name: Generation.Name, contents: Generation)] = []
     /// The generations that cannot be read.
-    private(set) var damaged: [Generation.Name] = []
+    private(set) var damagedGenerations: [Generation.Name] = []
     private(set) var lastUploads: [UInt64: UInt64] = [:]
     private(set) var chains: [Int: [Chain]] = [:]
     /// The time at which a node replaced each generation with the next.
-    private(set) var ends: [Generation.Name: UInt64] = [:]
+    private(set) var generationEndTimes: [Generation.Name: UInt64] = [:]
 
     package var lastUpload: UInt64 { lastUploads.values.max() ?? 0 }
     var partitions: [Int] { Array(0..<(generations.last?.contents.manifest.partitions ?? 1)) }
@@ -37,12 +37,12 @@ package struct Catalog: Sendable {
         }
         // Retention updates the marker before it deletes files, so read the marker afterwards.
         let marker = try await timeline.marker()
-        (startedAt, earliest) = (marker?.startedAt ?? 0, marker?.earliest ?? 0)
+        (startedAt, earliestTime) = (marker?.startedAt ?? 0, marker?.earliest ?? 0)
         lastUploads = try await timeline.lastUploads(among: names)
         var (epochs, latest) = ([Int: UInt64](), [UInt64: Generation.Name]())
         for case (let name, let file?) in zip(names, files) {
             guard let generation = file else {
-                damaged.append(name)
+                damagedGenerations.append(name)
                 continue
             }
             guard generation.version ?? 0 <= FormatVersion.current.rawValue else {
@@ -50,7 +50,7 @@ package struct Catalog: Sendable {
                     "\(timeline.name) was created by a newer release; use that release's `apus` tool")
             }
             generations.append((name, generation))
-            if let previous = latest.updateValue(name, forKey: name.node) { ends[previous] = name.time }
+            if let previous = latest.updateValue(name, forKey: name.node) { generationEndTimes[previous] = name.time }
             for (partition, entry) in generation.entries where entry.epoch >= epochs[partition] ?? 0 {
                 epochs[partition] = entry.epoch
                 Self.add(entry, of: name, to: &chains[partition, default: []])
@@ -61,7 +61,7 @@ package struct Catalog: Sendable {
     private static func add(_ entry: Generation.Entry, of name: Generation.Name, to chains: inout [Chain]) {
         var chain =
             chains.firstIndex { $0.gap == entry.gap }.map { chains.remove(at: $0) } ?? Chain(gap: entry.gap)
-        chain.starts[name] = entry.position
+        chain.startPositions[name] = entry.position
         if let base = entry.base {
             if chain.bases.last?.base == base { chain.bases.removeLast() }
             chain.bases.append((base, name))
@@ -71,8 +71,8 @@ package struct Catalog: Sendable {
 
     /// The periods that can be restored, in order. The last one ends at `UInt64.max` unless a gap is open.
     /// - Parameter partition: The only partition of interest, if any.
-    package func periods(of partition: Int? = nil) -> [ClosedRange<UInt64>] {
-        (partition.map { [$0] } ?? partitions).reduce([earliest ... .max]) { common, partition in
+    package func restorablePeriods(of partition: Int? = nil) -> [ClosedRange<UInt64>] {
+        (partition.map { [$0] } ?? partitions).reduce([earliestTime ... .max]) { common, partition in
             var (own, end) = ([ClosedRange<UInt64>](), UInt64.max)
             for chain in (chains[partition] ?? []).reversed() {
                 if let start = chain.bases.first?.base.time, start <= end { own.insert(start...end, at: 0) }
@@ -96,7 +96,7 @@ package struct Catalog: Sendable {
         guard var chain = chains[partition]?.last(where: { $0.bases.contains { $0.base.time <= time } })
         else { return nil }
         chain.bases.removeAll { $0.base.time > time }
-        chain.bases.removeFirst(chain.bases.lastIndex { $0.base.time <= earliest } ?? 0)
+        chain.bases.removeFirst(chain.bases.lastIndex { $0.base.time <= earliestTime } ?? 0)
         return chain
     }
 
@@ -106,7 +106,7 @@ package struct Catalog: Sendable {
         var starts: [Generation.Name: UInt64] = [:]
         for chain in chains.values {
             let start = max(chain.bases.last?.base.time ?? 0, Timeline.skewMax) - Timeline.skewMax
-            for name in chain.starts.keys where ends[name] ?? .max >= start {
+            for name in chain.startPositions.keys where generationEndTimes[name] ?? .max >= start {
                 starts[name] = min(starts[name] ?? start, start)
             }
         }
@@ -132,7 +132,7 @@ package struct Catalog: Sendable {
     func warnings(at time: UInt64) -> [String] {
         var stale: [UInt64: (count: Int, time: UInt64)] = [:]
         for chains in chains.values {
-            guard let name = chains.last?.starts.keys.max(), let last = ends[name] ?? lastUploads[name.node],
+            guard let name = chains.last?.startPositions.keys.max(), let last = generationEndTimes[name] ?? lastUploads[name.node],
                 last + 60_000_000 < min(time, lastUpload)
             else { continue }
             stale[name.node] = ((stale[name.node]?.count ?? 0) + 1, min(stale[name.node]?.time ?? last, last))
@@ -140,7 +140,7 @@ package struct Catalog: Sendable {
         return stale.sorted { $0.key < $1.key }.map { node, stale in
             """
             \(stale.count) partitions, last owned by node \(node), have no uploads after \
-            \(Timeline.text(stale.time)); unless they were idle, their later changes are missing
+            \(Timeline.formattedTime(stale.time)); unless they were idle, their later changes are missing
             """
         }
     }

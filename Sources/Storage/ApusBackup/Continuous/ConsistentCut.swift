@@ -18,15 +18,15 @@ struct ConsistentCut {
         /// this partition, because they may never be satisfied.
         var forkedAt: UInt64 = 0
         /// The position that the log is known to have reached.
-        var expected: UInt64 = 0
+        var expectedPosition: UInt64 = 0
         /// Whether later records are ignored.
         var isClosed: Bool = false
         /// Batches of records whose preceding records have not arrived yet.
         var outOfOrderBatches: [RecordBatch] = []
         /// Records that depend on a record of another partition that has not been accepted yet.
-        var blocked: RecordBatch.SubSequence = []
+        var blockedRecords: RecordBatch.SubSequence = []
 
-        var hasMissingRecords: Bool { !isClosed && (position < expected || !outOfOrderBatches.isEmpty) }
+        var hasMissingRecords: Bool { !isClosed && (position < expectedPosition || !outOfOrderBatches.isEmpty) }
     }
 
     /// Bounds the memory for records whose dependencies were never shipped.
@@ -35,7 +35,7 @@ struct ConsistentCut {
     private let time: UInt64
     private(set) var logs: [Int: Log] = [:]
     private(set) var acceptedBytes: Int = 0
-    private var accepted: [Int: [SealedRecord]] = [:]
+    private var acceptedRecords: [Int: [SealedRecord]] = [:]
     private var blockedBytes: Int = 0
     private var blockedPartitions: Set<Int> = []
     private var counts: [MessageCount.Key: UInt64] = [:]
@@ -47,14 +47,14 @@ struct ConsistentCut {
     mutating func start(_ partition: Int, at log: Log, counts: [MessageCount]) {
         logs[partition] = log
         baseCounts += counts
-        raise(counts)
+        mergeCounts(counts)
     }
 
     /// The dependencies of base backups that the cut does not satisfy.
     var conflicts: [MessageCount.Key] { baseCounts.filter { !isSatisfied($0, at: .max) }.map(\.key) }
 
     mutating func expect(_ position: UInt64, of partition: Int) {
-        if position > logs[partition]?.expected ?? .max { logs[partition]?.expected = position }
+        if position > logs[partition]?.expectedPosition ?? .max { logs[partition]?.expectedPosition = position }
     }
 
     /// Adds a batch of consecutive records of one partition. Batches can overlap, and can arrive in any
@@ -73,11 +73,11 @@ struct ConsistentCut {
             where entry.record.position.rawValue > log.position {
                 if entry.record.time > time { log.isClosed = true }
                 guard !log.isClosed, entry.record.previousHash == log.hash else {
-                    log.expected = max(log.expected, entry.record.position.rawValue)
+                    log.expectedPosition = max(log.expectedPosition, entry.record.position.rawValue)
                     break
                 }
                 (log.position, log.hash) = (entry.record.position.rawValue, entry.record.hash)
-                log.blocked.append(entry)
+                log.blockedRecords.append(entry)
                 blockedBytes += entry.record.bytes.count
             }
         }
@@ -93,44 +93,44 @@ struct ConsistentCut {
             for partition in blockedPartitions { advance(partition) }
         } while acceptedBytes > before
         while blockedBytes > Self.blockedBytesMax,
-            let (partition, log) = logs.max(by: { $0.value.blocked.count < $1.value.blocked.count }),
-            log.blocked.count > 1
+            let (partition, log) = logs.max(by: { $0.value.blockedRecords.count < $1.value.blockedRecords.count }),
+            log.blockedRecords.count > 1
         {
-            blockedBytes -= log.blocked.dropFirst().reduce(0) { $0 + $1.record.bytes.count }
-            logs[partition]?.blocked = Array(log.blocked.prefix(1))[...]
+            blockedBytes -= log.blockedRecords.dropFirst().reduce(0) { $0 + $1.record.bytes.count }
+            logs[partition]?.blockedRecords = Array(log.blockedRecords.prefix(1))[...]
             logs[partition]?.isClosed = true
         }
     }
 
     private mutating func advance(_ partition: Int) {
-        guard var blocked = logs[partition]?.blocked else { return }
+        guard var blocked = logs[partition]?.blockedRecords else { return }
         var records: [SealedRecord] = []
         while let (record, counts) = blocked.first, counts.allSatisfy({ isSatisfied($0, at: record.time) }) {
             blocked = blocked.dropFirst()
-            raise(counts)
+            mergeCounts(counts)
             records.append(record)
             acceptedBytes += record.bytes.count
             blockedBytes -= record.bytes.count
         }
         if blocked.isEmpty { blockedPartitions.remove(partition) }
         guard let last = records.last else { return }
-        accepted[partition, default: []] += records
-        logs[partition]?.blocked = blocked.isEmpty ? [] : blocked
+        acceptedRecords[partition, default: []] += records
+        logs[partition]?.blockedRecords = blocked.isEmpty ? [] : blocked
         logs[partition]?.time = last.time
     }
 
     /// Removes and returns the accepted records. The caller must apply them to the state stores.
     mutating func takeAccepted() -> [Int: [SealedRecord]] {
         acceptedBytes = 0
-        return exchange(&accepted, with: [:])
+        return exchange(&acceptedRecords, with: [:])
     }
 
     private func isSatisfied(_ count: MessageCount, at time: UInt64) -> Bool {
-        guard let bound = count.key.bound, counts[bound] ?? 0 < count.value else { return true }
+        guard let bound = count.key.upperBoundKey, counts[bound] ?? 0 < count.value else { return true }
         return logs[bound.partition].map { time < $0.forkedAt } ?? true
     }
 
-    private mutating func raise(_ new: [MessageCount]) {
+    private mutating func mergeCounts(_ new: [MessageCount]) {
         for count in new { counts[count.key] = max(counts[count.key] ?? 0, count.value) }
     }
 }

@@ -16,7 +16,7 @@ package final class ContinuousBackup: Sendable {
         package var retention: Duration = .seconds(7 * 86_400)
         package var baseInterval: Duration = .seconds(3_600)
         /// The time between two uploads of records.
-        package var interval: Duration = .seconds(1)
+        package var uploadInterval: Duration = .seconds(1)
         /// The maximum memory for records that have not been shipped, in bytes.
         package var bufferBytes: Int = 128 << 20
 
@@ -32,7 +32,7 @@ package final class ContinuousBackup: Sendable {
         /// The instant before which all changes can be restored, or nil until every partition has a base
         /// backup.
         var completeAt: ContinuousClock.Instant?
-        var shipped: [Int: RecordTap.Ownership]?
+        var shippedPartitions: [Int: RecordTap.Ownership]?
         var tokens: (table: AccessTable?, encoded: Data?)
         var counts: (uploads: Int, bytes: Int, failures: Int, gaps: Int) = (0, 0, 0, 0)
         var nextReports: [String: ContinuousClock.Instant] = [:]
@@ -90,9 +90,9 @@ package final class ContinuousBackup: Sendable {
     /// - Returns: False if that took too long.
     @discardableResult
     package func flush(within limit: Duration) async -> Bool {
-        let (start, served, tokens) = (ContinuousClock.now, tap.served, state.withLock { $0.metadata }().0)
+        let (start, served, tokens) = (ContinuousClock.now, tap.servedPartitions, state.withLock { $0.metadata }().0)
         while !state.withLock({
-            $0.shipped == served && $0.tokens.table == tokens || $0.completeAt ?? start > start
+            $0.shippedPartitions == served && $0.tokens.table == tokens || $0.completeAt ?? start > start
         }) {
             guard .now < start + limit, (try? await Task.sleep(for: .milliseconds(5))) != nil else {
                 return false
@@ -114,7 +114,7 @@ package final class ContinuousBackup: Sendable {
             tasks.addTask { await self.applyRetention() }
             var shipper = Shipper(self)
             while !Task.isCancelled {
-                let next = ContinuousClock.now + settings.interval
+                let next = ContinuousClock.now + settings.uploadInterval
                 do { if try await shipper.performRound(&tasks) { continue } } catch {
                     report("the continuous backup is delayed", error)
                 }
@@ -126,7 +126,7 @@ package final class ContinuousBackup: Sendable {
     /// Deletes expired files periodically while this node owns partition 0.
     private func applyRetention() async {
         var due: UInt64 = 0
-        while (try? await Task.sleep(for: settings.interval * 10)) != nil {
+        while (try? await Task.sleep(for: settings.uploadInterval * 10)) != nil {
             let time = now()
             guard time >= due, tap.ownership(of: 0) != nil, lastSuccess != nil else { continue }
             due = time + UInt64(settings.baseInterval.wholeMicroseconds)
@@ -141,7 +141,7 @@ package final class ContinuousBackup: Sendable {
         let (identity, (table, replication)) = (store.identity, state.withLock { $0.metadata }())
         let tokens = state.withLock { state in
             if state.tokens.table != table {
-                (state.tokens, state.shipped) = ((table, table.map { Data($0.encoded()) }), nil)
+                (state.tokens, state.shippedPartitions) = ((table, table.map { Data($0.encoded()) }), nil)
             }
             return state.tokens.encoded
         }
@@ -157,7 +157,7 @@ package final class ContinuousBackup: Sendable {
     // MARK: Monitoring
 
     func didShip(_ served: [Int: RecordTap.Ownership]?, asOf time: ContinuousClock.Instant) {
-        state.withLock { ($0.shipped, $0.completeAt) = (served, max(time, $0.completeAt ?? createdAt)) }
+        state.withLock { ($0.shippedPartitions, $0.completeAt) = (served, max(time, $0.completeAt ?? createdAt)) }
     }
 
     func didUpload(bytes: Int) {

@@ -16,7 +16,7 @@ struct MessageCount: Sendable {
         var peer: Int
 
         /// The key of the peer's count that this count must not exceed, or nil for a count of sent messages.
-        var bound: Key? {
+        var upperBoundKey: Key? {
             guard stage != .sent else { return nil }
             return Key(
                 stage: stage == .deleted ? .received : .sent, flow: flow, partition: peer, peer: partition)

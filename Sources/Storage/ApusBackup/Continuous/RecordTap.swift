@@ -7,14 +7,14 @@ import Synchronization
 package final class RecordTap: Sendable {
     struct Ownership: Equatable, Sendable {
         var epoch: Epoch
-        var committed: LogPosition
+        var commitPosition: LogPosition
         /// Whether the log was empty when the epoch began.
         var wasEmpty: Bool
         var isServing: Bool = false
     }
 
     private struct State {
-        var owned: [Ownership?]
+        var ownerships: [Ownership?]
         var records: [[SealedRecord]]
         var bytes: Int = 0
     }
@@ -26,21 +26,21 @@ package final class RecordTap: Sendable {
         self.bytesMax = bytesMax
         state = Mutex(
             State(
-                owned: Array(repeating: nil, count: partitionCount),
+                ownerships: Array(repeating: nil, count: partitionCount),
                 records: Array(repeating: [], count: partitionCount)))
     }
 
-    package func lead(_ partition: PartitionID, _ epoch: Epoch, after end: LogPosition) {
+    package func beginEpoch(_ partition: PartitionID, _ epoch: Epoch, after end: LogPosition) {
         replace(
-            Int(partition.rawValue), with: Ownership(epoch: epoch, committed: end, wasEmpty: end == .zero))
+            Int(partition.rawValue), with: Ownership(epoch: epoch, commitPosition: end, wasEmpty: end == .zero))
     }
 
     package func serve(_ partition: PartitionID, _ epoch: Epoch) {
         let index = Int(partition.rawValue)
-        state.withLock { if $0.owned[index]?.epoch == epoch { $0.owned[index]?.isServing = true } }
+        state.withLock { if $0.ownerships[index]?.epoch == epoch { $0.ownerships[index]?.isServing = true } }
     }
 
-    package func standDown(_ partition: PartitionID, _ epoch: Epoch) {
+    package func endOwnership(_ partition: PartitionID, _ epoch: Epoch) {
         let index = Int(partition.rawValue)
         if ownership(of: index)?.epoch ?? epoch <= epoch { replace(index, with: nil) }
     }
@@ -48,14 +48,14 @@ package final class RecordTap: Sendable {
     package func commit(_ partition: PartitionID, through position: LogPosition) {
         let index = Int(partition.rawValue)
         state.withLock {
-            if $0.owned[index]?.committed ?? position < position { $0.owned[index]?.committed = position }
+            if $0.ownerships[index]?.commitPosition ?? position < position { $0.ownerships[index]?.commitPosition = position }
         }
     }
 
     package func append(_ records: [SealedRecord]) {
         state.withLock { state in
             guard state.bytes < bytesMax else { return }
-            for record in records where state.owned[Int(record.partition.rawValue)]?.epoch == record.epoch {
+            for record in records where state.ownerships[Int(record.partition.rawValue)]?.epoch == record.epoch {
                 state.records[Int(record.partition.rawValue)].append(record)
                 state.bytes += record.bytes.capacity
             }
@@ -63,15 +63,15 @@ package final class RecordTap: Sendable {
     }
 
     /// The partitions that the node serves.
-    var served: [Int: Ownership] {
+    var servedPartitions: [Int: Ownership] {
         var served: [Int: Ownership] = [:]
-        for case (let index, let own?) in state.withLock({ $0.owned }).enumerated() where own.isServing {
+        for case (let index, let own?) in state.withLock({ $0.ownerships }).enumerated() where own.isServing {
             served[index] = own
         }
         return served
     }
 
-    func ownership(of partition: Int) -> Ownership? { state.withLock { $0.owned[partition] } }
+    func ownership(of partition: Int) -> Ownership? { state.withLock { $0.ownerships[partition] } }
 
     /// Removes and returns the consecutive records after a position, and discards earlier ones.
     func take(_ partition: Int, after position: UInt64, through end: LogPosition) -> [SealedRecord] {
@@ -93,7 +93,7 @@ package final class RecordTap: Sendable {
 
     private func replace(_ partition: Int, with ownership: Ownership?) {
         let dropped = state.withLock { state in
-            state.owned[partition] = ownership
+            state.ownerships[partition] = ownership
             return exchange(&state.records[partition], with: [])
         }
         release(dropped[...])

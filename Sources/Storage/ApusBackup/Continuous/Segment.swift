@@ -19,26 +19,26 @@ package struct Segment: Sendable {
     var completeAt: UInt64 = 0
     /// The last record of each partition in this and all earlier segments of the generation. A new owner
     /// therefore reads only the last segment.
-    var ends: [Int: (position: UInt64, hash: UInt64)] = [:]
+    var logEnds: [Int: (position: UInt64, hash: UInt64)] = [:]
     /// The segment's records. Each inner array contains consecutive records of one partition.
-    var runs: [[SealedRecord]] = []
+    var batches: [[SealedRecord]] = []
 
     package func encoded() -> [UInt8] {
-        let size = runs.reduce(0) { $1.reduce($0) { $0 + $1.bytes.count } }
-        var writer = ByteWriter(capacity: size + 32 * (ends.count + 1))
+        let size = batches.reduce(0) { $1.reduce($0) { $0 + $1.bytes.count } }
+        var writer = ByteWriter(capacity: size + 32 * (logEnds.count + 1))
         writer.byte(Self.version)
         writer.varint(completeAt)
-        writer.varint(ends.count)
-        for (partition, end) in ends.sorted(by: { $0.key < $1.key }) {
+        writer.varint(logEnds.count)
+        for (partition, end) in logEnds.sorted(by: { $0.key < $1.key }) {
             writer.varint(partition)
             writer.varint(end.position)
             writer.fixed(end.hash)
         }
-        writer.varint(runs.count)
-        for run in runs { writer.varint(run.count) }
+        writer.varint(batches.count)
+        for run in batches { writer.varint(run.count) }
         // The checksum covers only the header, because each record has its own checksum.
         writer.fixed(XXH64.hash(writer.bytes))
-        for run in runs { for record in run { writer.raw(record.bytes) } }
+        for run in batches { for record in run { writer.raw(record.bytes) } }
         return writer.bytes
     }
 
@@ -51,7 +51,7 @@ package struct Segment: Sendable {
         var segment = Segment(completeAt: try reader.varint())
         for _ in 0..<(try reader.count("partitions", limit: bytes.count)) {
             let partition = Int(clamping: try reader.varint())
-            segment.ends[partition] = (try reader.varint(), try reader.fixed())
+            segment.logEnds[partition] = (try reader.varint(), try reader.fixed())
         }
         var counts: [UInt64] = []
         for _ in 0..<(try reader.count("runs", limit: bytes.count)) { counts.append(try reader.varint()) }
@@ -67,7 +67,7 @@ package struct Segment: Sendable {
                         partition: header.partition, position: header.position, hash: hash,
                         bytes: Array(bytes[start..<reader.offset])))
             }
-            segment.runs.append(run)
+            segment.batches.append(run)
         }
         try reader.finish()
         return segment

@@ -22,7 +22,7 @@ struct Shipper {
     private var sequence: UInt64 = 0
     /// The latest time in a file name. Names must not go backward, even if the clock does.
     private var lastTime: UInt64 = 0
-    private var bases: BaseBackups?
+    private var baseRound: BaseBackupRound?
     /// While base backups are running, the time at which to publish the finished ones. Otherwise, the
     /// earliest start of the next base backups.
     private var basesDue: ContinuousClock.Instant = .now
@@ -37,12 +37,12 @@ struct Shipper {
     mutating func performRound(_ tasks: inout DiscardingTaskGroup) async throws -> Bool {
         try await upload()
         try await checkFolder()
-        let (start, now, served) = (ContinuousClock.now, backup.now(), backup.tap.served)
+        let (start, now, served) = (ContinuousClock.now, backup.now(), backup.tap.servedPartitions)
         try await adopt(served, now: now)
-        collectBases()
-        let isFull = try await assemble(served, now: now)
+        collectBaseBackups()
+        let isFull = try await queueSegment(served, now: now)
         try await upload()
-        startBases(now: now, &tasks)
+        startBaseBackups(now: now, &tasks)
         let isComplete = entries.values.allSatisfy { $0.base != nil }
         let oldest = min(now, entries.values.map(\.completeAt).min() ?? now)
         if isComplete { backup.didShip(isFull ? nil : served, asOf: start - .microseconds(now - oldest)) }
@@ -75,7 +75,7 @@ struct Shipper {
                 try await timeline.write(Timeline.Marker(startedAt: backup.now()))
             }
         }
-        nextFolderCheck = .now + backup.settings.interval * 60
+        nextFolderCheck = .now + backup.settings.uploadInterval * 60
     }
 
     /// Drops the partitions that have moved away, and continues new ones where their previous owners stopped.
@@ -96,25 +96,25 @@ struct Shipper {
                     epoch: 0, base: own.wasEmpty ? .init(time: now) : nil, position: 0, hash: 0, completeAt: 0
                 )
             entry.epoch = epoch(own)
-            if entry.base == nil { entry.beginGap(resumingAfter: own.committed, isFork: false) }
+            if entry.base == nil { entry.beginGap(resumingAfter: own.commitPosition, isFork: false) }
             entries[partition] = entry
         }
     }
 
     /// Queues the next segment, and before it a new generation if necessary.
     /// - Returns: Whether the segment is full.
-    private mutating func assemble(_ served: [Int: RecordTap.Ownership], now: UInt64) async throws -> Bool {
+    private mutating func queueSegment(_ served: [Int: RecordTap.Ownership], now: UInt64) async throws -> Bool {
         var (runs, room, gaps) = ([Int: [SealedRecord]](), Self.segmentBytes, 0)
         for (partition, entry) in entries.sorted(by: { $0.value.completeAt < $1.value.completeAt }) {
-            guard let own = served[partition], own.committed.rawValue != entry.position, room > 0 else {
+            guard let own = served[partition], own.commitPosition.rawValue != entry.position, room > 0 else {
                 continue
             }
-            let run = await records(of: partition, after: entry.position, through: own.committed, room: &room)
+            let run = await records(of: partition, after: entry.position, through: own.commitPosition, room: &room)
             if let first = run.first, first.previousHash == entry.hash ?? first.previousHash {
                 runs[partition] = run
             } else if backup.tap.ownership(of: partition)?.epoch == own.epoch {
-                let isFork = !run.isEmpty || own.committed.rawValue < entry.position
-                entries[partition]?.beginGap(resumingAfter: own.committed, isFork: isFork)
+                let isFork = !run.isEmpty || own.commitPosition.rawValue < entry.position
+                entries[partition]?.beginGap(resumingAfter: own.commitPosition, isFork: isFork)
                 (needsGeneration, gaps) = (true, gaps + 1)
             }
         }
@@ -126,17 +126,17 @@ struct Shipper {
         for (partition, var entry) in entries {
             if let last = runs[partition]?.last {
                 (entry.position, entry.hash) = (last.position.rawValue, last.hash)
-                segment.ends[partition] = (last.position.rawValue, last.hash)
+                segment.logEnds[partition] = (last.position.rawValue, last.hash)
                 (entry.completeAt, lastTime) = (max(entry.completeAt, last.time), max(lastTime, last.time))
             }
             // Free the records that were read from the journal, or skipped by a gap.
             _ = backup.tap.take(partition, after: entry.position, through: .zero)
-            if entry.position == served[partition]?.committed.rawValue { entry.completeAt = now }
+            if entry.position == served[partition]?.commitPosition.rawValue { entry.completeAt = now }
             entries[partition] = entry
         }
         guard let generation, let start = runs.values.map({ $0[0].time }).min() else { return false }
         var next = segment
-        (next.runs, next.completeAt) = (Array(runs.values), entries.values.map(\.completeAt).min() ?? 0)
+        (next.batches, next.completeAt) = (Array(runs.values), entries.values.map(\.completeAt).min() ?? 0)
         let name = Segment.Name(generation: generation.name, sequence: sequence, start: start, end: lastTime)
         uploads.append((timeline.file(name), next.encoded()))
         sequence += 1
@@ -187,8 +187,8 @@ struct Shipper {
 
     // MARK: Base backups
 
-    private mutating func startBases(now: UInt64, _ tasks: inout DiscardingTaskGroup) {
-        guard bases == nil, basesDue <= .now else { return }
+    private mutating func startBaseBackups(now: UInt64, _ tasks: inout DiscardingTaskGroup) {
+        guard baseRound == nil, basesDue <= .now else { return }
         let interval = UInt64(backup.settings.baseInterval.wholeMicroseconds)
         func age(_ entry: Generation.Entry) -> UInt64 { now - min(now, entry.base?.time ?? now) }
         // Start base backups early after many records, because a restore must replay all of them.
@@ -200,15 +200,15 @@ struct Shipper {
         }
         guard !selected.isEmpty else { return }
         if hasManyRecordsToReplay || isDue { bytesSinceBases = 0 }
-        let round = BaseBackups(backup)
-        (bases, basesDue) = (round, .now + .seconds(60))
+        let round = BaseBackupRound(backup)
+        (baseRound, basesDue) = (round, .now + .seconds(60))
         tasks.addTask { await round.run(selected) }
     }
 
-    private mutating func collectBases() {
-        let succeeded = bases?.succeeded
-        guard let bases, succeeded != nil || basesDue <= .now else { return }
-        for (partition, new) in bases.takeFinished() {
+    private mutating func collectBaseBackups() {
+        let succeeded = baseRound?.succeeded
+        guard let baseRound, succeeded != nil || basesDue <= .now else { return }
+        for (partition, new) in baseRound.takeFinished() {
             guard var entry = entries[partition], entry.epoch == new.epoch, entry.gap == new.gap else {
                 continue
             }
@@ -219,6 +219,6 @@ struct Shipper {
         basesDue = .now + .seconds(60)
         guard let succeeded else { return }
         baseFailures = succeeded ? 0 : min(baseFailures + 1, 8)
-        (self.bases, basesDue) = (nil, .now + backup.settings.interval * ((1 << baseFailures) - 1))
+        (self.baseRound, basesDue) = (nil, .now + backup.settings.uploadInterval * ((1 << baseFailures) - 1))
     }
 }

@@ -34,7 +34,7 @@ package struct Timeline: Sendable {
     }
 
     /// Formats a time so that `--at` accepts it.
-    package static func text(_ time: UInt64) -> String {
+    package static func formattedTime(_ time: UInt64) -> String {
         let second = Date(timeIntervalSince1970: Double(time / 1_000_000)).formatted(.iso8601).dropLast()
         let fraction = time % 1_000_000
         return fraction == 0 ? "\(second)Z" : "\(second).\(String(1_000_000 + fraction).dropFirst())Z"
@@ -66,17 +66,17 @@ package struct Timeline: Sendable {
 
     /// Lists the generations, the oldest first.
     func generations() async throws -> [Generation.Name] {
-        try await numbers(in: directory + "/generations", count: 2, suffix: ".json")
+        try await fileNameNumbers(in: directory + "/generations", count: 2, suffix: ".json")
             .map { Generation.Name(time: $0[0], node: $0[1]) }
     }
 
     /// Lists the segments of a generation, the oldest first.
     func segments(of generation: Generation.Name) async throws -> [Segment.Name] {
-        try await numbers(in: logDirectory(generation), count: 3, suffix: ".log")
+        try await fileNameNumbers(in: logDirectory(generation), count: 3, suffix: ".log")
             .map { Segment.Name(generation: generation, sequence: $0[0], start: $0[1], end: $0[2]) }
     }
 
-    private func numbers(in directory: String, count: Int, suffix: String) async throws -> [[UInt64]] {
+    private func fileNameNumbers(in directory: String, count: Int, suffix: String) async throws -> [[UInt64]] {
         try await store.list(directory).keys.filter { $0.hasSuffix(suffix) }
             .map { $0.dropLast(suffix.count).split(separator: "-").compactMap { UInt64($0) } }
             .filter { $0.count == count && $0.allSatisfy { $0 < 1 << 62 } }
@@ -115,7 +115,7 @@ package struct Timeline: Sendable {
                 time = max(time, segment.end)
             }
             for (partition, var entry) in newer {
-                if let end = last.ends[partition] { (entry.position, entry.hash) = (end.position, end.hash) }
+                if let end = last.logEnds[partition] { (entry.position, entry.hash) = (end.position, end.hash) }
                 entry.completeAt = max(entry.completeAt, last.completeAt)
                 found[partition] = entry
             }

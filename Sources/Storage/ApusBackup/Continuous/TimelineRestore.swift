@@ -74,7 +74,7 @@ package struct TimelineRestore: Sendable {
             guard let base = chain.bases.last?.base else { continue }
             var log = ConsistentCut.Log(position: base.position, hash: base.hash, time: base.time)
             if chain.gap?.isFork == true { log.forkedAt = chain.bases[0].base.time &+ Self.settlingTime }
-            log.expected = chain.starts.filter { $0.key.time <= time }.values.max() ?? 0
+            log.expectedPosition = chain.startPositions.filter { $0.key.time <= time }.values.max() ?? 0
             let copy = try files[PartitionID(partition)].map { try StateStoreCopy(path: $0.path) }
             var counts: [MessageCount] = []
             for space in [ItemSpace.inbox, .outbox] {
@@ -91,8 +91,8 @@ package struct TimelineRestore: Sendable {
         _ chains: [Int: Catalog.Chain], _ cut: inout ConsistentCut, _ files: inout [PartitionID: ScratchFile]
     ) async throws {
         let start = chains.values.compactMap { $0.bases.last?.generation.time }.min() ?? 0
-        if let name = catalog.damaged.first(where: { start <= $0.time && $0.time <= time }) {
-            throw damaged(catalog.timeline.file(name), since: name.time)
+        if let name = catalog.damagedGenerations.first(where: { start <= $0.time && $0.time <= time }) {
+            throw corruptionError(catalog.timeline.file(name), since: name.time)
         }
         var names = try await catalog.segments(of: chains, through: time)[...]
         while !names.isEmpty {
@@ -113,7 +113,7 @@ package struct TimelineRestore: Sendable {
         }) {
             throw OperatorFailure.ended(
                 """
-                the records of partition \(partition) after \(Timeline.text(log.time)) are missing from \
+                the records of partition \(partition) after \(Timeline.formattedTime(log.time)) are missing from \
                 \(catalog.timeline.store.location); choose an earlier time with --at
                 """)
         }
@@ -123,22 +123,22 @@ package struct TimelineRestore: Sendable {
     private func download(
         _ name: Segment.Name, for chains: [Int: Catalog.Chain]
     ) async throws -> (ends: [Int: UInt64], runs: [ConsistentCut.RecordBatch]) {
-        func isWanted(_ partition: Int) -> Bool { chains[partition]?.starts[name.generation] != nil }
+        func isWanted(_ partition: Int) -> Bool { chains[partition]?.startPositions[name.generation] != nil }
         let file = catalog.timeline.file(name)
         let bytes = try await catalog.timeline.readUnlessDamaged(file)
         do {
             let segment = try Segment.decode(bytes ?? [])
-            let runs: [ConsistentCut.RecordBatch] = try segment.runs.filter {
+            let runs: [ConsistentCut.RecordBatch] = try segment.batches.filter {
                 isWanted(Int($0[0].partition.rawValue))
             }
             .map { try $0.map { ($0, try MessageCount.all(in: $0)) } }
-            return (segment.ends.filter { name.end <= time && isWanted($0.key) }.mapValues(\.position), runs)
-        } catch { throw damaged(file, since: name.start) }
+            return (segment.logEnds.filter { name.end <= time && isWanted($0.key) }.mapValues(\.position), runs)
+        } catch { throw corruptionError(file, since: name.start) }
     }
 
-    private func damaged(_ file: String, since time: UInt64) -> OperatorFailure {
+    private func corruptionError(_ file: String, since time: UInt64) -> OperatorFailure {
         let path = catalog.timeline.store.path(file)
-        return .ended("\(path) is damaged; choose a time before \(Timeline.text(time)) with --at")
+        return .ended("\(path) is damaged; choose a time before \(Timeline.formattedTime(time)) with --at")
     }
 
     private func apply(
@@ -163,12 +163,12 @@ package struct TimelineRestore: Sendable {
 
     private func warnings(about cut: ConsistentCut) -> [String] {
         var warnings: [String] = []
-        let times = cut.logs.values.compactMap { $0.blocked.first?.record.time }
+        let times = cut.logs.values.compactMap { $0.blockedRecords.first?.record.time }
         if let oldest = times.min() {
             warnings.append(
                 """
                 to keep messages consistent, \(times.count) partitions were restored to earlier times, \
-                back to \(Timeline.text(oldest))
+                back to \(Timeline.formattedTime(oldest))
                 """)
         }
         let peers = Set(cut.conflicts.map(\.peer)).sorted()

@@ -19,7 +19,7 @@ package struct PageDigest: Hashable, Sendable {
     }
 
     /// Returns the digest of some bytes as 32 hexadecimal digits.
-    static func name(of bytes: [UInt8]) -> String {
+    static func hexDigest(of bytes: [UInt8]) -> String {
         bytes.withUnsafeBytes { hash($0).prefix(16).hex }
     }
 

@@ -36,13 +36,13 @@ package struct PartitionArchive: Sendable {
         var packs = plan.keptPacks.map { oldPacks[$0] }
         for pages in plan.newPacks {
             let bytes = try file.read(pages: pages)
-            let name = PageDigest.name(of: bytes)
+            let name = PageDigest.hexDigest(of: bytes)
             try await store.write(bytes, to: directory + "/" + part.packFile(name))
             packs.append(name)
             written += bytes.count
         }
         let bytes = plan.index.encoded()
-        (part.index, part.packs) = (PageDigest.name(of: bytes), packs)
+        (part.index, part.packs) = (PageDigest.hexDigest(of: bytes), packs)
         try await store.write(bytes, to: directory + "/" + part.mainFile)
         return (part, written + bytes.count)
     }
@@ -73,7 +73,7 @@ package struct PartitionArchive: Sendable {
         } else {
             try await copyPages(of: part, to: file)
         }
-        try file.check(part)
+        try file.verify(part)
         return file
     }
 
@@ -83,13 +83,13 @@ package struct PartitionArchive: Sendable {
         for (pack, name) in (part.packs ?? []).map(part.packFile).enumerated() {
             let bytes = try await read(name)
             guard bytes.count == index.packSizes[pack] * size else {
-                throw damaged(name, "its size is wrong")
+                throw corruptionError(name, "its size is wrong")
             }
             for number in numbers[pack] ?? [] {
                 let page = index.pages[number]
                 let contents = Array(bytes[page.slot * size..<(page.slot + 1) * size])
                 guard contents.withUnsafeBytes(PageDigest.init(of:)) == page.digest else {
-                    throw damaged(name, "the checksum of a page does not match")
+                    throw corruptionError(name, "the checksum of a page does not match")
                 }
                 try file.write(contents, at: number * size)
             }
@@ -113,14 +113,14 @@ package struct PartitionArchive: Sendable {
 
     private func index(of part: BackupManifest.Part) async throws(OperatorFailure) -> PageIndex {
         let bytes = try await read(part.mainFile)
-        guard PageDigest.name(of: bytes) == part.index else {
-            throw damaged(part.mainFile, "its checksum does not match")
+        guard PageDigest.hexDigest(of: bytes) == part.index else {
+            throw corruptionError(part.mainFile, "its checksum does not match")
         }
         let index: PageIndex
-        do { index = try PageIndex.decode(bytes) } catch { throw damaged(part.mainFile, "\(error)") }
+        do { index = try PageIndex.decode(bytes) } catch { throw corruptionError(part.mainFile, "\(error)") }
         guard index.packSizes.count == part.packs?.count,
             index.pages.count * PageIndex.pageBytes == part.bytes
-        else { throw damaged(part.mainFile, "it does not match the backup's manifest") }
+        else { throw corruptionError(part.mainFile, "it does not match the backup's manifest") }
         return index
     }
 
@@ -132,7 +132,7 @@ package struct PartitionArchive: Sendable {
         return bytes
     }
 
-    private func damaged(_ name: String, _ detail: String) -> OperatorFailure {
+    private func corruptionError(_ name: String, _ detail: String) -> OperatorFailure {
         let remedy =
             directory == Self.directory
             ? "create a new one with `apus backup create --full`"

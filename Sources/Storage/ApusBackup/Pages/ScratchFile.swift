@@ -8,17 +8,17 @@ import Synchronization
 package final class ScratchFile: Sendable {
     package let path: String
     private let descriptor: Int32
-    /// The connection that `makeAnonymous` opened for `check` before it removed the file's name.
+    /// The connection that `makeAnonymous` opened for `verifyStateStore` before it removed the file's name.
     private let connection: Mutex<Connection?> = Mutex(nil)
 
     package init(in directory: String) throws(OperatorFailure) {
         path = "\(directory)/apus-\(UUID()).new"
         descriptor = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw .ended("\(StoreFile.failure("creating", path))") }
+        guard descriptor >= 0 else { throw .ended("\(StoreFile.errnoError("creating", path))") }
     }
 
     /// Removes the file's name, so that it also disappears if the process is killed. Afterwards, `path` is
-    /// invalid, and `check` works only once. `bytes` is the final size of the file.
+    /// invalid, and `verifyStateStore` works only once. `bytes` is the final size of the file.
     package func makeAnonymous(bytes: Int) {
         guard ftruncate(descriptor, off_t(bytes)) == 0 else { return }
         connection.withLock { connection in
@@ -53,10 +53,10 @@ package final class ScratchFile: Sendable {
     }
 
     /// Verifies the structure of the state store, and that it ends at the part's position in the hash chain.
-    package func check(_ part: BackupManifest.Part) throws(OperatorFailure) {
+    package func verify(_ part: BackupManifest.Part) throws(OperatorFailure) {
         do throws(StoreError) {
             try connection.withLock { (connection) throws(StoreError) in
-                try StagedBackup.check(
+                try StagedBackup.verifyStateStore(
                     path, position: LogPosition(rawValue: part.position),
                     hash: UInt64(part.hash, radix: 16) ?? 0, opened: connection.take())
             }

@@ -39,7 +39,7 @@ extension BackupStore {
 /// An entry of a directory listing.
 package struct StoredFile: Sendable, Equatable {
     package var bytes: Int
-    package var modified: Date
+    package var modifiedAt: Date
 
-    package init(bytes: Int, modified: Date) { (self.bytes, self.modified) = (bytes, modified) }
+    package init(bytes: Int, modified: Date) { (self.bytes, self.modifiedAt) = (bytes, modified) }
 }

@@ -41,7 +41,7 @@ package struct EncryptedStore: BackupStore {
 
     package func list(_ directory: String) async throws(OperatorFailure) -> [String: StoredFile] {
         try await base.list(directory).mapValues {
-            StoredFile(bytes: $0.bytes - Self.headerBytes - AESGCM.tagBytes, modified: $0.modified)
+            StoredFile(bytes: $0.bytes - Self.headerBytes - AESGCM.tagBytes, modified: $0.modifiedAt)
         }
     }
 

@@ -9,7 +9,7 @@ package struct LocalStore: BackupStore {
     package init(location: String) { self.location = location }
 
     /// Returns an error message if the path is empty or is a URL, which would be treated as a relative path.
-    package static func validationError(to path: String) -> String? {
+    package static func validationError(for path: String) -> String? {
         guard !path.isEmpty else { return "the folder name is empty; expected a folder on this machine" }
         guard path.prefixMatch(of: /\s*[A-Za-z][A-Za-z0-9+.-]+:\//) != nil else { return nil }
         return "\"\(path)\" is not a supported location; expected a folder on this machine"
@@ -24,7 +24,7 @@ package struct LocalStore: BackupStore {
     }
 
     package func read(_ name: String, range: Range<Int>?) throws(OperatorFailure) -> [UInt8]? {
-        guard let range else { return try translate { try StoreFile.read(path(name)) } }
+        guard let range else { return try mappingErrors { try StoreFile.read(path(name)) } }
         guard StoreFile.exists(path(name)) else { return nil }
         do {
             let file = try FileHandle(forReadingFrom: URL(filePath: path(name)))
@@ -35,7 +35,7 @@ package struct LocalStore: BackupStore {
     }
 
     package func write(_ bytes: [UInt8], to name: String) throws(OperatorFailure) {
-        try translate {
+        try mappingErrors {
             try StoreFile.createDirectory(location)
             for slash in name.indices where name[slash] == "/" {
                 try StoreFile.createDirectory(path(String(name[..<slash])))
@@ -45,7 +45,7 @@ package struct LocalStore: BackupStore {
     }
 
     package func sync(_ directory: String) throws(OperatorFailure) {
-        try translate { try StoreFile.syncDirectory(path(directory)) }
+        try mappingErrors { try StoreFile.syncDirectory(path(directory)) }
     }
 
     package func list(_ directory: String) throws(OperatorFailure) -> [String: StoredFile] {
@@ -66,7 +66,7 @@ package struct LocalStore: BackupStore {
     }
 
     package func delete(_ name: String) throws(OperatorFailure) {
-        try translate { try StoreFile.remove(path(name)) }
+        try mappingErrors { try StoreFile.remove(path(name)) }
         // As in a bucket, the directories of a continuous backup exist only while they contain files.
         var directory = StoreFile.parent(of: name)
         while directory.hasPrefix(Timeline.root + "/"), rmdir(path(directory)) == 0 {
@@ -74,7 +74,7 @@ package struct LocalStore: BackupStore {
         }
     }
 
-    private func translate<Value>(_ work: () throws -> Value) throws(OperatorFailure) -> Value {
+    private func mappingErrors<Value>(_ work: () throws -> Value) throws(OperatorFailure) -> Value {
         do { return try work() } catch { throw .ended("\(error)") }
     }
 }

@@ -32,17 +32,17 @@ package final class ActorDatabase: SQLPerformer {
     let scratchDirectory: String
     private(set) var pages: CapturedPages?
     private var connection: DatabaseConnection?
-    private(set) var moment = TransactionContext(microseconds: 0, seed: 0)
+    private(set) var transactionContext = TransactionContext(microseconds: 0, seed: 0)
     private var phase = Phase.idle
     /// The options of the current bulk transaction, which has its own connection, or nil for other
     /// transactions.
-    private var bulk: BulkOptions?
+    private var bulkOptions: BulkOptions?
     var upload: DatabaseUpload?
     var rejectedUpload: (version: String?, error: DatabaseError)?
 
     /// A test hook that selects the page I/O calls that fail.
-    package var faults: ((CaptureCall) -> Bool)? {
-        didSet { connection?.faults = faults }
+    package var faultInjector: ((CaptureCall) -> Bool)? {
+        didSet { connection?.faultInjector = faultInjector }
     }
 
     /// Creates a database without performing I/O. The first statement opens it. Temporary files are created
@@ -68,7 +68,7 @@ package final class ActorDatabase: SQLPerformer {
     /// Begins a transaction, after rolling back any open one. End it with `commit()` or `rollback()`.
     package func begin(_ access: Access = .write, at moment: TransactionContext) {
         rollback()
-        self.moment = moment
+        self.transactionContext = moment
         phase = .open(access)
         if isTransferring { discardIdleTransfers() }
     }
@@ -78,7 +78,7 @@ package final class ActorDatabase: SQLPerformer {
     package func beginBulk(_ options: BulkOptions, at moment: TransactionContext) {
         begin(at: moment)
         closeConnection()
-        bulk = options
+        bulkOptions = options
     }
 
     /// Ends a bulk transaction if it changed more than `bytes` of pages. A smaller one stays open for
@@ -87,8 +87,8 @@ package final class ActorDatabase: SQLPerformer {
     /// The database keeps showing its old content until the change is stored and `reload()` is called.
     package func stage(ifLargerThan bytes: Int) throws(DatabaseError) -> StagedChange? {
         guard let pages = try flush(),
-            pages.writtenPages * PageDelta.pageBytes > bytes
-                || Int(pages.pageCount) - Int(pages.writtenPageCount) > bytes / PageDelta.pageBytes
+            pages.dirtyPageCount * PageDelta.pageBytes > bytes
+                || Int(pages.pageCount) - Int(pages.pendingPageCount) > bytes / PageDelta.pageBytes
         else { return nil }
         defer { rollback() }
         closeConnection()
@@ -116,10 +116,10 @@ package final class ActorDatabase: SQLPerformer {
     private func flush() throws(DatabaseError) -> CapturedPages? {
         switch phase {
         case .idle: throw DatabaseError(.ended, "no transaction is open")
-        case .ended(let error): throw Self.ended(by: error)
+        case .ended(let error): throw Self.abortedTransactionError(for: error)
         case .open: break
         }
-        guard let connection, connection.isInTransaction || bulk != nil else { return nil }
+        guard let connection, connection.isInTransaction || bulkOptions != nil else { return nil }
         if connection.isInTransaction { try connection.perform("COMMIT") }
         return connection.pages
     }
@@ -128,7 +128,7 @@ package final class ActorDatabase: SQLPerformer {
         _ connection: DatabaseConnection
     ) throws(DatabaseError) -> DatabaseChange? {
         // Only a bulk transaction can exceed this limit. Committing would load all its pages into memory.
-        guard connection.pages.writtenPages <= max(1, limits.changedBytesMax / PageDelta.pageBytes) else {
+        guard connection.pages.dirtyPageCount <= max(1, limits.changedBytesMax / PageDelta.pageBytes) else {
             throw DatabaseError(.limit, "the transaction is too large for a single record")
         }
         do { return try connection.pages.commit() } catch {
@@ -143,15 +143,15 @@ package final class ActorDatabase: SQLPerformer {
         phase = .idle
         // Discard last, because a closing connection may still write pages as it rolls back.
         defer { pages?.discard() }
-        if bulk != nil {
+        if bulkOptions != nil {
             closeConnection()
-            bulk = nil
+            bulkOptions = nil
             pages?.spillDirectory = nil
         }
         guard let connection else { return }
         if connection.isInTransaction { _ = try? connection.perform("ROLLBACK") }
         // Close the connection if its page cache may still contain uncommitted pages.
-        let isClean = connection.failure == nil && connection.pages.writtenPages == 0
+        let isClean = connection.failure == nil && connection.pages.dirtyPageCount == 0
         if !isClean || connection.hasTemporaryObjects || connection.isInTransaction { closeConnection() }
     }
 
@@ -160,7 +160,7 @@ package final class ActorDatabase: SQLPerformer {
     package func vacuum(at moment: TransactionContext) throws(DatabaseError) -> DatabaseChange? {
         rollback()
         defer { rollback() }
-        self.moment = moment
+        self.transactionContext = moment
         let connection = try ensureConnection()
         try connection.perform("VACUUM")
         return try commitCapturedPages(connection)
@@ -185,10 +185,10 @@ package final class ActorDatabase: SQLPerformer {
     }
 
     /// Releases the in-memory pages of all commits up to `revision`, which the source has now applied.
-    package func applied(through revision: UInt64) { pages?.applied(through: revision) }
+    package func markApplied(through revision: UInt64) { pages?.markApplied(through: revision) }
 
     /// Whether the source has yet to apply some commits. The database must stay in memory until it has.
-    package var hasUnapplied: Bool { pages?.hasUnapplied ?? false }
+    package var hasUnappliedCommits: Bool { pages?.hasUnappliedCommits ?? false }
 
     /// Frees SQLite's page cache and leaves the connection open.
     package func releaseMemory() { connection?.releaseMemory() }
@@ -220,24 +220,24 @@ package final class ActorDatabase: SQLPerformer {
     private func ensureConnection() throws(DatabaseError) -> DatabaseConnection {
         let connection = if let connection { connection } else { try connect() }
         self.connection = connection
-        connection.moment = moment
+        connection.transactionContext = transactionContext
         return connection
     }
 
     private func connect() throws(DatabaseError) -> DatabaseConnection {
         let pages = try loadedPages()
-        guard let bulk else {
-            return try DatabaseConnection(pages, limits: limits, scratchDirectory: nil, faults: faults)
+        guard let bulkOptions else {
+            return try DatabaseConnection(pages, limits: limits, scratchDirectory: nil, faults: faultInjector)
         }
         pages.spillDirectory = scratchDirectory
         let made = try DatabaseConnection(
-            pages, limits: limits.forBulk(bulk.purpose, databaseBytes: try byteCount()),
-            scratchDirectory: scratchDirectory, faults: faults)
-        made.isCancelled = bulk.isCancelled
+            pages, limits: limits.forBulk(bulkOptions.purpose, databaseBytes: try byteCount()),
+            scratchDirectory: scratchDirectory, faults: faultInjector)
+        made.isCancelled = bulkOptions.isCancelled
         return made
     }
 
-    private static func ended(by error: DatabaseError) -> DatabaseError {
+    private static func abortedTransactionError(for error: DatabaseError) -> DatabaseError {
         var ended = error
         ended.reason = .ended
         ended.message = "the transaction was rolled back after an error: \(error.message)"
@@ -273,7 +273,7 @@ package final class ActorDatabase: SQLPerformer {
     /// Runs an untrusted read-only script on the committed content. The call returns at the statement timeout
     /// even if SQLite cannot be interrupted.
     package func readIsolated(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
-        try IsolatedRead(of: try loadedPages()).run(sql, limits: limits.forExternalRead, at: moment)
+        try IsolatedRead(of: try loadedPages()).run(sql, limits: limits.forExternalRead, at: transactionContext)
     }
 
     /// Runs `body` inside the open transaction.
@@ -283,7 +283,7 @@ package final class ActorDatabase: SQLPerformer {
         let access: Access
         switch phase {
         case .idle: throw DatabaseError(.ended, "no transaction is open")
-        case .ended(let error): throw Self.ended(by: error)
+        case .ended(let error): throw Self.abortedTransactionError(for: error)
         case .open(let asked): access = asked
         }
         let connection: DatabaseConnection

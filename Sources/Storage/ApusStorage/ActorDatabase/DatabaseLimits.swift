@@ -12,12 +12,12 @@ package struct DatabaseLimits: Hashable, Sendable {
     package var valueBytesMax: Int
     /// The statement timeout. Nil disables it, as in a simulation, where time is frozen while a statement
     /// runs.
-    package var statementTime: Duration?
+    package var statementTimeout: Duration?
     /// The memory that SQLite may allocate in one transaction, including sorts and changed pages.
     package var memoryBytesMax: Int
 
     /// The time limit of one migration, and of the integrity check of an imported file.
-    package static let migrationTime = Duration.seconds(3_600)
+    package static let migrationTimeout = Duration.seconds(3_600)
     /// The time that an operator's write gets for each GiB of the database, in addition to `statementTime`.
     package static let scriptTimePerGiB = Duration.seconds(120)
     /// The memory limit of an operator's read-only query.
@@ -35,7 +35,7 @@ package struct DatabaseLimits: Hashable, Sendable {
         self.resultRowsMax = resultRowsMax
         self.resultBytesMax = resultBytesMax
         self.valueBytesMax = valueBytesMax
-        self.statementTime = statementTime
+        self.statementTimeout = statementTime
         self.memoryBytesMax = memoryBytesMax
     }
 
@@ -50,9 +50,9 @@ package struct DatabaseLimits: Hashable, Sendable {
         var limits = self
         limits.changedBytesMax = .max
         limits.resultBytesMax = min(resultBytesMax, Self.externalResultBytesMax)
-        limits.statementTime = statementTime.map { time in
+        limits.statementTimeout = statementTimeout.map { time in
             purpose == .migration
-                ? Self.migrationTime : time + Self.scriptTimePerGiB * (databaseBytes >> 20) / 1_024
+                ? Self.migrationTimeout : time + Self.scriptTimePerGiB * (databaseBytes >> 20) / 1_024
         }
         return limits
     }

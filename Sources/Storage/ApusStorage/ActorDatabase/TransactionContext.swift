@@ -3,12 +3,12 @@
 package struct TransactionContext: Hashable, Sendable {
     /// The value of `datetime('now')` and `CURRENT_TIMESTAMP`, in microseconds since 1970. SQLite truncates
     /// it to milliseconds.
-    package var microseconds: UInt64
+    package var nowMicros: UInt64
     /// The seed for `random()` and `randomblob()`.
     package var seed: UInt64
 
     package init(microseconds: UInt64, seed: UInt64) {
-        self.microseconds = microseconds
+        self.nowMicros = microseconds
         self.seed = seed
     }
 }

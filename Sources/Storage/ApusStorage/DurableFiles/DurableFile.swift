@@ -4,7 +4,7 @@ import Foundation
 /// type.
 package enum DurableFile<Failure: FileFailure> {
     /// Converts the current `errno` to an error for `path`.
-    package static func failure(_ operation: String, _ path: String) -> Failure {
+    package static func errnoError(_ operation: String, _ path: String) -> Failure {
         let code = errno
         switch code {
         case EROFS, EACCES, EPERM: return .readOnly(path: path)
@@ -23,7 +23,7 @@ package enum DurableFile<Failure: FileFailure> {
             if syncName { try syncDirectory(parent(of: path)) }
             return
         }
-        guard errno == EEXIST else { throw failure("creating the directory", path) }
+        guard errno == EEXIST else { throw errnoError("creating the directory", path) }
         var status = stat()
         guard stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
             throw .io(operation: "creating the directory", path: path, reason: "a file with that name exists")
@@ -39,7 +39,7 @@ package enum DurableFile<Failure: FileFailure> {
     /// Syncs a directory, so that new and renamed entries survive a power failure.
     package static func syncDirectory(_ path: String) throws(Failure) {
         guard FileCalls.current.syncDirectory(path) == 0 else {
-            throw failure("syncing the directory", path)
+            throw errnoError("syncing the directory", path)
         }
     }
 
@@ -48,11 +48,11 @@ package enum DurableFile<Failure: FileFailure> {
         let descriptor = Foundation.open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else {
             if errno == ENOENT { return nil }
-            throw failure("opening", path)
+            throw errnoError("opening", path)
         }
         defer { Foundation.close(descriptor) }
         var status = stat()
-        guard fstat(descriptor, &status) == 0 else { throw failure("reading", path) }
+        guard fstat(descriptor, &status) == 0 else { throw errnoError("reading", path) }
         var bytes = [UInt8](repeating: 0, count: Int(status.st_size))
         var done = 0
         while done < bytes.count {
@@ -60,7 +60,7 @@ package enum DurableFile<Failure: FileFailure> {
             let count = bytes.withUnsafeMutableBytes { buffer in
                 Foundation.read(descriptor, buffer.baseAddress! + done, buffer.count - done)
             }
-            if count < 0 { throw failure("reading", path) }
+            if count < 0 { throw errnoError("reading", path) }
             if count == 0 { break }
             done += count
         }
@@ -85,8 +85,8 @@ package enum DurableFile<Failure: FileFailure> {
 
     /// Syncs an open file to disk. If `isWhole` is false, it syncs only the data and the length, like
     /// `fdatasync`.
-    package static func sync(_ descriptor: Int32, path: String, isWhole: Bool = true) throws(Failure) {
-        guard FileCalls.current.sync(descriptor, isWhole) == 0 else { throw failure("syncing", path) }
+    package static func sync(_ descriptor: Int32, path: String, withMetadata isWhole: Bool = true) throws(Failure) {
+        guard FileCalls.current.sync(descriptor, isWhole) == 0 else { throw errnoError("syncing", path) }
     }
 
     /// Opens a file for use with `writeAll` and `sync`. The flags are those of open(2).
@@ -94,7 +94,7 @@ package enum DurableFile<Failure: FileFailure> {
         _ path: String, _ flags: Int32, operation: String = "opening"
     ) throws(Failure) -> Int32 {
         let descriptor = FileCalls.current.open(path, flags)
-        guard descriptor >= 0 else { throw failure(operation, path) }
+        guard descriptor >= 0 else { throw errnoError(operation, path) }
         return descriptor
     }
 
@@ -112,23 +112,23 @@ package enum DurableFile<Failure: FileFailure> {
             let count = bytes.withUnsafeBytes { buffer in
                 calls.write(descriptor, buffer.baseAddress! + done, buffer.count - done, offset + done)
             }
-            guard count > 0 else { throw failure("writing", path) }
+            guard count > 0 else { throw errnoError("writing", path) }
             done += count
         }
     }
 
     /// Renames a file. The caller must sync the directory.
     package static func rename(_ path: String, to name: String) throws(Failure) {
-        guard FileCalls.current.rename(path, name) == 0 else { throw failure("renaming", path) }
+        guard FileCalls.current.rename(path, name) == 0 else { throw errnoError("renaming", path) }
     }
 
     /// Deletes a file if it exists. The caller must sync the directory.
     package static func remove(_ path: String) throws(Failure) {
-        guard FileCalls.current.unlink(path) == 0 || errno == ENOENT else { throw failure("deleting", path) }
+        guard FileCalls.current.unlink(path) == 0 || errno == ENOENT else { throw errnoError("deleting", path) }
     }
 
     /// Lists a directory. Returns an empty array if it does not exist.
-    package static func names(in path: String) throws(Failure) -> [String] {
+    package static func fileNames(in path: String) throws(Failure) -> [String] {
         guard exists(path) else { return [] }
         do {
             return try FileManager.default.contentsOfDirectory(atPath: path)

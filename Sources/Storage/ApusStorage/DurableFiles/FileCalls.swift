@@ -36,7 +36,7 @@ package struct FileCalls: Sendable {
         let calls = Mutex(FileCalls.system)
     }
 
-    private static let inUse = CurrentCalls()
+    private static let shared = CurrentCalls()
 
     private static var system: FileCalls {
         FileCalls(
@@ -73,7 +73,7 @@ package struct FileCalls: Sendable {
 
     /// The calls that all stores in the process use. Set this before opening the first store.
     package static var current: FileCalls {
-        get { inUse.calls.withLock { $0 } }
-        set { inUse.calls.withLock { $0 = newValue } }
+        get { shared.calls.withLock { $0 } }
+        set { shared.calls.withLock { $0 = newValue } }
     }
 }

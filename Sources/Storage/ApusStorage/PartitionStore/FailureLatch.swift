@@ -4,19 +4,19 @@ import Synchronization
 final class FailureLatch: Sendable {
     private struct State {
         var error: StoreError?
-        var notify: (@Sendable (StoreError) -> Void)?
+        var onFailure: (@Sendable (StoreError) -> Void)?
     }
     private let state = Mutex(State())
 
     var error: StoreError? { state.withLock { $0.error } }
 
-    func listen(_ notify: @escaping @Sendable (StoreError) -> Void) { state.withLock { $0.notify = notify } }
+    func setOnFailure(_ notify: @escaping @Sendable (StoreError) -> Void) { state.withLock { $0.onFailure = notify } }
 
     func fail(_ error: StoreError) {
         let notify: (@Sendable (StoreError) -> Void)? = state.withLock { state in
             guard state.error == nil else { return nil }
             state.error = error
-            return state.notify
+            return state.onFailure
         }
         notify?(error)
     }

@@ -8,13 +8,13 @@ package struct OfflineReplica: Sendable {
     package var end: LogEnd
     /// Whether the journal was verified. Otherwise, acknowledged records may be missing.
     package var hasJournal: Bool = false
-    var unapplied: [SealedRecord] = []
-    private let applied: LogEnd
+    var unappliedRecords: [SealedRecord] = []
+    private let appliedEnd: LogEnd
     private let path: String
     private let version: FormatVersion?
 
     init(path: String, applied: LogEnd, version: FormatVersion?) {
-        (self.path, self.applied, self.version, end) = (path, applied, version, applied)
+        (self.path, self.appliedEnd, self.version, end) = (path, applied, version, applied)
     }
 
     /// Writes a new state store that includes all records, without changing the original. As in a failover,
@@ -31,13 +31,13 @@ package struct OfflineReplica: Sendable {
             try StoreFile.replace(target, with: try StateFile.template(scratch: target))
         }
         try replay(into: StateFile(path: target, what: path))
-        try StagedBackup.check(target, position: end.position, hash: end.hash)
+        try StagedBackup.verifyStateStore(target, position: end.position, hash: end.hash)
     }
 
     private func replay(into file: StateFile) throws(StoreError) {
-        guard file.applied == applied else { throw .locked(directory: StoreFile.parent(of: path)) }
+        guard file.appliedEnd == appliedEnd else { throw .locked(directory: StoreFile.parent(of: path)) }
         if let version { try file.raiseVersion(to: Int(version.rawValue)) }
-        if !unapplied.isEmpty { try file.apply(unapplied) }
+        if !unappliedRecords.isEmpty { try file.apply(unappliedRecords) }
         try file.checkpoint(emptying: true)
     }
 }

@@ -3,7 +3,7 @@ import Synchronization
 
 extension PartitionStore {
     /// The format version that the directory is marked with; nil if releases 0.1 and 0.2 may open it.
-    package var markedVersion: FormatVersion? { applier.tables.markedVersion }
+    package var markedVersion: FormatVersion? { applier.storeSet.markedVersion }
 
     /// Marks the directory, so that programs that do not support `version` refuse to open it. Call this
     /// before the first record of that version is appended. It waits for the disk only if the mark changes.
@@ -14,7 +14,7 @@ extension PartitionStore {
             let next = current.marked(with: version)
             try StoreFile.replace(StoreOpener.identityPath(in: directory), with: IdentityFile.encode(next))
             current = next
-            applier.tables.markedVersion = next.markedVersion
+            applier.storeSet.markedVersion = next.markedVersion
         }
     }
 
@@ -22,9 +22,9 @@ extension PartitionStore {
     ///
     /// Release 0.2 wrote both without raising the format version of a cluster that release 0.1 had created.
     package func containsVersion2Data() throws(StoreError) -> Bool {
-        for index in 0..<applier.tables.count {
-            defer { applier.tables.closeIdle() }
-            let found = try applier.tables[index].read { (file) throws(StoreError) -> Bool? in
+        for index in 0..<applier.storeSet.count {
+            defer { applier.storeSet.closeIdle() }
+            let found = try applier.storeSet[index].read { (file) throws(StoreError) -> Bool? in
                 try file.containsVersion2Data()
             }
             if found == true { return true }
@@ -44,7 +44,7 @@ extension StoreIdentity {
 
 extension StateFile {
     fileprivate func containsVersion2Data() throws(StoreError) -> Bool {
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             // An actor with a pending schedule has a wake time, so this reads the index of wake times only.
             let row = try connection.statement(
                 """

@@ -20,8 +20,8 @@ extension PartitionStore {
     }
 
     /// Returns whether the directory contains data, even if its identity file is missing.
-    package static func holdsRecords(in directory: String) throws(StoreError) -> Bool {
-        try StoreOpener(StoreConfiguration(directory: directory)).holdsRecords()
+    package static func containsRecords(in directory: String) throws(StoreError) -> Bool {
+        try StoreOpener(StoreConfiguration(directory: directory)).containsRecords()
     }
 
     /// Durably stores the incarnation that the control plane issued. Call it before acting in that

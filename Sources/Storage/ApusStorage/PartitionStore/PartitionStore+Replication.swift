@@ -26,7 +26,7 @@ extension PartitionStore {
         onCommit: @escaping @Sendable (GroupCommit) -> Void,
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) {
-        begin(onCommit: onCommit, onFailure: onFailure)
+        startThreads(onCommit: onCommit, onFailure: onFailure)
     }
 
     /// Queues a batch of replica writes in order. It can be called from any thread and does not block on the
@@ -71,6 +71,6 @@ extension PartitionStore {
         reply: @escaping @Sendable ([LogRecord]?) -> Void
     ) {
         journalWriter.read(
-            JournalWriter.Read(partition: partition, position: position, bytesMax: bytesMax, reply: reply))
+            JournalWriter.ReadRequest(partition: partition, position: position, bytesMax: bytesMax, reply: reply))
     }
 }

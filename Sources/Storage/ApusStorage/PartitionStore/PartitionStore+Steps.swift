@@ -16,7 +16,7 @@ extension PartitionStore {
     /// Performs the applier thread's next unit of work.
     /// - Parameter isRound: applies all committed records instead of only the urgent ones.
     /// - Returns: whether there was any work.
-    package func stepTables(isRound: Bool) -> Bool {
+    package func stepApplier(isRound: Bool) -> Bool {
         requireStepped()
         guard case .worked = applier.step(isRound ? .all : .none) else { return false }
         return true
@@ -37,7 +37,7 @@ extension PartitionStore {
         snapshots.queue.abandon()
         snapshots.incoming.abandon()
         journalWriter.abandon()
-        applier.tables.end()
+        applier.storeSet.shutDown()
         lock.release()
     }
 

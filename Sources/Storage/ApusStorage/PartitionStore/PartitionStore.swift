@@ -15,10 +15,10 @@ import Synchronization
 package final class PartitionStore: Sendable {
     let directory: String
     let currentIdentity: Mutex<StoreIdentity>
-    private let ends: [LogEnd]
+    private let logEnds: [LogEnd]
     let journalWriter: JournalWriter
     let applier: Applier
-    let snapshots: SnapshotWork
+    let snapshots: SnapshotResources
     let failureLatch: FailureLatch
     let lock: DirectoryLock
     let isStepped: Bool
@@ -34,12 +34,12 @@ package final class PartitionStore: Sendable {
     init(
         directory: String, identity: StoreIdentity, ends: [LogEnd], logs: [RecoveredLog],
         journalWriter: JournalWriter,
-        applier: Applier, snapshots: SnapshotWork, failureLatch: FailureLatch, lock: DirectoryLock,
+        applier: Applier, snapshots: SnapshotResources, failureLatch: FailureLatch, lock: DirectoryLock,
         isStepped: Bool
     ) {
         self.directory = directory
         currentIdentity = Mutex(identity)
-        self.ends = ends
+        self.logEnds = ends
         lifecycle = Mutex(Lifecycle(logs: logs))
         self.journalWriter = journalWriter
         self.applier = applier
@@ -73,7 +73,7 @@ package final class PartitionStore: Sendable {
     }
 
     /// The end of a partition's log when the store was opened; all zero for an untouched partition.
-    package func logEnd(of partition: PartitionID) -> LogEnd { ends[Int(partition.rawValue)] }
+    package func logEnd(of partition: PartitionID) -> LogEnd { logEnds[Int(partition.rawValue)] }
 
     /// Starts the journal thread and the applier thread. Call it only once.
     /// - Parameters:
@@ -89,7 +89,7 @@ package final class PartitionStore: Sendable {
     }
 
     /// The shared implementation of both `start` overloads.
-    func begin(
+    func startThreads(
         onCommit: @escaping @Sendable (GroupCommit) -> Void,
         onFailure: @escaping @Sendable (StoreError) -> Void
     ) {
@@ -102,8 +102,8 @@ package final class PartitionStore: Sendable {
         }
         // A second pair of threads would commit the same records twice.
         precondition(isFirst, "the store was started twice or after it was closed")
-        failureLatch.listen(onFailure)
-        journalWriter.listen(onCommit)
+        failureLatch.setOnFailure(onFailure)
+        journalWriter.setOnCommit(onCommit)
         if isStepped { return }
         journalWriter.start()
         applier.start()
@@ -136,18 +136,18 @@ package final class PartitionStore: Sendable {
     }
 
     /// The number of open state stores.
-    package var openTablesCount: Int { applier.tables.openCount }
+    package var openTablesCount: Int { applier.storeSet.openCount }
 
     /// Returns the position of the last record applied to a partition's state store.
-    package func appliedPosition(of partition: PartitionID) -> LogPosition { applier.applied(partition) }
+    package func appliedPosition(of partition: PartitionID) -> LogPosition { applier.appliedPosition(partition) }
 
     /// Sets a callback that receives the newly applied positions on the applier thread.
     package func setOnApplied(_ notify: @escaping @Sendable ([DurableMark]) -> Void) {
-        applier.listen(notify)
+        applier.setOnApplied(notify)
     }
 
     /// Asks the applier to apply these partitions' committed records without waiting for the next interval.
-    package func requestApply(_ partitions: [PartitionID]) { applier.request(partitions) }
+    package func requestApply(_ partitions: [PartitionID]) { applier.requestApply(partitions) }
 
     /// Syncs all appended records, applies the committed ones, syncs the witness and unlocks the directory.
     /// Do not call it from a store callback.
@@ -160,12 +160,12 @@ package final class PartitionStore: Sendable {
         guard isFirst else { throw .closed }
         journalWriter.requestStop()
         if !hasThreads { journalWriter.run() }
-        journalWriter.waitForEnd()
+        journalWriter.waitForExit()
         applier.requestStop()
         if !hasThreads { applier.run() }
-        applier.waitForEnd()
-        applier.tables.end()
-        snapshots.end()
+        applier.waitForExit()
+        applier.storeSet.shutDown()
+        snapshots.shutDown()
         defer { lock.release() }
         try journalWriter.close()
         if let error = failureLatch.error { throw error }
@@ -204,7 +204,7 @@ package final class PartitionStore: Sendable {
     }
 
     /// Returns up to `limit` of an actor's deduplication entries, starting at the identifier `from`.
-    package func requests(
+    package func deduplicationEntries(
         from: [UInt8], limit: Int, of actor: ActorID, in partition: PartitionID
     ) throws(StoreError) -> [StoredItem] {
         try read(partition) { (file) throws(StoreError) in
@@ -250,18 +250,18 @@ package final class PartitionStore: Sendable {
     }
 
     /// Like `actors(in:kind:limit:after:)`, but omits the state and input, which may be large.
-    package func heads(
+    package func actorHeaders(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor] {
         try read(partition) { (file) throws(StoreError) in
-            try file.actors(kind: kind, limit: limit, after: after, isWhole: false)
+            try file.actors(kind: kind, limit: limit, after: after, withState: false)
         } ?? []
     }
 
     private func read<Result: Sendable>(
         _ partition: PartitionID, _ body: (StateFile) throws(StoreError) -> Result?
     ) throws(StoreError) -> Result? {
-        defer { applier.tables.closeIdle() }
-        return try applier.tables[Int(partition.rawValue)].read(body)
+        defer { applier.storeSet.closeIdle() }
+        return try applier.storeSet[Int(partition.rawValue)].read(body)
     }
 }

@@ -6,9 +6,9 @@ package struct RecoveredLog: Hashable, Sendable {
     /// The marks of the retained records, without their bytes, and the epoch starts.
     package var tail: LogTail
     /// The highest epoch that was adopted or appears in a record (R18).
-    package var promised: Epoch
+    package var promisedEpoch: Epoch
     /// The last position in the state store. All records up to it are committed.
-    package var applied: LogPosition
+    package var appliedPosition: LogPosition
 
     /// `records` must be contiguous, and start no later than the position after `applied`. `previousHash`
     /// precedes the first record. `epochs` must be in ascending order.
@@ -16,15 +16,15 @@ package struct RecoveredLog: Hashable, Sendable {
         applied: LogEnd, records: [LogEnd], previousHash: UInt64,
         epochs: [EpochStart], promised: Epoch
     ) {
-        self.promised = promised
-        self.applied = applied.position
+        self.promisedEpoch = promised
+        self.appliedPosition = applied.position
         var rest = records[...]
         var base = LogMark(position: applied.position, epoch: applied.epoch, hash: applied.hash)
         if let first = records.first, first.position <= applied.position {
             let position = LogPosition(rawValue: first.position.rawValue - 1)
             if position == .zero {
                 base = .origin
-            } else if let start = epochs.last(where: { $0.first <= position }) {
+            } else if let start = epochs.last(where: { $0.firstPosition <= position }) {
                 base = LogMark(position: position, epoch: start.epoch, hash: previousHash)
             } else {
                 // The previous record's epoch is no longer known, so this record becomes the base.
@@ -32,7 +32,7 @@ package struct RecoveredLog: Hashable, Sendable {
                 rest = rest.dropFirst()
             }
         }
-        tail = LogTail(base: base, epochs: epochs.filter { $0.first <= base.position })
+        tail = LogTail(base: base, epochs: epochs.filter { $0.firstPosition <= base.position })
         var hash = base.hash
         for record in rest {
             let mark = LogMark(position: record.position, epoch: record.epoch, hash: record.hash)

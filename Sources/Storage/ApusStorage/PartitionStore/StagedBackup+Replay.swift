@@ -12,7 +12,7 @@ extension StagedBackup {
     ) throws(StoreError) {
         defer { try? StoreFile.remove(path + "-wal") }
         let file = try StateFile(path: path, what: path)
-        try file.attempt { () throws(SQLiteError) in
+        try file.mappingErrors { () throws(SQLiteError) in
             try file.connection.execute("PRAGMA synchronous=OFF; PRAGMA cache_size=-16384")
         }
         if let version { try file.raiseVersion(to: Int(version.rawValue)) }

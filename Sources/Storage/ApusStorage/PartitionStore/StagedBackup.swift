@@ -21,34 +21,34 @@ package struct StagedBackup {
         }
     }
 
-    private let data: String
-    private var folder: String { data + "/restore" }
-    private var ringPath: String { folder + "/ring" }
-    private var settingsPath: String { folder + "/settings" }
-    private var markerPath: String { data + "/restore.incomplete" }
-    private var downloadPath: String { data + "/restore.download" }
+    private let dataDirectory: String
+    private var stagingDirectory: String { dataDirectory + "/restore" }
+    private var ringPath: String { stagingDirectory + "/ring" }
+    private var settingsPath: String { stagingDirectory + "/settings" }
+    private var markerPath: String { dataDirectory + "/restore.incomplete" }
+    private var downloadPath: String { dataDirectory + "/restore.download" }
     /// Where a single node stores its access tokens. A cluster is bootstrapped with the tokens found there.
-    private var accessPath: String { data + "/access" }
+    private var accessPath: String { dataDirectory + "/access" }
 
-    package init(directory: String) { data = directory }
+    package init(directory: String) { dataDirectory = directory }
 
     /// Verifies that a file is an intact state store at the given position and hash. Writes no files.
     /// `opened` is an unused immutable connection to the file, which is needed if the file has been unlinked.
-    package static func check(
+    package static func verifyStateStore(
         _ path: String, position: LogPosition, hash: UInt64, opened: Connection? = nil
     ) throws(StoreError) {
         let file = try StateFile(path: path, what: path, isImmutable: true, opened: opened)
-        try file.check()
-        guard file.applied.position == position, file.applied.hash == hash else {
+        try file.checkIntegrity()
+        guard file.appliedEnd.position == position, file.appliedEnd.hash == hash else {
             throw .damaged(what: path, detail: "its log position does not match the backup's manifest")
         }
     }
 
     /// Begins a restore, unless the data directory is in use, and returns a temporary directory inside it. No
-    /// node starts on the data directory until `prepare` succeeds.
+    /// node starts on the data directory until `stage` succeeds.
     package func makeDownloadDirectory() throws(StoreError) -> String {
-        try StoreFile.createDirectory(data)
-        let lock = try DirectoryLock(directory: data)
+        try StoreFile.createDirectory(dataDirectory)
+        let lock = try DirectoryLock(directory: dataDirectory)
         defer { lock.release() }
         try markIncomplete()
         let path = downloadPath
@@ -59,18 +59,18 @@ package struct StagedBackup {
     }
 
     private func markIncomplete() throws(StoreError) {
-        let identity = try PartitionStore.storedIdentity(in: data)
-        let isUsed = try PartitionStore.holdsRecords(in: data)
+        let identity = try PartitionStore.storedIdentity(in: dataDirectory)
+        let isUsed = try PartitionStore.containsRecords(in: dataDirectory)
         // The remains of an interrupted restore may be overwritten.
         let isAttempt = identity.map { $0.role == .member && $0.incarnation.rawValue == 0 } ?? true
         guard
             identity == nil && !isUsed
                 || isAttempt && [ringPath, markerPath].contains(where: StoreFile.exists)
         else {
-            throw .configuration("\(data) is not empty: restore a backup into an empty directory")
+            throw .configuration("\(dataDirectory) is not empty: restore a backup into an empty directory")
         }
         StoreFile.close(try StoreFile.open(markerPath, O_WRONLY | O_CREAT | O_CLOEXEC, operation: "creating"))
-        try StoreFile.syncDirectory(data)
+        try StoreFile.syncDirectory(dataDirectory)
     }
 
     /// Stages a backup in an empty data directory.
@@ -81,16 +81,16 @@ package struct StagedBackup {
     ///   - moving: whether to move the files instead of copying them.
     ///   - restartsRetention: whether retention periods start again. Otherwise, actors from an old backup
     ///     would expire immediately.
-    package func prepare(
+    package func stage(
         _ origin: Origin, _ tables: [PartitionID: String], accessTokens: [UInt8]? = nil, moving: Bool = false,
         restartsRetention: Bool = true
     ) throws(StoreError) {
-        try StoreFile.createDirectory(data)
-        let lock = try DirectoryLock(directory: data)
+        try StoreFile.createDirectory(dataDirectory)
+        let lock = try DirectoryLock(directory: dataDirectory)
         defer { lock.release() }
         try markIncomplete()
         try remove()
-        try StoreFile.createDirectory(folder)
+        try StoreFile.createDirectory(stagingDirectory)
         for (partition, source) in tables.sorted(by: { $0.key < $1.key }) {
             let path = path(of: partition)
             do {
@@ -103,28 +103,28 @@ package struct StagedBackup {
                 throw .io(operation: "copying", path: source, reason: error.localizedDescription)
             }
         }
-        var messages = MessageNumbers()
+        var messages = MessageNumberAligner()
         for partition in tables.keys { try messages.readOutbox(of: partition, at: path(of: partition)) }
         for partition in tables.keys.sorted() {
             try messages.alignInbox(of: partition, at: path(of: partition))
             try Self.resetEpoch(path(of: partition), restartsRetention: restartsRetention)
         }
         if let settings = origin.settings { try StoreFile.replace(settingsPath, with: settings) }
-        try StoreFile.syncDirectory(folder)
+        try StoreFile.syncDirectory(stagingDirectory)
         // An interrupted restore of another backup may have left its tokens.
         try StoreFile.remove(accessPath)
         if let accessTokens { try StoreFile.replace(accessPath, with: accessTokens) }
-        try StoreFile.syncDirectory(data)
+        try StoreFile.syncDirectory(dataDirectory)
         let (ring, cluster) = (origin.ring, origin.cluster)
         let seed = StoreID(high: ring.seed.0, low: ring.seed.1)
         try StoreFile.replace(
             ringPath, with: Array("\(ring.partitionCount) \(seed) \(cluster)\n".utf8))
         try StoreFile.remove(markerPath)
-        try StoreFile.syncDirectory(data)
+        try StoreFile.syncDirectory(dataDirectory)
     }
 
     /// Returns the path of a partition's staged state store.
-    func path(of partition: PartitionID) -> String { folder + "/" + StateStore.name(of: partition) + ".db" }
+    func path(of partition: PartitionID) -> String { stagingDirectory + "/" + StateStore.name(of: partition) + ".db" }
 
     /// Resets a restored file's epoch, which is meaningful only in the cluster that wrote it.
     private static func resetEpoch(_ path: String, restartsRetention: Bool) throws(StoreError) {
@@ -149,11 +149,11 @@ package struct StagedBackup {
         // The `apus` tool of an earlier release writes no marker, so detect its interrupted restore from the
         // files that it left.
         let hasLeftovers =
-            [folder, downloadPath].contains(where: StoreFile.exists)
-            && ![ringPath, StoreOpener.identityPath(in: data)].contains(where: StoreFile.exists)
+            [stagingDirectory, downloadPath].contains(where: StoreFile.exists)
+            && ![ringPath, StoreOpener.identityPath(in: dataDirectory)].contains(where: StoreFile.exists)
         guard !StoreFile.exists(markerPath), !hasLeftovers else {
             throw .configuration(
-                "the restore into \(data) has not finished: run the restore again, or empty the directory")
+                "the restore into \(dataDirectory) has not finished: run the restore again, or empty the directory")
         }
         guard let bytes = try StoreFile.read(ringPath) else { return nil }
         let words = String(decoding: bytes, as: UTF8.self).split { $0.isWhitespace }
@@ -171,18 +171,18 @@ package struct StagedBackup {
 
     /// Hard-links the state stores into a data directory that has no identity yet.
     func moveIntoPlace(parts: String) throws(StoreError) {
-        for name in try StoreFile.names(in: parts) where Int(name, radix: 16) != nil {
+        for name in try StoreFile.fileNames(in: parts) where Int(name, radix: 16) != nil {
             do { try FileManager.default.removeItem(atPath: parts + "/" + name) } catch {
                 throw .io(operation: "deleting", path: parts, reason: error.localizedDescription)
             }
         }
-        for name in try StoreFile.names(in: folder) where name.hasSuffix(".db") {
+        for name in try StoreFile.fileNames(in: stagingDirectory) where name.hasSuffix(".db") {
             let home = parts + "/" + name.dropLast(3)
             try StoreFile.createDirectory(home, syncName: false)
             let path = home + "/state.db"
             for suffix in ["", "-wal", "-shm"] { try StoreFile.remove(path + suffix) }
-            guard link(folder + "/" + name, path) == 0 else {
-                throw StoreFile.failure("linking", path)
+            guard link(stagingDirectory + "/" + name, path) == 0 else {
+                throw StoreFile.errnoError("linking", path)
             }
             try StoreFile.syncDirectory(home)
         }
@@ -191,11 +191,11 @@ package struct StagedBackup {
 
     /// Deletes the staging directory, once its files are installed or no longer needed.
     func remove() throws(StoreError) {
-        guard StoreFile.exists(folder) else { return }
+        guard StoreFile.exists(stagingDirectory) else { return }
         try StoreFile.remove(ringPath)
-        try StoreFile.syncDirectory(folder)
-        do { try FileManager.default.removeItem(atPath: folder) } catch {
-            throw .io(operation: "deleting", path: folder, reason: error.localizedDescription)
+        try StoreFile.syncDirectory(stagingDirectory)
+        do { try FileManager.default.removeItem(atPath: stagingDirectory) } catch {
+            throw .io(operation: "deleting", path: stagingDirectory, reason: error.localizedDescription)
         }
     }
 }

@@ -30,7 +30,7 @@ package struct StoreConfiguration: Sendable {
     package var journalLogBytesMax = 16 << 20
     /// The number of bytes to preallocate at a time in the journal's write-ahead log, because a commit that
     /// extends a file takes twice as long. Zero disables preallocation.
-    package var journalLogStep = 2 << 20
+    package var walPreallocationBytes = 2 << 20
     /// The size at which a state store's write-ahead log is checkpointed.
     package var stateLogBytesMax = 1 << 20
     /// How far the journal may exceed `journalBytesMax` to retain records for replicas that are receiving a
@@ -42,9 +42,9 @@ package struct StoreConfiguration: Sendable {
     package var snapshotChunkBytes = 256 << 10
     /// The approximate limit on open state stores. Each uses two file descriptors and some memory. Others are
     /// opened on demand, in well under a millisecond.
-    package var openTablesMax = 512
+    package var openStateStoresMax = 512
     /// Whether the journal thread spins briefly for new records before it sleeps.
-    package var polls = false
+    package var spinsBeforeSleep = false
     /// How often the witness of the journal's end is synced; it is written after every commit.
     package var witnessInterval: Duration = .seconds(1)
     /// Stops the journal's file from growing above this many pages of 4 KiB, as if the disk were full.
@@ -66,21 +66,21 @@ package struct StoreConfiguration: Sendable {
 
     /// The expected identity of a cluster member's directory, as written by `PartitionStore.format`. Its
     /// incarnation is ignored. Nil for a single node, which formats an empty directory itself.
-    package private(set) var member: StoreIdentity?
+    package private(set) var memberIdentity: StoreIdentity?
 
     package init(directory: String) { self.directory = directory }
 
     /// Creates the configuration of a cluster member.
     package init(directory: String, member: StoreIdentity) {
         self.directory = directory
-        self.member = member
+        self.memberIdentity = member
         partitionCount = member.ring.partitionCount
         isReplicated = true
     }
 
-    /// Raises `openTablesMax` as far as the process's limits allow, because reopening a state store costs
+    /// Raises `openStateStoresMax` as far as the process's limits allow, because reopening a state store costs
     /// more than a transaction. Each store takes two files, so they use at most half of `spareFiles`.
-    package mutating func fit(spareFiles: Int, memoryBytes: Int) {
-        openTablesMax = max(openTablesMax, min(spareFiles / 4, memoryBytes / (2 << 20)))
+    package mutating func raiseOpenStoreLimit(spareFiles: Int, memoryBytes: Int) {
+        openStateStoresMax = max(openStateStoresMax, min(spareFiles / 4, memoryBytes / (2 << 20)))
     }
 }

@@ -7,7 +7,7 @@ extension StoreError {
             self = .readOnly(path: path)
         } else if error.isBusy {
             self = .locked(directory: path)
-        } else if error.isInputOutput || error.isCannotOpen || error.isOutOfMemory {
+        } else if error.isIOError || error.isOpenFailure || error.isOutOfMemory {
             self = .io(operation: error.operation, path: path, reason: error.message)
         } else {
             // The store's statements never fail on intact files, so any other error indicates corruption.

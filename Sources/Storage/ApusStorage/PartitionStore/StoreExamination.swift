@@ -7,14 +7,14 @@ package struct StoreExamination: Sendable {
     package private(set) var identity: StoreIdentity?
     package private(set) var journalBytes = 0
     /// The number of records that the state stores have not applied yet.
-    package private(set) var unapplied = 0
-    package private(set) var tables = 0
-    package private(set) var tableBytes = 0
-    package private(set) var actors = 0
+    package private(set) var unappliedCount = 0
+    package private(set) var stateStoreCount = 0
+    package private(set) var stateStoreBytes = 0
+    package private(set) var actorCount = 0
     /// Whether a restored backup is staged, waiting for a node to bootstrap from it.
-    package private(set) var restores = false
+    package private(set) var hasStagedRestore = false
     /// Whether a snapshot installation was interrupted. The next start resumes it.
-    package private(set) var isInterrupted = false
+    package private(set) var hasInterruptedInstall = false
     /// Whether a newer release wrote part of the directory, so that this release cannot verify it.
     package private(set) var hasNewerFormat = false
     /// A description of each problem found.
@@ -23,34 +23,34 @@ package struct StoreExamination: Sendable {
     package private(set) var replicas: [PartitionID: OfflineReplica] = [:]
 
     private let directory: String
-    private let scratch: String
+    private let scratchDirectory: String
 
     /// Examines the directory, reading all of its data once.
     /// - Throws: `.locked` if a node is running.
     package init(of directory: String) throws(StoreError) {
         self.directory = directory
-        scratch = NSTemporaryDirectory() + "apus-doctor-\(UUID().uuidString)"
+        scratchDirectory = NSTemporaryDirectory() + "apus-doctor-\(UUID().uuidString)"
         guard StoreFile.exists(directory) else {
             throw .configuration("directory \(directory) does not exist")
         }
         let lock = try DirectoryLock(directory: directory)
         defer { lock.release() }
         do {
-            try FileManager.default.createDirectory(atPath: scratch, withIntermediateDirectories: true)
+            try FileManager.default.createDirectory(atPath: scratchDirectory, withIntermediateDirectories: true)
         } catch {
-            throw .io(operation: "creating a directory", path: scratch, reason: error.localizedDescription)
+            throw .io(operation: "creating a directory", path: scratchDirectory, reason: error.localizedDescription)
         }
-        defer { try? FileManager.default.removeItem(atPath: scratch) }
+        defer { try? FileManager.default.removeItem(atPath: scratchDirectory) }
         try recordingFaults { (found) throws(StoreError) in
-            found.restores = try StagedBackup(directory: directory).origin() != nil
+            found.hasStagedRestore = try StagedBackup(directory: directory).origin() != nil
             found.identity = try PartitionStore.storedIdentity(in: directory)
         }
-        let incoming = try StoreFile.names(in: directory + "/incoming")
-        isInterrupted = incoming.contains { !$0.hasSuffix(".new") }
+        let incoming = try StoreFile.fileNames(in: directory + "/incoming")
+        hasInterruptedInstall = incoming.contains { !$0.hasSuffix(".new") }
         guard let identity else {
             guard faults.isEmpty else { return }
             try recordingFaults { (found) throws(StoreError) in
-                if try PartitionStore.holdsRecords(in: directory), !found.restores {
+                if try PartitionStore.containsRecords(in: directory), !found.hasStagedRestore {
                     throw .damaged(what: directory, detail: "the identity file is missing")
                 }
                 let staged = StagedBackup(directory: directory)
@@ -85,17 +85,17 @@ package struct StoreExamination: Sendable {
             case .damaged, .configuration: break
             }
             // Report the original path, not that of the temporary copy.
-            faults.append(error.description.replacingOccurrences(of: scratch, with: directory + "/lanes/0"))
+            faults.append(error.description.replacingOccurrences(of: scratchDirectory, with: directory + "/lanes/0"))
         }
     }
 
     /// - Returns: the partition's last applied record, or nil if it has no state store.
     private mutating func examine(_ partition: PartitionID, at path: String) throws(StoreError) -> LogEnd? {
         guard StoreFile.exists(path) else { return nil }
-        tables += 1
-        tableBytes += Self.size(path) + Self.size(path + "-wal")
-        let hasLog = Self.size(path + "-wal") > 0
-        let copy = scratch + "/state.db"
+        stateStoreCount += 1
+        stateStoreBytes += Self.fileSize(path) + Self.fileSize(path + "-wal")
+        let hasLog = Self.fileSize(path + "-wal") > 0
+        let copy = scratchDirectory + "/state.db"
         if hasLog { for suffix in ["", "-wal"] { try self.copy(path + suffix, to: copy + suffix) } }
         defer { for suffix in ["", "-wal", "-shm"] { try? StoreFile.remove(copy + suffix) } }
         let what = "partition \(partition.rawValue) (\(path))"
@@ -116,7 +116,7 @@ package struct StoreExamination: Sendable {
             guard try rows.step() else {
                 throw StoreError.damaged(what: what, detail: "its applied log position is missing")
             }
-            actors += Int(rows.integer(at: 4))
+            actorCount += Int(rows.integer(at: 4))
             return LogEnd(
                 epoch: Epoch(rawValue: UInt64(bitPattern: rows.integer(at: 0))),
                 position: LogPosition(rawValue: UInt64(bitPattern: rows.integer(at: 1))),
@@ -133,21 +133,21 @@ package struct StoreExamination: Sendable {
     ) throws(StoreError) {
         let lane = directory + "/lanes/0/"
         for name in ["journal.db", "journal.db-wal", "witness"] where StoreFile.exists(lane + name) {
-            if name != "witness" { journalBytes += Self.size(lane + name) }
-            try copy(lane + name, to: scratch + "/" + name)
+            if name != "witness" { journalBytes += Self.fileSize(lane + name) }
+            try copy(lane + name, to: scratchDirectory + "/" + name)
         }
-        var configuration = StoreConfiguration(directory: scratch)
+        var configuration = StoreConfiguration(directory: scratchDirectory)
         configuration.partitionCount = identity.ring.partitionCount
         configuration.isReplicated = identity.role == .member
         let applied = (0..<identity.ring.partitionCount).map { replicas[PartitionID($0)]?.end }
         let skipped = Set(installing + applied.indices.filter { applied[$0] == nil })
         let journal = try RecoveredJournal.read(
-            directory: scratch, configuration: configuration, applied: applied.map { $0 ?? .empty },
+            directory: scratchDirectory, configuration: configuration, applied: applied.map { $0 ?? .empty },
             skipping: skipped)
         for number in applied.indices where !skipped.contains(number) {
-            unapplied += journal.unapplied[number].count
-            replicas[PartitionID(number)]?.unapplied = journal.unapplied[number]
-            replicas[PartitionID(number)]?.end = journal.ends[number]
+            unappliedCount += journal.unappliedRecords[number].count
+            replicas[PartitionID(number)]?.unappliedRecords = journal.unappliedRecords[number]
+            replicas[PartitionID(number)]?.end = journal.logEnds[number]
             replicas[PartitionID(number)]?.hasJournal = true
         }
     }
@@ -158,7 +158,7 @@ package struct StoreExamination: Sendable {
         }
     }
 
-    private static func size(_ path: String) -> Int {
+    private static func fileSize(_ path: String) -> Int {
         var facts = stat()
         return stat(path, &facts) == 0 ? Int(facts.st_size) : 0
     }

@@ -10,9 +10,9 @@ private struct InjectedGenerator: RandomNumberGenerator {
 extension StoreOpener {
     /// Returns the identity to open the store with. A cluster member's identity is unchanged. A single node
     /// durably increments its incarnation, or formats the directory if it is empty.
-    func identity() throws(StoreError) -> StoreIdentity {
+    func loadOrCreateIdentity() throws(StoreError) -> StoreIdentity {
         guard var identity = try storedIdentity() else {
-            if let member = configuration.member {
+            if let member = configuration.memberIdentity {
                 // Reformatting would let a wiped disk rejoin under its old identity (R12).
                 throw .damaged(
                     what: "the data directory \(directory) of node \(member.node.rawValue)",
@@ -26,7 +26,7 @@ extension StoreOpener {
                 ).marked(with: configuration.formatVersion)
             }
         }
-        if let member = configuration.member {
+        if let member = configuration.memberIdentity {
             try check(identity, against: member)
             return identity
         }
@@ -97,8 +97,8 @@ extension StoreOpener {
     }
 
     /// Whether anything was ever appended.
-    func holdsRecords() throws(StoreError) -> Bool {
-        let used = try StoreFile.names(in: partsPath).contains { Int($0, radix: 16) != nil }
+    func containsRecords() throws(StoreError) -> Bool {
+        let used = try StoreFile.fileNames(in: partitionsPath).contains { Int($0, radix: 16) != nil }
         let witness = try StoreFile.read(journalDirectory + "/witness").flatMap { Witness($0) }
         return used || witness?.sequence ?? 0 > 0
     }
@@ -109,11 +109,11 @@ extension StoreOpener {
     ) throws(StoreError) -> StoreIdentity {
         let restored = StagedBackup(directory: directory)
         let wanted = try restored.origin()
-        let isUsed = try holdsRecords()
+        let isUsed = try containsRecords()
         guard wanted != nil || !isUsed else {
             throw .damaged(what: "the data directory \(directory)", detail: "the identity file is missing")
         }
-        for path in [directory + "/lanes", journalDirectory, partsPath] {
+        for path in [directory + "/lanes", journalDirectory, partitionsPath] {
             try StoreFile.createDirectory(path)
         }
         for suffix in ["", "-wal", "-shm"] { try StoreFile.remove(journalDirectory + "/journal.db" + suffix) }
@@ -137,7 +137,7 @@ extension StoreOpener {
                     """)
             }
             made.cluster = wanted.cluster
-            try restored.moveIntoPlace(parts: partsPath)
+            try restored.moveIntoPlace(parts: partitionsPath)
         }
         try StoreFile.replace(identityPath, with: IdentityFile.encode(made))
         return made

@@ -8,7 +8,7 @@ struct StoreOpener {
     let directory: String
     var identityPath: String { Self.identityPath(in: directory) }
     var journalDirectory: String { directory + "/lanes/0" }
-    var partsPath: String { directory + "/parts" }
+    var partitionsPath: String { directory + "/parts" }
 
     static func identityPath(in directory: String) -> String { directory + "/identity" }
 
@@ -28,53 +28,53 @@ struct StoreOpener {
         }
         try StoreFile.createDirectory(directory)
         let lock = if let lock { lock } else { try DirectoryLock(directory: directory) }
-        let identity = try identity()
+        let identity = try loadOrCreateIdentity()
         try StagedBackup(directory: directory).remove()
-        let template = try StateFile.template(scratch: partsPath + "/template")
+        let template = try StateFile.template(scratch: partitionsPath + "/template")
         let tables = StateStoreSet(
-            partitionCount: configuration.partitionCount, parts: partsPath,
-            openMax: configuration.openTablesMax)
+            partitionCount: configuration.partitionCount, parts: partitionsPath,
+            openMax: configuration.openStateStoresMax)
         tables.markedVersion = identity.markedVersion
-        let incoming = IncomingSnapshots(directory: directory + "/incoming", parts: partsPath)
+        let incoming = IncomingSnapshots(directory: directory + "/incoming", parts: partitionsPath)
         try incoming.recover { () throws(StoreError) in
             try RecoveredJournal.open(directory: journalDirectory, configuration: configuration)
         }
         let disk = DiskGauge(configuration)
-        let applied = try openTables(tables)
+        let applied = try openStateStores(tables)
         let recovered = try RecoveredJournal.read(
             directory: journalDirectory, configuration: configuration, applied: applied)
         if !configuration.isReplicated {
-            try replay(recovered.unapplied, into: tables, template: template, disk: disk)
+            try replay(recovered.unappliedRecords, into: tables, template: template, disk: disk)
         }
         let reclaimer = SpaceReclaimer(
             partitionCount: tables.count, unfinished: try prepareReclaiming(tables, disk: disk))
         // Truncate the write-ahead log, so that the remains of an interrupted commit cannot later be mistaken
         // for lost commits.
-        try recovered.database.emptyLog()
+        try recovered.database.truncateWAL()
         try incoming.removeLeftovers()
         let witness = try WitnessFile(path: journalDirectory + "/witness")
         try witness.write(Witness(sequence: recovered.sequence, hash: recovered.hash))
         try witness.sync()
         let failureLatch = FailureLatch()
-        let ends = recovered.ends
+        let ends = recovered.logEnds
         let logs = recovered.logs
         let positions = ends.map(\.position)
         let applier = Applier(
             tables: tables, applied: configuration.isReplicated ? applied.map(\.position) : positions,
             template: template, incoming: incoming, disk: disk, reclaimer: reclaimer,
             configuration: configuration, failureLatch: failureLatch, lock: lock)
-        if configuration.isReplicated { applier.hold(recovered.unapplied) }
+        if configuration.isReplicated { applier.enqueueRecovered(recovered.unappliedRecords) }
         let pins = JournalPins()
         let writer = JournalRows(
             recovered: recovered, witness: witness, applier: applier, pins: pins,
             configuration: configuration)
         let journalWriter = JournalWriter(
             writer: writer, ends: positions, applier: applier,
-            failureLatch: failureLatch, polls: configuration.polls)
+            failureLatch: failureLatch, polls: configuration.spinsBeforeSleep)
         return PartitionStore(
             directory: directory, identity: identity, ends: ends, logs: logs, journalWriter: journalWriter,
             applier: applier,
-            snapshots: SnapshotWork(
+            snapshots: SnapshotResources(
                 queue: SnapshotQueue(isStepped: configuration.isStepped), pins: pins, incoming: incoming,
                 chunkBytes: configuration.snapshotChunkBytes, random: configuration.random),
             failureLatch: failureLatch, lock: lock, isStepped: configuration.isStepped)
@@ -82,12 +82,12 @@ struct StoreOpener {
 
     /// Opens the existing state stores.
     /// - Returns: the last applied record of each partition.
-    private func openTables(_ tables: StateStoreSet) throws(StoreError) -> [LogEnd] {
+    private func openStateStores(_ tables: StateStoreSet) throws(StoreError) -> [LogEnd] {
         var applied = [LogEnd](repeating: .empty, count: tables.count)
-        for name in try StoreFile.names(in: partsPath).sorted() {
+        for name in try StoreFile.fileNames(in: partitionsPath).sorted() {
             guard let index = Int(name, radix: 16) else { continue }
             guard 0..<tables.count ~= index else {
-                throw .damaged(what: partsPath, detail: "partition \(name) does not exist")
+                throw .damaged(what: partitionsPath, detail: "partition \(name) does not exist")
             }
             applied[index] = try tables[index].openIfPresent()
             tables.closeIdle()

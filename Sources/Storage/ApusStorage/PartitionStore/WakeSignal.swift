@@ -4,7 +4,7 @@ import Dispatch
 final class WakeSignal: Sendable {
     private let semaphore = DispatchSemaphore(value: 0)
 
-    func ring() { semaphore.signal() }
+    func signal() { semaphore.signal() }
 
     /// Waits for a signal or the timeout.
     func wait(atMost duration: Duration?) {

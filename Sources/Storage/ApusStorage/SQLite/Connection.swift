@@ -11,7 +11,7 @@ package final class Connection {
     private let pagesInLog: UnsafeMutablePointer<Int32>
 
     /// Opens `path` for reading and writing, and creates the file if necessary when `create` is true.
-    /// - Throws: an `isCannotOpen` error if the file is missing or inaccessible. A file that is not a
+    /// - Throws: an `isOpenFailure` error if the file is missing or inaccessible. A file that is not a
     ///   database fails on first use.
     package convenience init(path: String, create: Bool) throws(SQLiteError) {
         try self.init(
@@ -198,5 +198,5 @@ package final class Connection {
     package func releaseMemory() { sqlite3_db_release_memory(handle) }
 
     /// How many rows the last INSERT, UPDATE or DELETE changed.
-    package var changes: Int { Int(sqlite3_changes(handle)) }
+    package var changesCount: Int { Int(sqlite3_changes(handle)) }
 }

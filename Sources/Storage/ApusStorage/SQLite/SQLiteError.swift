@@ -43,12 +43,12 @@ package struct SQLiteError: Error, Hashable, Sendable, CustomStringConvertible {
     /// Whether another connection has locked the file.
     package var isBusy: Bool { code == SQLITE_BUSY || code == SQLITE_LOCKED }
     /// Whether a read, write or sync system call failed.
-    package var isInputOutput: Bool { code == SQLITE_IOERR }
+    package var isIOError: Bool { code == SQLITE_IOERR }
     /// Whether the file could not be opened, because it is missing or inaccessible or too many files are
     /// open.
-    package var isCannotOpen: Bool { code == SQLITE_CANTOPEN }
+    package var isOpenFailure: Bool { code == SQLITE_CANTOPEN }
     /// Whether a constraint, such as a unique key, was violated.
-    package var isConstraint: Bool { code == SQLITE_CONSTRAINT }
+    package var isConstraintViolation: Bool { code == SQLITE_CONSTRAINT }
 
     package var description: String { "SQLite error \(extendedCode) (\(message)) in: \(operation)" }
 }

@@ -9,13 +9,13 @@ import NIOHTTP1
 /// Restores one actor of a running cluster from an image, and saves the replaced image for `--undo`.
 struct ActorRestore {
     /// The maximum chunk size, which fits the action input limit after base64 encoding.
-    private static let pieceBytesMax = 3_000_000
+    private static let chunkBytesMax = 3_000_000
     private static let parkingReason = "for a restore"
 
     let address: ActorAddress
     let node: NodeConnection
     let folder: BackupFolder
-    let person: String
+    let operatorName: String
     /// The state store from which `image(in:)` has read the actor. It also contains the blobs.
     var backupFile: ScratchFile?
 
@@ -27,7 +27,7 @@ struct ActorRestore {
         guard let partition = manifest.origin?.ring.partition(of: address) else {
             throw OperatorFailure.ended("\(name) is damaged")
         }
-        guard try await cluster() == manifest.cluster else {
+        guard try await fetchClusterID() == manifest.cluster else {
             throw OperatorFailure.ended("\(name) is a backup of another cluster, \(manifest.cluster)")
         }
         guard manifest.unavailable?.contains(partition.rawValue) != true else {
@@ -47,7 +47,7 @@ struct ActorRestore {
         guard image.head != nil, image.run?.status != .destroyed else {
             throw .ended("backup \(name) does not contain actor \(address); choose another backup with --at")
         }
-        guard image.run?.parking?.reason.hasPrefix(Steering.halfRestored) != true else {
+        guard image.run?.parking?.reason.hasPrefix(Steering.restoringPrefix) != true else {
             throw .ended(
                 "\(address) was only partly restored in backup \(name); choose an earlier backup with --at")
         }
@@ -56,25 +56,25 @@ struct ActorRestore {
 
     /// Returns the image that the last restore replaced.
     func replacedImage() async throws(OperatorFailure) -> ActorImage {
-        guard let image = try await replaced().imageToUndo() else {
+        guard let image = try await replacedImages().imageToUndo() else {
             throw .ended("\(folder.path) has no record of a restore of \(address)")
         }
         return image
     }
 
-    func cluster() async throws(OperatorFailure) -> String {
+    func fetchClusterID() async throws(OperatorFailure) -> String {
         try node.decode(StatusDocument.self, from: await node.get("/status")).cluster
     }
 
-    private func replaced() async throws(OperatorFailure) -> ReplacedImages {
-        ReplacedImages(of: address, inCluster: try await cluster(), folder)
+    private func replacedImages() async throws(OperatorFailure) -> ReplacedImages {
+        ReplacedImages(of: address, inCluster: try await fetchClusterID(), folder)
     }
 
     /// Downloads the current image of the actor, which must be parked.
     private func currentImage() async throws(OperatorFailure) -> ActorImage {
         var image = ActorImage()
         for number in UInt64(0)... {
-            let text = try await steer(.readImage(piece: number)).detail
+            let text = try await sendCommand(.readImage(piece: number)).detail
             guard let piece = try? ActorImage.decode(Array(Data(base64Encoded: text) ?? Data())) else {
                 throw .ended(
                     """
@@ -86,7 +86,7 @@ struct ActorRestore {
             image.items += piece.items
             if piece.isLast { break }
         }
-        let (file, size) = (try await node.database(of: address), PageDelta.pageBytes)
+        let (file, size) = (try await node.downloadDatabase(of: address), PageDelta.pageBytes)
         guard !file.isEmpty else { return image }
         let count = file.count / size
         image.items.append(.init(.page, id: PageItems.countID, body: TurnOperation.itemID(UInt64(count))))
@@ -103,7 +103,7 @@ struct ActorRestore {
     func apply(
         _ image: ActorImage, from source: String, createdAt: Date? = nil, isUndo: Bool = false
     ) async throws(OperatorFailure) -> Bool {
-        let (pieces, replaced) = (try Self.pieces(of: image), try await replaced())
+        let (pieces, replaced) = (try Self.encodedChunks(of: image), try await replacedImages())
         let (staysParked, isNew) = try await parkAndSave(in: replaced, isUndo: isUndo) {
             (current) throws(OperatorFailure) in
             if let createdAt { try requireNoLoss(of: current, byRestoring: image, createdAt) }
@@ -114,18 +114,18 @@ struct ActorRestore {
             for (number, piece) in pieces.enumerated() {
                 if number == pieces.count - 1 { try await restoreBlobs(of: image) }
                 do {
-                    _ = try await steer(.restore(piece: Data(piece).base64EncodedString(), source: source))
+                    _ = try await sendCommand(.restore(piece: Data(piece).base64EncodedString(), source: source))
                 } catch {
                     // If the node rejected the first chunk, no data has been replaced, so release the actor
                     // and discard the saved image.
                     if number == 0, isNew, case .refused(let refusal) = error, refusal.is(.notRestorable) {
-                        if !staysParked { _ = try? await steer(.release) }
+                        if !staysParked { _ = try? await sendCommand(.release) }
                         try await replaced.discardLast()
                     }
                     throw error
                 }
             }
-            if !staysParked { _ = try await steer(.release) }
+            if !staysParked { _ = try await sendCommand(.release) }
         }
         try await replaced.finish()
         return staysParked && image.head != nil
@@ -140,7 +140,7 @@ struct ActorRestore {
             for record in blobs.records {
                 var part = BlobWrite(record.reference(in: address), from: .trusted)
                 repeat {
-                    part.advance(to: try blobs.bytes(of: record, from: part.end, count: BlobWrite.textBytes))
+                    part.advance(to: try blobs.bytes(of: record, from: part.end, count: BlobWrite.clientPartBytes))
                     let reply = Payload(try await node.perform(.blob(.write(part)), on: address))
                     if reply["output"].flatMap({ Blob($0) }) != nil { break }
                 } while !part.isLast
@@ -161,19 +161,19 @@ struct ActorRestore {
             """)
     }
 
-    private static func pieces(of image: ActorImage) throws(OperatorFailure) -> [[UInt8]] {
+    private static func encodedChunks(of image: ActorImage) throws(OperatorFailure) -> [[UInt8]] {
         var image = image
         // Drop pending calls so that the run repeats them. Their replies may already have been consumed, in
         // which case the run would wait forever.
         image.items.removeAll { $0.pendingCallTarget != nil }
-        var parts = image.pieces
+        var parts = image.chunks
         if parts.count == 1 {
             // The blobs are restored between the head, which creates the actor, and the last piece.
             parts[0].isLast = false
             parts.append(ActorImage())
         }
         let pieces = parts.map { $0.encoded() }
-        guard pieces.allSatisfy({ $0.count <= pieceBytesMax }) else {
+        guard pieces.allSatisfy({ $0.count <= chunkBytesMax }) else {
             throw .ended(
                 "cannot restore the actor: an input, a message or a result exceeds the limit of 3 MB")
         }
@@ -187,38 +187,38 @@ struct ActorRestore {
         in replaced: ReplacedImages, isUndo: Bool, check: (ActorImage) throws(OperatorFailure) -> Void
     ) async throws(OperatorFailure) -> (staysParked: Bool, isNew: Bool) {
         let parked: SteeringOutcome
-        do { parked = try await steer(.park(reason: Self.parkingReason)) } catch {
+        do { parked = try await sendCommand(.park(reason: Self.parkingReason)) } catch {
             guard case .refused(let refusal) = error, refusal.is(.actorNotFound) else { throw error }
             try await replaced.save(ActorImage(), isUndo: isUndo, staysParked: false)
             return (false, true)
         }
         // Resume an unfinished restore only if the actor is still parked by a restore. If an operator has
         // released the actor since, the marker file is stale.
-        let isOwn = [Self.parkingReason, Steering.halfRestored, Steering.restored].contains {
+        let isOwn = [Self.parkingReason, Steering.restoringPrefix, Steering.restoredPrefix].contains {
             parked.detail.contains($0)
         }
-        if !parked.changed, isOwn, let unfinished = try await replaced.unfinished() {
+        if !parked.changed, isOwn, let unfinished = try await replaced.unfinishedRestore() {
             return (unfinished.staysParked, false)
         }
         let staysParked = !parked.detail.hasSuffix(Self.parkingReason)
         do throws(OperatorFailure) {
             let image = try await currentImage()
             // Fail now if the current image is too large for `--undo` to restore later.
-            _ = try Self.pieces(of: image)
+            _ = try Self.encodedChunks(of: image)
             try check(image)
             try await replaced.save(image, isUndo: isUndo, staysParked: staysParked)
         } catch {
             // If the actor is partly restored, an interrupted restore that used another backup folder has
             // already saved the original image there.
             if case .refused(let refusal) = error, refusal.is(.halfRestored) { return (false, false) }
-            if parked.changed { _ = try? await steer(.release) }
+            if parked.changed { _ = try? await sendCommand(.release) }
             throw error
         }
         return (staysParked, true)
     }
 
-    private func steer(_ command: Steering.Command) async throws(OperatorFailure) -> SteeringOutcome {
-        let steering = Steering(command, by: person)
+    private func sendCommand(_ command: Steering.Command) async throws(OperatorFailure) -> SteeringOutcome {
+        let steering = Steering(command, by: operatorName)
         let json = try await node.perform(
             .steer(steering), on: address, onceWithin: NodeConnection.responseTimeout)
         // A command that has no HTTP route is sent as an action, which returns its result under the `output`
@@ -236,7 +236,7 @@ extension ActorImage {
             return ["  the actor did not exist", "it will be destroyed, with any messages in its queues"]
         }
         func count(_ space: ItemSpace) -> Int { items.count { $0.space == space } }
-        let state = String(decoding: WrittenDate.asText(head.state), as: UTF8.self)
+        let state = String(decoding: DateMarker.asText(head.state), as: UTF8.self)
         var lines = [
             "  state     \(state.prefix(2_000))\(state.count > 2_000 ? "…" : "")",
             "  run       \(run?.status.hasEnded == true ? run?.status.name ?? "" : "in progress")",

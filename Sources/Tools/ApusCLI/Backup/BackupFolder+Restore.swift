@@ -4,7 +4,7 @@ import ApusStorage
 import Foundation
 
 extension BackupFolder {
-    func point(named name: String) async throws(OperatorFailure) -> RestorePoint {
+    func restorePoint(named name: String) async throws(OperatorFailure) -> RestorePoint {
         RestorePoint(folder: self, name: name, manifest: try await manifest(name))
     }
 
@@ -20,18 +20,18 @@ extension BackupFolder {
     ///   - text: The value of `--at`.
     ///   - cluster: The value of `--cluster`.
     ///   - actor: The only actor to restore, if any. Gaps in other partitions then do not matter.
-    func point(
+    func restorePoint(
         at text: String?, of cluster: String?, for actor: ActorAddress? = nil
     ) async throws -> RestorePoint {
         try await store.requireMatchingKey()
-        if let text, try await names().contains(text) {
-            return try await point(named: name(at: text, of: cluster))
+        if let text, try await backupNames().contains(text) {
+            return try await restorePoint(named: backupName(at: text, of: cluster))
         }
         let catalogs = try await catalogs(of: cluster)
-        guard !catalogs.isEmpty else { return try await point(named: name(at: text, of: cluster)) }
-        guard let time = text.map(RestorePoint.time) ?? UInt64.max else { throw Self.invalidTime(text ?? "") }
-        let second = text.map { _ in String(Timeline.text(time).prefix(19)) }
-        let snapshot = try? await point(named: name(at: second, of: cluster))
+        guard !catalogs.isEmpty else { return try await restorePoint(named: backupName(at: text, of: cluster)) }
+        guard let time = text.map(RestorePoint.parseTime) ?? UInt64.max else { throw Self.invalidTimeError(text ?? "") }
+        let second = text.map { _ in String(Timeline.formattedTime(time).prefix(19)) }
+        let snapshot = try? await restorePoint(named: backupName(at: second, of: cluster))
         if actor != nil, text == nil {
             guard let snapshot else { throw OperatorFailure.ended("specify the time to restore with --at") }
             return snapshot
@@ -39,14 +39,14 @@ extension BackupFolder {
         for (index, catalog) in catalogs.enumerated().reversed() where catalog.startedAt <= time || index == 0
         {
             if let snapshot, snapshot.manifest.unavailable == nil,
-                RestorePoint.time(snapshot.name) ?? 0 > catalog.lastUpload
+                RestorePoint.parseTime(snapshot.name) ?? 0 > catalog.lastUpload
             {
                 return snapshot
             }
             let partition = actor.flatMap { catalog.manifest(at: time)?.origin?.ring.partition(of: $0) }
-            let periods = catalog.periods(of: partition.map { Int($0.rawValue) })
+            let periods = catalog.restorablePeriods(of: partition.map { Int($0.rawValue) })
             guard let period = periods.last(where: { $0.lowerBound <= time }) else {
-                let start = periods.first.map { "starts at \(Timeline.text($0.lowerBound))" }
+                let start = periods.first.map { "starts at \(Timeline.formattedTime($0.lowerBound))" }
                 let problem =
                     "the continuous backup \(catalog.timeline.name) \(start ?? "lacks some base backups")"
                 guard index > 0 || snapshot != nil else { throw OperatorFailure.ended(problem) }
@@ -56,10 +56,10 @@ extension BackupFolder {
             try Self.requireNoConcurrentBackup(of: catalog, among: catalogs[..<index], at: time)
             if time > period.upperBound {
                 let end = periods.first { $0.lowerBound > time }.map {
-                    " until \(Timeline.text($0.lowerBound))"
+                    " until \(Timeline.formattedTime($0.lowerBound))"
                 }
                 let gap =
-                    "the continuous backup has a gap after \(Timeline.text(period.upperBound))\(end ?? "")"
+                    "the continuous backup has a gap after \(Timeline.formattedTime(period.upperBound))\(end ?? "")"
                 guard text == nil else {
                     throw OperatorFailure.ended("\(gap); choose another time with --at")
                 }
@@ -68,9 +68,9 @@ extension BackupFolder {
             let time = min(time, period.upperBound, max(catalog.lastUpload, period.lowerBound))
             guard let manifest = catalog.manifest(at: time) else { continue }
             return RestorePoint(
-                folder: self, name: Timeline.text(time), manifest: manifest, continuous: (catalog, time))
+                folder: self, name: Timeline.formattedTime(time), manifest: manifest, continuousBackup: (catalog, time))
         }
-        return try await point(named: name(at: second, of: cluster))
+        return try await restorePoint(named: backupName(at: second, of: cluster))
     }
 
     /// Throws if another copy of the cluster, such as a staging copy, was writing to the folder around that
@@ -89,7 +89,7 @@ extension BackupFolder {
         }
     }
 
-    static func invalidTime(_ text: String) -> OperatorFailure {
+    static func invalidTimeError(_ text: String) -> OperatorFailure {
         .ended(
             #""\#(text)" is not a valid time; expected a UTC time such as 2027-01-31 or "2027-01-31 14:30""#)
     }

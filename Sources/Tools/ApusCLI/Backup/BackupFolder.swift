@@ -22,7 +22,7 @@ struct BackupFolder: Sendable {
     // MARK: Finding backups
 
     /// Returns the names of the backups, oldest first.
-    func names() async throws(OperatorFailure) -> [String] {
+    func backupNames() async throws(OperatorFailure) -> [String] {
         try await store.list("").keys.filter { $0.hasSuffix("Z.json") }.map { String($0.dropLast(5)) }
             .sorted()
     }
@@ -36,7 +36,7 @@ struct BackupFolder: Sendable {
     /// Returns all backups, oldest first.
     func backups() async throws(OperatorFailure) -> [Entry] {
         var entries: [Entry] = []
-        for name in try await names() {
+        for name in try await backupNames() {
             do { entries.append(Entry(name: name, manifest: .success(try await manifest(name)))) } catch {
                 entries.append(Entry(name: name, manifest: .failure(error)))
             }
@@ -45,8 +45,8 @@ struct BackupFolder: Sendable {
     }
 
     /// The newest readable backup of a cluster.
-    func newest(of cluster: String) async throws(OperatorFailure) -> BackupManifest? {
-        for name in try await names().reversed() {
+    func newestManifest(of cluster: String) async throws(OperatorFailure) -> BackupManifest? {
+        for name in try await backupNames().reversed() {
             if let manifest = try? await manifest(name), manifest.cluster == cluster { return manifest }
         }
         return nil
@@ -54,8 +54,8 @@ struct BackupFolder: Sendable {
 
     /// Returns the newest backup up to a time, which can be as coarse as a day or an hour. `cluster`
     /// restricts the search to the clusters with that ID prefix.
-    func name(at time: String?, of cluster: String? = nil) async throws(OperatorFailure) -> String {
-        var known = try await names()
+    func backupName(at time: String?, of cluster: String? = nil) async throws(OperatorFailure) -> String {
+        var known = try await backupNames()
         if let cluster {
             // Keep unreadable backups as candidates, so that selecting one reports its error.
             known = try await backups().filter {
@@ -65,9 +65,9 @@ struct BackupFolder: Sendable {
         }
         var wanted: String?
         if let time {
-            let second = RestorePoint.time(time).map { String(Timeline.text($0).prefix(19)) }
-            guard let plain = Self.plain(time) ?? second.flatMap(Self.plain) else {
-                throw Self.invalidTime(time)
+            let second = RestorePoint.parseTime(time).map { String(Timeline.formattedTime($0).prefix(19)) }
+            guard let plain = Self.normalizedTime(time) ?? second.flatMap(Self.normalizedTime) else {
+                throw Self.invalidTimeError(time)
             }
             wanted = plain + "~"
         }
@@ -83,14 +83,14 @@ struct BackupFolder: Sendable {
     /// Parses the time in a backup's name. For a snapshot backup, this is its completion time, rounded down
     /// to a second.
     static func time(of name: String) -> Date? {
-        RestorePoint.time(name).map { Date(timeIntervalSince1970: Double($0) / 1e6) }
+        RestorePoint.parseTime(name).map { Date(timeIntervalSince1970: Double($0) / 1e6) }
     }
 
     /// The IDs of the clusters that have valid backups here, sorted. Throws if a manifest is inaccessible.
     func clusters() async throws(OperatorFailure) -> [String] {
         try await store.requireMatchingKey()
         var clusters = Set(try await Timeline.all(in: store).map(\.cluster))
-        for name in try await names() {
+        for name in try await backupNames() {
             guard let bytes = try await store.read(name + ".json"),
                 let manifest = try? BackupManifest.decode(bytes, path: name)
             else { continue }
@@ -100,7 +100,7 @@ struct BackupFolder: Sendable {
     }
 
     /// Converts a possibly partial time to the format of backup names. Returns `nil` if it is invalid.
-    static func plain(_ time: String) -> String? {
+    static func normalizedTime(_ time: String) -> String? {
         let form = Array("0000-00-00T00-00-00")
         var text = Array(time.uppercased().trimmingCharacters(in: .whitespaces))
         if text.last == "Z" { text.removeLast() }
@@ -122,7 +122,7 @@ struct BackupFolder: Sendable {
     /// - Returns: The name of the backup.
     func save(_ manifest: BackupManifest) async throws(OperatorFailure) -> String {
         try await store.sync(PartitionArchive.directory)
-        // Another command's `--keep`, or a lifecycle rule, can delete files while a backup is running.
+        // Another command's `--pruneToNewest`, or a lifecycle rule, can delete files while a backup is running.
         let stored = try await store.list(PartitionArchive.directory)
         if let file = manifest.files.first(where: { stored[$0] == nil }) {
             throw .ended("the backup failed: \(file) disappeared from \(path); try again")
@@ -138,7 +138,7 @@ struct BackupFolder: Sendable {
 
     /// Returns the name for a backup at `time`, skipping seconds that another cluster's backup already uses.
     func freeName(for cluster: String, at time: Date) async throws(OperatorFailure) -> String {
-        let taken = Set(try await names())
+        let taken = Set(try await backupNames())
         var time = time
         while true {
             let name = time.formatted(.iso8601).replacingOccurrences(of: ":", with: "-")
@@ -149,7 +149,7 @@ struct BackupFolder: Sendable {
     }
 
     /// Deletes all but the newest backups of one cluster, and the files that only they used.
-    func keep(_ count: Int, of cluster: String) async throws {
+    func pruneToNewest(_ count: Int, of cluster: String) async throws {
         var all: [(name: String, manifest: BackupManifest)] = []
         for entry in try await backups() {
             do { all.append((entry.name, try entry.manifest.get())) } catch {
@@ -169,7 +169,7 @@ struct BackupFolder: Sendable {
         // A recent file that no backup lists may belong to another cluster's backup that is still running.
         let unused = try await store.list(PartitionArchive.directory).filter { name, file in
             !used.contains(name) && Self.isBackupFile(name)
-                && (released.contains(name) || -file.modified.timeIntervalSinceNow > 86_400)
+                && (released.contains(name) || -file.modifiedAt.timeIntervalSinceNow > 86_400)
         }
         _ = try await Array(unused.keys).mapConcurrently {
             try await store.delete(PartitionArchive.directory + "/" + $0)
@@ -179,7 +179,7 @@ struct BackupFolder: Sendable {
     /// Deletes the partly written files of killed backups. `files` is the listing from before this backup.
     func deleteAbandonedFiles(among files: [String: StoredFile]) async {
         for (name, file) in files where name.hasSuffix(".new") && Self.isBackupFile(name) {
-            if -file.modified.timeIntervalSinceNow > 4 {
+            if -file.modifiedAt.timeIntervalSinceNow > 4 {
                 try? await store.delete(PartitionArchive.directory + "/" + name)
             }
         }

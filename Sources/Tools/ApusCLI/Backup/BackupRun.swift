@@ -8,11 +8,11 @@ import Synchronization
 /// Creates one backup by copying the state stores of a cluster or a single node into a backup folder.
 final class BackupRun: Sendable {
     /// How long to wait for a failover, or for the lease of an interrupted backup to expire.
-    private static let retryTime: Duration = .seconds(7)
+    private static let retryTimeout: Duration = .seconds(7)
 
     let folder: BackupFolder
     /// The read limit in bytes per second, or `nil` for no limit.
-    let rate: Double?
+    let bytesPerSecondMax: Double?
     /// Whether every page is stored again, even if the previous backup has it.
     let isFull: Bool
     let nodes: [NodeConnection]
@@ -21,7 +21,7 @@ final class BackupRun: Sendable {
     private let settings: ClusterRequest.Settings?
     private let bytesRead = Atomic(0)
     /// The indices of the nodes that this backup has locked, so that it releases only its own locks.
-    private let held = Mutex<[Int]>([])
+    private let lockedNodes = Mutex<[Int]>([])
 
     /// A partition and the node that serves its snapshot.
     private struct Source: Sendable {
@@ -32,8 +32,8 @@ final class BackupRun: Sendable {
     private struct ClusterSnapshot: Sendable {
         var description: BackupNode
         var sources: [Source]
-        var pieceBytes: Int
-        var unavailable: [UInt32]
+        var chunkBytes: Int
+        var unavailablePartitions: [UInt32]
     }
 
     struct Outcome {
@@ -42,14 +42,14 @@ final class BackupRun: Sendable {
         var hasAccessTokens = false
         var bytes = 0
         /// The bytes that were written to the folder.
-        var copied = 0
-        var partitions = 0
-        var unavailable: [UInt32] = []
+        var copiedBytes = 0
+        var partitionCount = 0
+        var unavailablePartitions: [UInt32] = []
     }
 
     init(from node: NodeConnection, to folder: BackupFolder, rate: Double?, isFull: Bool = false) async throws
     {
-        (self.folder, self.rate, self.isFull) = (folder, rate, isFull)
+        (self.folder, self.bytesPerSecondMax, self.isFull) = (folder, rate, isFull)
         nodes = try await node.members()
         let cluster: ClusterDocument = try node.decode(from: await node.get("/cluster"))
         settings = cluster.replicationFactor.map {
@@ -73,10 +73,10 @@ final class BackupRun: Sendable {
         }
         defer { for task in renewals { task.cancel() } }
         do {
-            let consistentSnapshot = try await consistentSnapshot()
-            guard consistentSnapshot.unavailable.isEmpty || !isTemporary else {
+            let consistentSnapshot = try await takeConsistentSnapshot()
+            guard consistentSnapshot.unavailablePartitions.isEmpty || !isTemporary else {
                 throw OperatorFailure.ended(
-                    "\(consistentSnapshot.unavailable.count) partitions are unavailable at the moment")
+                    "\(consistentSnapshot.unavailablePartitions.count) partitions are unavailable at the moment")
             }
             // Send a keep-alive request every 20 s for nodes of earlier releases, which have no leases and
             // abort a backup after a period without requests.
@@ -87,19 +87,19 @@ final class BackupRun: Sendable {
             }
             defer { reminder.cancel() }
             let outcome = try await copy(consistentSnapshot, existing: existing)
-            await end(isTemporary || !consistentSnapshot.unavailable.isEmpty ? "end" : "done")
+            await releaseLocks(isTemporary || !consistentSnapshot.unavailablePartitions.isEmpty ? "end" : "done")
             await folder.deleteAbandonedFiles(among: existing)
             return outcome
         } catch {
-            await end()
+            await releaseLocks()
             throw error
         }
     }
 
     /// Releases the backup locks on the nodes. `word` is the endpoint to call: `done` after a complete
-    /// backup, and `end` otherwise.
-    private func end(_ word: String = "end") async {
-        let held = held.withLock { held in
+    /// backup, and `releaseLocks` otherwise.
+    private func releaseLocks(_ word: String = "end") async {
+        let held = lockedNodes.withLock { held in
             defer { held = [] }
             return held
         }
@@ -109,18 +109,18 @@ final class BackupRun: Sendable {
     // MARK: Consistent snapshot
 
     /// Takes a snapshot on every node while message delivery is paused on all of them.
-    private func consistentSnapshot() async throws -> ClusterSnapshot {
+    private func takeConsistentSnapshot() async throws -> ClusterSnapshot {
         var lastFailure = ""
-        let deadline = ContinuousClock.now + Self.retryTime
+        let deadline = ContinuousClock.now + Self.retryTimeout
         for attempt in 0... {
             let isLast = ContinuousClock.now >= deadline
             if attempt > 0 {
-                await end()
+                await releaseLocks()
                 try await Task.sleep(for: .seconds(1))
             }
             do {
                 if let consistentSnapshot = try await attemptSnapshot(&lastFailure),
-                    consistentSnapshot.unavailable.isEmpty || isLast
+                    consistentSnapshot.unavailablePartitions.isEmpty || isLast
                 {
                     return consistentSnapshot
                 }
@@ -138,7 +138,7 @@ final class BackupRun: Sendable {
         var description: BackupNode?
         for (index, node) in nodes.enumerated() {
             let found: BackupNode = try node.decode(from: await node.send(.POST, "/backup/hold", session))
-            held.withLock { $0.append(index) }
+            lockedNodes.withLock { $0.append(index) }
             if let description, description.cluster != found.cluster {
                 throw OperatorFailure.ended("\(node.location) belongs to another cluster")
             }
@@ -178,7 +178,7 @@ final class BackupRun: Sendable {
         }
         return ClusterSnapshot(
             description: description, sources: sources.sorted { $0.part.partition < $1.part.partition },
-            pieceBytes: marks.map(\.1.pieceBytes).max() ?? 0, unavailable: unavailable)
+            chunkBytes: marks.map(\.1.pieceBytes).max() ?? 0, unavailablePartitions: unavailable)
     }
 
     // MARK: Copying
@@ -198,7 +198,7 @@ final class BackupRun: Sendable {
         _ consistentSnapshot: ClusterSnapshot, existing: [String: StoredFile]
     ) async throws -> Outcome {
         let (node, tokens) = (consistentSnapshot.description, try await accessTokens())
-        let previous = try await folder.newest(of: node.cluster)?.parts ?? []
+        let previous = try await folder.newestManifest(of: node.cluster)?.parts ?? []
         let bases = Dictionary(uniqueKeysWithValues: previous.map { ($0.partition, $0) })
         let start = ContinuousClock.now
         let saved = try await consistentSnapshot.sources.mapConcurrently { [self] source in
@@ -207,7 +207,7 @@ final class BackupRun: Sendable {
             {
                 return (part: base, written: 0)
             }
-            let file = try await download(source, pieceBytes: consistentSnapshot.pieceBytes, since: start)
+            let file = try await download(source, chunkBytes: consistentSnapshot.chunkBytes, since: start)
             return try await folder.archive.save(source.part, from: file, after: base, existing: existing)
         }
         // Verify that this backup still holds every node's lock. If another backup has taken over, the
@@ -217,28 +217,28 @@ final class BackupRun: Sendable {
                 if case .refused = error { throw error }
             }
         }
-        let earlier = consistentSnapshot.unavailable.compactMap { bases[$0] }.filter {
+        let earlier = consistentSnapshot.unavailablePartitions.compactMap { bases[$0] }.filter {
             $0.files.allSatisfy { existing[$0] != nil }
         }
         var manifest = BackupManifest(
             release: Release.version, cluster: node.cluster, partitions: node.partitions, seed: node.seed,
             parts: saved.map(\.part) + earlier, accessTokens: tokens)
         manifest.settings = settings
-        if !consistentSnapshot.unavailable.isEmpty {
+        if !consistentSnapshot.unavailablePartitions.isEmpty {
             (manifest.format, manifest.unavailable) = (
-                BackupManifest.formatPartial, consistentSnapshot.unavailable
+                BackupManifest.partialFormat, consistentSnapshot.unavailablePartitions
             )
         }
         let name = try await folder.save(manifest)
         return Outcome(
             name: name, cluster: node.cluster, hasAccessTokens: tokens != nil,
-            bytes: saved.reduce(0) { $0 + $1.part.bytes }, copied: saved.reduce(0) { $0 + $1.written },
-            partitions: saved.count, unavailable: consistentSnapshot.unavailable)
+            bytes: saved.reduce(0) { $0 + $1.part.bytes }, copiedBytes: saved.reduce(0) { $0 + $1.written },
+            partitionCount: saved.count, unavailablePartitions: consistentSnapshot.unavailablePartitions)
     }
 
     /// Downloads and verifies a state store. Verification needs the whole file, even if few pages changed.
     private func download(
-        _ source: Source, pieceBytes: Int, since start: ContinuousClock.Instant
+        _ source: Source, chunkBytes pieceBytes: Int, since start: ContinuousClock.Instant
     ) async throws -> ScratchFile {
         let file = try ScratchFile(in: folder.store.scratchDirectory)
         file.makeAnonymous(bytes: source.part.bytes)
@@ -248,11 +248,11 @@ final class BackupRun: Sendable {
             let bytes = try await source.node.get("/backup/\(source.part.partition)/\(piece)")
             try file.write(bytes, at: offset)
             offset += bytes.count
-            guard let rate else { continue }
-            let due = start + .seconds(Double(bytesRead.add(bytes.count, ordering: .relaxed).newValue) / rate)
+            guard let bytesPerSecondMax else { continue }
+            let due = start + .seconds(Double(bytesRead.add(bytes.count, ordering: .relaxed).newValue) / bytesPerSecondMax)
             if due > .now { try await Task.sleep(until: due, clock: .continuous) }
         }
-        try file.check(source.part)
+        try file.verify(source.part)
         return file
     }
 }

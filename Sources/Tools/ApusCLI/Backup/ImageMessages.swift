@@ -11,14 +11,14 @@ struct ImageMessages {
         var body: [UInt8]
     }
 
-    private let queued: [QueuedMessage]
+    private let queuedMessages: [QueuedMessage]
     private let history: [HistoryEntry]
     private let run: RunRecord?
     /// The highest message number that a restore of this image replaces.
     private let lastNumber: UInt64
 
     init(_ image: ActorImage) {
-        queued = image.items.filter { $0.space == .message }.compactMap { try? QueuedMessage.decode($0.body) }
+        queuedMessages = image.items.filter { $0.space == .message }.compactMap { try? QueuedMessage.decode($0.body) }
         history = image.items.filter { $0.space == .history }.compactMap { try? HistoryEntry.decode($0.body) }
         run = image.run
         lastNumber = image.head.map { QueuedMessage.lastNumber(at: $0.position) } ?? 0
@@ -29,11 +29,11 @@ struct ImageMessages {
     /// Such messages exist only if the whole deployment has since been restored from an earlier backup, which
     /// causes message numbers to be reused.
     func countLost(byRestoring backup: ImageMessages, createdAt: Date) -> Int {
-        let newer = queued.filter { Double($0.enqueuedAt) / 1e6 > createdAt.timeIntervalSince1970 }
+        let newer = queuedMessages.filter { Double($0.enqueuedAt) / 1e6 > createdAt.timeIntervalSince1970 }
         let unprocessed =
             newer.map { Identity(number: $0.firstNumber, body: $0.body) }
             + heldMessages.map { Identity(number: $0.firstNumber, body: $0.body) }
-        let known = backup.all
+        let known = backup.allIdentities
         return unprocessed.count { $0.number <= backup.lastNumber && !known.contains($0) }
     }
 
@@ -44,8 +44,8 @@ struct ImageMessages {
         return HeldMessages(in: core).all
     }
 
-    private var all: Set<Identity> {
-        var all = Set(queued.map { Identity(number: $0.firstNumber, body: $0.body) })
+    private var allIdentities: Set<Identity> {
+        var all = Set(queuedMessages.map { Identity(number: $0.firstNumber, body: $0.body) })
         for entry in history {
             guard case .next(_, let taken?) = entry.operation else { continue }
             all.formUnion(taken.map { Identity(number: $0.firstNumber, body: $0.body) })

@@ -23,27 +23,27 @@ struct ReplacedImages {
         filePrefix = String(XXH64.hash(Array("\(cluster)/\(address)".utf8)), radix: 16)
     }
 
-    private func file(_ number: Int) -> String { "\(Self.directory)/\(filePrefix)-\(number).actor" }
-    private var marker: String { "\(Self.directory)/\(filePrefix).unfinished" }
+    private func imagePath(_ number: Int) -> String { "\(Self.directory)/\(filePrefix)-\(number).actor" }
+    private var markerPath: String { "\(Self.directory)/\(filePrefix).unfinished" }
 
     private func count() async throws(OperatorFailure) -> Int {
         let files = try await store.list(Self.directory)
         return (0...).first { files["\(filePrefix)-\($0 + 1).actor"] == nil } ?? 0
     }
 
-    func unfinished() async throws(OperatorFailure) -> UnfinishedRestore? {
-        try await store.read(marker).flatMap {
+    func unfinishedRestore() async throws(OperatorFailure) -> UnfinishedRestore? {
+        try await store.read(markerPath).flatMap {
             try? JSONDecoder().decode(UnfinishedRestore.self, from: Data($0))
         }
     }
 
     private func numberToUndo() async throws(OperatorFailure) -> Int {
-        if let number = try await unfinished()?.undoes { number } else { try await count() }
+        if let number = try await unfinishedRestore()?.undoes { number } else { try await count() }
     }
 
     /// The image that the last restore replaced, or `nil` if there was no restore.
     func imageToUndo() async throws(OperatorFailure) -> ActorImage? {
-        let name = file(try await numberToUndo())
+        let name = imagePath(try await numberToUndo())
         guard let bytes = try await store.read(name) else { return nil }
         do { return try ActorImage.decode(bytes) } catch {
             throw .ended("cannot read \(store.path(name)): \(error)")
@@ -54,9 +54,9 @@ struct ReplacedImages {
         do {
             let restore = UnfinishedRestore(
                 undoes: isUndo ? try await numberToUndo() : nil, staysParked: staysParked)
-            try await store.write(image.encoded(), to: file(await count() + 1))
+            try await store.write(image.encoded(), to: imagePath(await count() + 1))
             try await store.sync(Self.directory)
-            try await store.write(Array(JSONEncoder().encode(restore)), to: marker)
+            try await store.write(Array(JSONEncoder().encode(restore)), to: markerPath)
             try await store.sync(Self.directory)
         } catch {
             throw .ended("nothing was restored, because the copy for --undo could not be saved: \(error)")
@@ -66,8 +66,8 @@ struct ReplacedImages {
     /// Reverts `save` after a restore that changed nothing, so that `--undo` applies to the previous restore.
     func discardLast() async throws(OperatorFailure) {
         try await finish()
-        try await store.delete(file(await count()))
+        try await store.delete(imagePath(await count()))
     }
 
-    func finish() async throws(OperatorFailure) { try await store.delete(marker) }
+    func finish() async throws(OperatorFailure) { try await store.delete(markerPath) }
 }

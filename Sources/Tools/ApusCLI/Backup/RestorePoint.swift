@@ -10,20 +10,20 @@ struct RestorePoint: Sendable {
     let name: String
     /// The backup's manifest. For a continuous backup, it lists no partition files.
     let manifest: BackupManifest
-    var continuous: (catalog: Catalog, time: UInt64)?
+    var continuousBackup: (catalog: Catalog, time: UInt64)?
 
     /// Assembles and verifies the state stores of all partitions, or of only one.
     func load(
         only partition: PartitionID? = nil, into directory: String
     ) async throws -> [PartitionID: ScratchFile] {
-        guard let continuous else {
+        guard let continuousBackup else {
             let parts = manifest.parts.filter { partition == nil || $0.partition == partition?.rawValue }
             let files = try await parts.mapConcurrently {
                 (PartitionID(rawValue: $0.partition), try await folder.archive.load($0, into: directory))
             }
             return Dictionary(uniqueKeysWithValues: files)
         }
-        let restore = TimelineRestore(continuous.catalog, at: continuous.time, into: directory)
+        let restore = TimelineRestore(continuousBackup.catalog, at: continuousBackup.time, into: directory)
         let outcome = try await restore.run(only: partition.map { Int($0.rawValue) })
         for warning in outcome.warnings { Console.printError("warning: \(warning)") }
         return outcome.files
@@ -39,12 +39,12 @@ struct RestorePoint: Sendable {
             defer { try? FileManager.default.removeItem(atPath: directory) }
             let files = try await load(into: directory)
             defer { withExtendedLifetime(files) {} }
-            try staged.prepare(origin, files.mapValues(\.path), accessTokens: tokens?.encoded(), moving: true)
+            try staged.stage(origin, files.mapValues(\.path), accessTokens: tokens?.encoded(), moving: true)
         } catch let error as StoreError { throw OperatorFailure.ended("\(error)") }
     }
 
     /// Parses a time into microseconds since 1970. Omitted fields are zero, and the default zone is UTC.
-    static func time(_ text: String) -> UInt64? {
+    static func parseTime(_ text: String) -> UInt64? {
         // Backup names separate hours, minutes and seconds with hyphens. In a time that contains colons, a
         // hyphen starts the UTC offset instead.
         let mark = text.contains(":") ? ":" : "-"

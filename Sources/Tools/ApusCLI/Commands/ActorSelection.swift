@@ -26,11 +26,11 @@ struct ActorSelection: ParsableArguments {
         guard filter == ActorFilter() else {
             throw ValidationError("specify either one actor or a filter, not both")
         }
-        do throws(AddressError) { _ = try only } catch { throw ValidationError(error.description) }
+        do throws(AddressError) { _ = try singleAddress } catch { throw ValidationError(error.description) }
     }
 
     /// The actor, if the arguments name a single one.
-    var only: ActorAddress? {
+    var singleAddress: ActorAddress? {
         get throws(AddressError) {
             guard let actorKind else { return nil }
             return try ActorAddress(kind: actorKind, words: key)
@@ -47,7 +47,7 @@ struct ActorSelection: ParsableArguments {
     /// Returns all selected actors. Commands fetch the whole list before they change any actor, so that
     /// actors created in the meantime are not affected.
     func targets(at node: NodeConnection, defaultStatuses: [String]) async throws -> [Target] {
-        if let address = try only {
+        if let address = try singleAddress {
             let run = try node.decode(ActorDocument.self, from: await node.perform(.describe, on: address))
                 .run
             return [Target(address: address, run: run?.id, status: run?.status.rawValue)]

@@ -46,11 +46,11 @@ extension ActorsCommand {
                 for start in stride(from: 0, to: targets.count, by: ActorDeletion.batchSize) {
                     try await deletion.delete(targets[start...].prefix(ActorDeletion.batchSize), &report)
                 }
-                if let plan, !yes { try DeletionPlan.write(report.deleted, to: plan) }
+                if let plan, !yes { try DeletionPlan.write(report.deletedTargets, to: plan) }
             }
             report.printSummary()
-            let isOnlyActorSkipped = try yes && actors.only != nil && report.deleted.isEmpty
-            if report.rejected > 0 || isOnlyActorSkipped { throw ExitCode(1) }
+            let isOnlyActorSkipped = try yes && actors.singleAddress != nil && report.deletedTargets.isEmpty
+            if report.rejectedCount > 0 || isOnlyActorSkipped { throw ExitCode(1) }
         }
     }
 
@@ -60,7 +60,7 @@ extension ActorsCommand {
 
         @OptionGroup var target: ManagementArguments
 
-        func run() async throws { try await target.steer(.keep) }
+        func run() async throws { try await target.sendCommand(.keep) }
     }
 
     struct Unkeep: AsyncParsableCommand {
@@ -69,7 +69,7 @@ extension ActorsCommand {
 
         @OptionGroup var target: ManagementArguments
 
-        func run() async throws { try await target.steer(.unkeep) }
+        func run() async throws { try await target.sendCommand(.unkeep) }
     }
 }
 
@@ -144,14 +144,14 @@ private struct ActorDeletion: Sendable {
 /// Prints a line for each actor, and a summary.
 private struct DeletionReport {
     /// The maximum number of actors listed in a text preview.
-    private static let previewedMax = 20
+    private static let previewLinesMax = 20
 
     let isPreview: Bool
     let isJSON: Bool
     private var deletedByStatus: [String: Int] = [:]
     private var count = 0
-    private(set) var deleted: [ActorSelection.Target] = []
-    private(set) var rejected = 0
+    private(set) var deletedTargets: [ActorSelection.Target] = []
+    private(set) var rejectedCount = 0
 
     init(isPreview: Bool, isJSON: Bool) { (self.isPreview, self.isJSON) = (isPreview, isJSON) }
 
@@ -160,34 +160,34 @@ private struct DeletionReport {
         let detail: String
         switch outcome {
         case .deleted(let status):
-            deleted.append(target)
+            deletedTargets.append(target)
             deletedByStatus[status, default: 0] += 1
             detail = isPreview ? "would be deleted (\(status))" : "deleted"
         case .kept:
             detail = "skipped: the actor is kept; pass --include-kept to delete it"
         case .changed: detail = "skipped: the actor has changed since it was listed"
         case .rejected(let message):
-            rejected += 1
+            rejectedCount += 1
             detail = "rejected: \(message)"
         }
         count += 1
         if isJSON {
             Console.print(json: Payload.object(address.members + ["detail": detail]).bytes)
-        } else if !isPreview || count <= Self.previewedMax {
+        } else if !isPreview || count <= Self.previewLinesMax {
             Console.print("\(address)  \(Phrases.oneLine(detail))")
         }
     }
 
     func printSummary() {
         var lines: [String] = []
-        if isPreview, !isJSON, count > Self.previewedMax {
-            lines.append("and \(count - Self.previewedMax) more; pass --json to list all")
+        if isPreview, !isJSON, count > Self.previewLinesMax {
+            lines.append("and \(count - Self.previewLinesMax) more; pass --json to list all")
         }
         let total = deletedByStatus.values.reduce(0, +)
         let statuses = deletedByStatus.sorted { $0.key < $1.key }.map { "\($0.value) \($0.key)" }
         var summary = "\(total) \(isPreview ? "would be deleted" : "deleted")"
         if total > 0 { summary += " (\(statuses.joined(separator: ", ")))" }
-        lines.append("\(summary), \(count - total - rejected) skipped, \(rejected) rejected")
+        lines.append("\(summary), \(count - total - rejectedCount) skipped, \(rejectedCount) rejected")
         if isPreview, total > 0 { lines.append("nothing was changed; pass --yes to delete") }
         for line in lines { if isJSON { Console.printError(line) } else { Console.print(line) } }
     }

@@ -47,12 +47,12 @@ extension ActorsCommand {
             // The file for --undo contains all of the actor's data, so keep it private.
             umask(0o077)
             let address = try target.address
-            let person = ManagementArguments.person(by)
+            let person = ManagementArguments.operatorName(by)
             try await common.perform { node in
                 let folder = try s3.folder(at: from)
-                var restore = ActorRestore(address: address, node: node, folder: folder, person: person)
-                let cluster = if let cluster = backup.cluster { cluster } else { try await restore.cluster() }
-                let point = undo ? nil : try await folder.point(at: time.at, of: cluster, for: address)
+                var restore = ActorRestore(address: address, node: node, folder: folder, operatorName: person)
+                let cluster = if let cluster = backup.cluster { cluster } else { try await restore.fetchClusterID() }
+                let point = undo ? nil : try await folder.restorePoint(at: time.at, of: cluster, for: address)
                 let name = point?.name
                 let image =
                     if let point { try await restore.image(in: point) } else {

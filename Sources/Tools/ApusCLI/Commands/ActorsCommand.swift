@@ -61,7 +61,7 @@ struct ActorsCommand: AsyncParsableCommand {
                 let bytes = try await node.get(search.path)
                 let list = try node.decode(ListDocument.self, from: bytes)
                 let page = try node.decode(RunsDocument<RunDocument>.self, from: bytes)
-                do throws(ActorError) { try page.confirm(search) } catch {
+                do throws(ActorError) { try page.checkApplied(search) } catch {
                     throw OperatorFailure.refused(error)
                 }
                 if common.json { return Console.print(json: bytes) }
@@ -82,8 +82,8 @@ struct ActorsCommand: AsyncParsableCommand {
         func run() async throws {
             let address = try target.address
             try await common.perform { node in
-                let bytes = try await node.actor(address)
-                try common.printResponse(bytes, from: node) { ActorText.show($0, now: .now, .automatic) }
+                let bytes = try await node.fetchActor(address)
+                try common.printResponse(bytes, from: node) { ActorText.detailLines($0, now: .now, .automatic) }
             }
         }
     }
@@ -98,7 +98,7 @@ struct ActorsCommand: AsyncParsableCommand {
         var reason = ""
 
         func run() async throws {
-            try await target.steer(.park(reason: reason))
+            try await target.sendCommand(.park(reason: reason))
         }
     }
 
@@ -109,7 +109,7 @@ struct ActorsCommand: AsyncParsableCommand {
         @OptionGroup var target: ManagementArguments
 
         func run() async throws {
-            try await target.steer(.release)
+            try await target.sendCommand(.release)
         }
     }
 }

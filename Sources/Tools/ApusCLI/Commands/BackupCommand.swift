@@ -69,14 +69,14 @@ struct BackupCommand: AsyncParsableCommand {
                 let begun = ContinuousClock.now
                 guard let every else { return try await createBackup() }
                 failures = (try? await createBackup()) == nil ? failures + 1 : 0
-                let pause = Self.pause(every: .seconds(every.seconds), failures: failures)
+                let pause = Self.nextDelay(every: .seconds(every.seconds), failures: failures)
                 try await Task.sleep(until: (failures == 0 ? begun : .now) + pause, clock: .continuous)
             }
         }
 
         /// Returns the delay until the next backup, measured from the last one's start or failure. Failures
         /// are retried sooner, so that a restart or failover does not cost a whole period.
-        static func pause(every period: Duration, failures: Int) -> Duration {
+        static func nextDelay(every period: Duration, failures: Int) -> Duration {
             failures == 0 ? period : min(period, .seconds(5 << min(failures, 8)))
         }
 
@@ -89,8 +89,8 @@ struct BackupCommand: AsyncParsableCommand {
                 .run()
                 Console.print(
                     """
-                    \(made.name): \(made.partitions) partitions, \(Phrases.bytes(UInt64(made.bytes))) \
-                    (\(Phrases.bytes(UInt64(made.copied))) newly copied)
+                    \(made.name): \(made.partitionCount) partitions, \(Phrases.bytes(UInt64(made.bytes))) \
+                    (\(Phrases.bytes(UInt64(made.copiedBytes))) newly copied)
                     """)
                 if !made.hasAccessTokens {
                     Console.printError(
@@ -105,8 +105,8 @@ struct BackupCommand: AsyncParsableCommand {
                         """)
                 }
                 try BackupCommand.requireComplete(
-                    made.name, made.unavailable, "see `apus cluster partitions --troubled`")
-                if let keep { try await folder.keep(keep, of: made.cluster) }
+                    made.name, made.unavailablePartitions, "see `apus cluster partitions --troubled`")
+                if let keep { try await folder.pruneToNewest(keep, of: made.cluster) }
             }
         }
     }
@@ -144,7 +144,7 @@ struct BackupCommand: AsyncParsableCommand {
                     ])
                 }
                 if !table.isEmpty { Console.print(table.lines(.automatic)) }
-                let periods = Self.periods(of: try await folder.catalogs())
+                let periods = Self.timeRangeTable(of: try await folder.catalogs())
                 if !periods.isEmpty { Console.print((table.isEmpty ? [] : [""]) + periods.lines(.automatic)) }
                 guard unreadable == 0 else {
                     throw OperatorFailure.ended("unreadable backups: \(unreadable)")
@@ -154,16 +154,16 @@ struct BackupCommand: AsyncParsableCommand {
         }
 
         /// Returns a table of the time ranges that can be restored from the continuous backups.
-        private static func periods(of catalogs: [Catalog]) -> TextTable {
+        private static func timeRangeTable(of catalogs: [Catalog]) -> TextTable {
             var table = TextTable([("CONTINUOUS FROM", .left), ("UNTIL", .left), ("CLUSTER", .left)])
             for catalog in catalogs {
-                let periods = catalog.periods()
+                let periods = catalog.restorablePeriods()
                 if periods.isEmpty { table.add(["(base backups are missing)", "", catalog.timeline.name]) }
                 for period in periods {
                     let end = min(period.upperBound, max(catalog.lastUpload, period.lowerBound))
                     let note = period.upperBound == .max ? "" : " (gap)"
                     table.add([
-                        Timeline.text(period.lowerBound), Timeline.text(end) + note, catalog.timeline.name,
+                        Timeline.formattedTime(period.lowerBound), Timeline.formattedTime(end) + note, catalog.timeline.name,
                     ])
                 }
             }
@@ -187,10 +187,10 @@ struct BackupCommand: AsyncParsableCommand {
         func run() async throws {
             try await Self.performAsync {
                 let folder = try s3.folder(at: folder)
-                let point = try await folder.point(at: time.at, of: source.cluster)
+                let point = try await folder.restorePoint(at: time.at, of: source.cluster)
                 let (name, manifest) = (point.name, point.manifest)
                 _ = try manifest.accessTable()
-                if point.continuous != nil {
+                if point.continuousBackup != nil {
                     let files = try await point.load(into: NSTemporaryDirectory())
                     return Console.print("\(name) is intact: \(files.count) partitions")
                 }
@@ -230,7 +230,7 @@ struct BackupCommand: AsyncParsableCommand {
 
         func validate() throws {
             try s3.validate(location: folder)
-            if let validationError = LocalStore.validationError(to: data) {
+            if let validationError = LocalStore.validationError(for: data) {
                 throw ValidationError(validationError)
             }
         }
@@ -245,7 +245,7 @@ struct BackupCommand: AsyncParsableCommand {
                     throw OperatorFailure.ended("\(error)")
                 }
                 try await source.requireSingleCluster(in: folder)
-                let point = try await folder.point(at: time.at, of: source.cluster)
+                let point = try await folder.restorePoint(at: time.at, of: source.cluster)
                 let (name, manifest) = (point.name, point.manifest)
                 if !acceptDataLoss {
                     try BackupCommand.requireComplete(

@@ -35,7 +35,7 @@ struct BusiestCommand: AsyncParsableCommand {
     private static func text(of load: LoadDocument, _ style: Style) -> [String] {
         guard !load.partitions.isEmpty else { return ["no requests or records in the last 10 seconds"] }
         let columns = ["PARTITION", "NODE", "REQUESTS/S", "RECORDS/S", "WRITTEN/S"].map {
-            ($0, TextTable.Side.right)
+            ($0, TextTable.Alignment.right)
         }
         var (actors, partitions) = (TextTable([("ACTOR", .left)] + columns), TextTable(columns))
         for entry in load.actors {

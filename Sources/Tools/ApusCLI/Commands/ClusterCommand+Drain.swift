@@ -34,11 +34,11 @@ extension ClusterCommand {
             try await common.perform { connection in
                 let request = ClusterRequest.Drain(node: node, undo: undo ? true : nil)
                 try await common.post("/cluster/drain", request, connection)
-                if !undo, !noWait { try await wait(connection) }
+                if !undo, !noWait { try await waitUntilDrained(connection) }
             }
         }
 
-        private func wait(_ connection: NodeConnection) async throws(OperatorFailure) {
+        private func waitUntilDrained(_ connection: NodeConnection) async throws(OperatorFailure) {
             let deadline = ContinuousClock.now + .seconds(timeout)
             var last = ""
             while true {

@@ -52,7 +52,7 @@ extension ClusterCommand {
                 let own = try await Self.fetchCluster(node, within: wait)
                 if own.member, once {
                     Console.printError("apus: the node is already a cluster member; nothing was changed")
-                    return try await common.show("/cluster") { ClusterText.show($0, .automatic) }
+                    return try await common.show("/cluster") { ClusterText.summaryLines($0, .automatic) }
                 }
                 var seeds: [(NodeLocation, ClusterDocument)] = []
                 for location in seed where location != common.node {
@@ -60,7 +60,7 @@ extension ClusterCommand {
                     let other = NodeConnection(location, caFile: node.caFile)
                     seeds.append((location, try await Self.fetchCluster(other, within: wait)))
                 }
-                if let rejectionReason = ClusterText.rejectionReason(to: own, at: common.node, seeds: seeds) {
+                if let rejectionReason = ClusterText.rejectionReason(for: own, at: common.node, seeds: seeds) {
                     throw OperatorFailure.refused(ActorError(.clusterCommandRefused, rejectionReason))
                 }
                 _ = try await node.post(
@@ -69,7 +69,7 @@ extension ClusterCommand {
                         ($0.partitions, $0.voters) = (partitions, voters)
                         ($0.replicationFactor, $0.inSyncMin) = (replicationFactor, inSyncMin)
                     })
-                try await common.show("/cluster") { ClusterText.show($0, .automatic) }
+                try await common.show("/cluster") { ClusterText.summaryLines($0, .automatic) }
             }
         }
 
@@ -115,7 +115,7 @@ extension ClusterCommand {
             try await common.perform { node in
                 let bytes = try await node.post(
                     "/cluster/join", ClusterRequest.Join(seed: seed.address.description, token: token))
-                try common.printResponse(bytes, from: node) { ClusterText.show($0, .automatic) }
+                try common.printResponse(bytes, from: node) { ClusterText.summaryLines($0, .automatic) }
             }
         }
 

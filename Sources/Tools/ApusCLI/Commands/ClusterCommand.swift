@@ -28,7 +28,7 @@ struct ClusterCommand: AsyncParsableCommand {
         @OptionGroup var common: CommonOptions
 
         func run() async throws {
-            try await common.show("/cluster") { ClusterText.show($0, .automatic) }
+            try await common.show("/cluster") { ClusterText.summaryLines($0, .automatic) }
         }
     }
 

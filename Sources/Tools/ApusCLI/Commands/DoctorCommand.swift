@@ -32,7 +32,7 @@ struct DoctorCommand: ParsableCommand {
                 ]
             }
             return [
-                found.restores
+                found.hasStagedRestore
                     ? "contains a restored backup; start a single node or bootstrap a cluster with it"
                     : "no node has used this directory yet"
             ]
@@ -43,16 +43,16 @@ struct DoctorCommand: ParsableCommand {
         var lines = [
             "belongs to  \(whose)",
             """
-            journal     \(Phrases.bytes(UInt64(found.journalBytes))), \(found.unapplied) records not yet \
+            journal     \(Phrases.bytes(UInt64(found.journalBytes))), \(found.unappliedCount) records not yet \
             applied to the state store
             """,
             """
-            state store \(found.tables) of \(identity.ring.partitionCount) partitions, \
-            \(Phrases.bytes(UInt64(found.tableBytes)))
+            state store \(found.stateStoreCount) of \(identity.ring.partitionCount) partitions, \
+            \(Phrases.bytes(UInt64(found.stateStoreBytes)))
             """,
-            "actors      \(found.actors)",
+            "actors      \(found.actorCount)",
         ]
-        if found.isInterrupted {
+        if found.hasInterruptedInstall {
             lines.append("snapshots   transfers were interrupted and will resume at the next start")
         }
         guard !found.faults.isEmpty else { return lines + ["No problems found. You can start the node."] }

@@ -85,7 +85,7 @@ struct FilterOptions: ParsableArguments {
             ]
             var parameters = kind.map { ("kind", $0) } + status.map { ("status", $0) }
             parameters += single.compactMap { name, value in value.map { (name, $0) } }
-            parameters += try conditions.map(Self.parameter) + missing.map { ("missing", $0) }
+            parameters += try conditions.map(Self.parseCondition) + missing.map { ("missing", $0) }
             var filter = ActorFilter()
             do throws(ActorError) {
                 for (name, value) in parameters { _ = try filter.set(name, to: value) }
@@ -100,7 +100,7 @@ struct FilterOptions: ParsableArguments {
     }
 
     /// Parses `NAME=VALUE`. Spaces after the operator are ignored only if a space also precedes it.
-    private static func parameter(_ condition: String) throws(ValidationError) -> (String, String) {
+    private static func parseCondition(_ condition: String) throws(ValidationError) -> (String, String) {
         let text = condition.unicodeScalars.drop { $0 == " " }
         let name = text.prefix { !"=<>^! ".unicodeScalars.contains($0) }
         let rest = text.dropFirst(name.count).drop { $0 == " " }

@@ -68,7 +68,7 @@ struct LimitsCommand: AsyncParsableCommand {
                 }
                 guard let rate, let per else { return LimitRule(concurrency: concurrency) }
                 guard let seconds = ActorFilter.seconds(ofAge: per),
-                    1...LimitRule.periodMicros.upperBound / 1_000_000 ~= seconds
+                    1...LimitRule.validPeriodMicros.upperBound / 1_000_000 ~= seconds
                 else {
                     throw ValidationError(
                         "--per is \"\(per)\"; expected a duration from 1s to 366d, such as 15m")

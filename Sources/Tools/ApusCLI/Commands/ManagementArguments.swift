@@ -14,18 +14,18 @@ struct ManagementArguments: ParsableArguments {
     var by: String?
 
     /// Returns the operator name to record with a command, which defaults to `$USER`.
-    static func person(_ named: String?) -> String {
+    static func operatorName(_ named: String?) -> String {
         named ?? ProcessInfo.processInfo.environment["USER"] ?? ""
     }
 
     /// Sends the command to each selected actor in turn, and prints the results.
     /// - Parameter previewed: The only runs that the command may change.
-    func steer(_ command: Steering.Command, previewed: [ActorSelection.Target]? = nil) async throws {
-        var steering = Steering(command, by: Self.person(by))
-        if let address = try actors.only {
-            steering.condition.run = previewed?.first?.run
+    func sendCommand(_ command: Steering.Command, previewed: [ActorSelection.Target]? = nil) async throws {
+        var steering = Steering(command, by: Self.operatorName(by))
+        if let address = try actors.singleAddress {
+            steering.condition.runID = previewed?.first?.run
             return try await common.perform { node in
-                let document = try await node.steer(address, steering)
+                let document = try await node.sendCommand(address, steering)
                 let outcome: SteeringOutcome = try node.decode(from: document)
                 if common.json { return Console.print(json: document) }
                 Console.print("\(address)  \(Phrases.oneLine(outcome.detail))")
@@ -39,7 +39,7 @@ struct ManagementArguments: ParsableArguments {
                     try await actors.targets(at: node, defaultStatuses: steering.usualStatuses)
                 }
             for target in targets {
-                try await steer(target.address, steering.limited(to: filter, run: target.run), node, &counts)
+                try await sendCommand(target.address, steering.limited(to: filter, run: target.run), node, &counts)
             }
         }
         let summary =
@@ -49,13 +49,13 @@ struct ManagementArguments: ParsableArguments {
         if counts.refused > 0 { throw ExitCode(1) }
     }
 
-    private func steer(
+    private func sendCommand(
         _ address: ActorAddress, _ steering: Steering, _ node: NodeConnection,
         _ counts: inout (changed: Int, same: Int, skipped: Int, refused: Int)
     ) async throws {
         let resultText: String
         do throws(OperatorFailure) {
-            let outcome: SteeringOutcome = try node.decode(from: await node.steer(address, steering))
+            let outcome: SteeringOutcome = try node.decode(from: await node.sendCommand(address, steering))
             if outcome.changed {
                 counts.changed += 1
             } else if outcome.isSkipped {
@@ -79,7 +79,7 @@ struct ManagementArguments: ParsableArguments {
 
 extension NodeConnection {
     /// Sends a command with an idempotency key, so that it takes effect once even if it is retried.
-    package func steer(_ address: ActorAddress, _ steering: Steering) async throws(OperatorFailure) -> [UInt8]
+    package func sendCommand(_ address: ActorAddress, _ steering: Steering) async throws(OperatorFailure) -> [UInt8]
     {
         try await perform(.steer(steering), on: address, key: UUID().uuidString)
     }

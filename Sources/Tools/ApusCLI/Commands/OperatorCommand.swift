@@ -55,7 +55,7 @@ extension AsyncParsableCommand {
 /// The options of every command that contacts a node.
 struct CommonOptions: ParsableArguments {
     @Option(help: ArgumentHelp("The node's URL. Environment: APUS_NODE.", valueName: "url"))
-    var node: NodeLocation = Self.environment.flatMap(NodeLocation.init(argument:)) ?? .standard
+    var node: NodeLocation = Self.nodeFromEnvironment.flatMap(NodeLocation.init(argument:)) ?? .localDefault
 
     @Option(
         help: ArgumentHelp(
@@ -77,8 +77,8 @@ struct CommonOptions: ParsableArguments {
     var json = false
 
     func validate() throws {
-        if let text = Self.environment, NodeLocation(argument: text) == nil {
-            throw ValidationError("APUS_NODE is \"\(text)\"; expected \(NodeAddress.forms)")
+        if let text = Self.nodeFromEnvironment, NodeLocation(argument: text) == nil {
+            throw ValidationError("APUS_NODE is \"\(text)\"; expected \(NodeAddress.acceptedForms)")
         }
     }
 
@@ -92,7 +92,7 @@ struct CommonOptions: ParsableArguments {
         }
     }
 
-    private static var environment: String? {
+    private static var nodeFromEnvironment: String? {
         getenv("APUS_NODE").map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 

@@ -66,7 +66,7 @@ struct QueuesCommand: AsyncParsableCommand {
 
         func validate() throws { try target.requireOneActor(for: "--message") }
 
-        func run() async throws { try await target.steer(.cancelMessage(message, queue: queue)) }
+        func run() async throws { try await target.sendCommand(.cancelMessage(message, queue: queue)) }
     }
 
     struct Redeliver: AsyncParsableCommand {
@@ -90,7 +90,7 @@ struct QueuesCommand: AsyncParsableCommand {
         func validate() throws { if message != nil { try target.requireOneActor(for: "--message") } }
 
         func run() async throws {
-            try await target.steer(.redeliver(queue: queue, message: message, to: to))
+            try await target.sendCommand(.redeliver(queue: queue, message: message, to: to))
         }
     }
 }
@@ -98,7 +98,7 @@ struct QueuesCommand: AsyncParsableCommand {
 extension ManagementArguments {
     /// Throws unless a single actor is selected, because message IDs are unique only within an actor.
     fileprivate func requireOneActor(for option: String) throws {
-        guard try actors.only == nil else { return }
+        guard try actors.singleAddress == nil else { return }
         throw ValidationError("\(option) applies to one actor; name it by its kind and key")
     }
 }
@@ -113,7 +113,7 @@ extension ListMessages.Message {
     fileprivate var cells: [String] {
         [
             String(id), Phrases.time(enqueuedAt), availableAt.map { Phrases.time($0) } ?? "",
-            String(priority), Phrases.brief(body),
+            String(priority), Phrases.preview(body),
         ]
     }
 }

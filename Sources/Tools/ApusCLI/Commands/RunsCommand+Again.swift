@@ -38,11 +38,11 @@ extension RunsCommand {
                     at: node, defaultStatuses: Steering(.rewind(step: to)).usualStatuses)
             }
             if !yes || preview {
-                try await target.steer(.rewind(step: to, isPreview: true), previewed: targets)
+                try await target.sendCommand(.rewind(step: to, isPreview: true), previewed: targets)
             }
             guard !preview else { return }
             if !yes { try Self.confirmRewind() }
-            try await target.steer(.rewind(step: to), previewed: targets)
+            try await target.sendCommand(.rewind(step: to), previewed: targets)
         }
 
         private static func confirmRewind() throws {
@@ -68,16 +68,16 @@ extension RunsCommand {
         @Option(help: ArgumentHelp("A new input for the run, as JSON.", valueName: "json"))
         var input: String?
 
-        func validate() throws { try RunsCommand.check(input: input) }
+        func validate() throws { try RunsCommand.validateJSON(input: input) }
 
         func run() async throws {
-            try await target.steer(.restart(input: input.map { Payload($0) }))
+            try await target.sendCommand(.restart(input: input.map { Payload($0) }))
         }
     }
 }
 
 extension RunsCommand {
-    static func check(input: String?) throws {
+    static func validateJSON(input: String?) throws {
         guard let input else { return }
         do throws(JSONError) { _ = try JSONSlice.payload(checking: Array(input.utf8).span) } catch {
             throw ValidationError("the input is \(error)")

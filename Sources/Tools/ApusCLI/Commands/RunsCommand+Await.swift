@@ -27,7 +27,7 @@ extension RunsCommand {
         var timeout: Age?
 
         func validate() throws {
-            try RunsCommand.check(input: input)
+            try RunsCommand.validateJSON(input: input)
             guard input == nil || actors.actorKind != nil else {
                 throw ValidationError("--input requires a single actor; specify it as KIND KEY")
             }
@@ -39,7 +39,7 @@ extension RunsCommand {
                 var node = node
                 node.deadline = deadline
                 do {
-                    guard let address = try actors.only else { return try await awaitAll(node) }
+                    guard let address = try actors.singleAddress else { return try await awaitAll(node) }
                     try await awaitOne(address, node)
                 } catch let failure as OperatorFailure where failure.isTransient && .now >= deadline {
                     if case .unreachable(_, .timedOut) = failure {

@@ -20,12 +20,12 @@ extension RunsCommand {
         func run() async throws {
             try await common.perform { node in
                 var runs = StuckRuns(now: .now)
-                try await node.forEachActor(selection.filter, defaultStatuses: OpenRuns.open) {
+                try await node.forEachActor(selection.filter, defaultStatuses: OpenRuns.unfinishedStatuses) {
                     runs.add($0, $1)
                 }
                 if try selection.filter != ActorFilter() { try await followAwaits(of: &runs, node) }
                 if common.json {
-                    for stuck in runs.found() { Console.print(json: try await node.actor(stuck.actor)) }
+                    for stuck in runs.stuckRuns() { Console.print(json: try await node.fetchActor(stuck.actor)) }
                     return
                 }
                 for line in runs.lines(.automatic) { Console.print(line) }
@@ -34,18 +34,18 @@ extension RunsCommand {
 
         /// Fetches awaited runs transitively, because a deadlock can include runs outside the filter.
         private func followAwaits(of runs: inout StuckRuns, _ node: NodeConnection) async throws {
-            var pending = runs.awaits.unknown
+            var pending = runs.awaitGraph.unvisitedRuns
             while !pending.isEmpty {
                 for address in pending {
                     do throws(OperatorFailure) {
-                        let actor: ActorDocument = try node.decode(from: await node.actor(address))
-                        runs.awaits.add(address, actor.run)
+                        let actor: ActorDocument = try node.decode(from: await node.fetchActor(address))
+                        runs.awaitGraph.add(address, actor.run)
                     } catch {
                         guard case .refused = error else { throw error }
-                        runs.awaits.add(address, nil)
+                        runs.awaitGraph.add(address, nil)
                     }
                 }
-                pending = runs.awaits.unknown
+                pending = runs.awaitGraph.unvisitedRuns
             }
         }
     }

@@ -42,7 +42,7 @@ extension RunsCommand {
         @OptionGroup var target: ManagementArguments
 
         func run() async throws {
-            try await target.steer(.recover)
+            try await target.sendCommand(.recover)
         }
     }
 
@@ -53,7 +53,7 @@ extension RunsCommand {
 
         @OptionGroup var target: ManagementArguments
 
-        func run() async throws { try await target.steer(.retryNow) }
+        func run() async throws { try await target.sendCommand(.retryNow) }
     }
 
     struct Pause: AsyncParsableCommand {
@@ -70,7 +70,7 @@ extension RunsCommand {
         var reason = ""
 
         func run() async throws {
-            try await target.steer(.pause(reason: reason))
+            try await target.sendCommand(.pause(reason: reason))
         }
     }
 
@@ -80,7 +80,7 @@ extension RunsCommand {
 
         @OptionGroup var target: ManagementArguments
 
-        func run() async throws { try await target.steer(.resume) }
+        func run() async throws { try await target.sendCommand(.resume) }
     }
 
     struct Cancel: AsyncParsableCommand {
@@ -93,7 +93,7 @@ extension RunsCommand {
         var rollback = false
 
         func run() async throws {
-            try await target.steer(.cancel(rollback: rollback))
+            try await target.sendCommand(.cancel(rollback: rollback))
         }
     }
 }
@@ -106,8 +106,8 @@ struct RunSnapshot: Sendable {
 
     init(_ node: NodeConnection, _ address: ActorAddress) async throws(OperatorFailure) {
         // Read the history second, so that a finished run is never shown without its last entries.
-        let document = try await node.actor(address)
-        let history = try await node.history(address)
+        let document = try await node.fetchActor(address)
+        let history = try await node.fetchHistory(address)
         let actor = try node.decode(ActorDocument.self, from: document)
         text = RunText(actor: actor, history: try node.decode(HistoryDocument.self, from: history))
         json = Self.json(document, history)
@@ -131,7 +131,7 @@ struct RunSnapshot: Sendable {
 /// An output format of `apus runs watch`.
 protocol RunDisplay {
     mutating func show(_ snapshot: RunSnapshot)
-    mutating func note(_ text: String)
+    mutating func showNotice(_ text: String)
 }
 
 /// Prints one line for each change of the run. Used when the output is not a terminal.
@@ -142,39 +142,39 @@ struct LineDisplay: RunDisplay {
         for line in changes.take(snapshot.text, now: .now, .automatic) { Console.print(line) }
     }
 
-    func note(_ text: String) { Console.printError(text) }
+    func showNotice(_ text: String) { Console.printError(text) }
 }
 
 /// Prints the run as a JSON document whenever it changes.
 struct JSONDisplay: RunDisplay {
-    private var last: [UInt8] = []
+    private var lastDocument: [UInt8] = []
 
     mutating func show(_ snapshot: RunSnapshot) {
-        guard snapshot.json != last else { return }
-        last = snapshot.json
+        guard snapshot.json != lastDocument else { return }
+        lastDocument = snapshot.json
         Console.print(json: snapshot.json)
     }
 
-    func note(_ text: String) { Console.printError(text) }
+    func showNotice(_ text: String) { Console.printError(text) }
 }
 
 /// Redraws the run in place on a terminal.
 struct TerminalDisplay: RunDisplay {
-    private var shown: [String] = []
+    private var displayedLines: [String] = []
     private let style = Style.automatic
 
     mutating func show(_ snapshot: RunSnapshot) {
-        draw(Self.fit(snapshot.text.lines(now: .now, style), rows: Self.rows))
+        draw(Self.fit(snapshot.text.lines(now: .now, style), rows: Self.terminalHeight))
     }
 
-    mutating func note(_ text: String) { draw(shown + [style(.yellow, text)]) }
+    mutating func showNotice(_ text: String) { draw(displayedLines + [style(.yellow, text)]) }
 
     private mutating func draw(_ lines: [String]) {
         // Move up to the previous frame's first line and clear everything below. Disable wrapping (7l), so
         // that each line occupies exactly one row.
-        let up = shown.isEmpty ? "" : "\u{1B}[\(shown.count)A\r"
+        let up = displayedLines.isEmpty ? "" : "\u{1B}[\(displayedLines.count)A\r"
         Console.print(up + "\u{1B}[J\u{1B}[?7l" + lines.joined(separator: "\n") + "\u{1B}[?7h")
-        shown = lines
+        displayedLines = lines
     }
 
     /// Omits the middle of a frame that is taller than the terminal.
@@ -186,7 +186,7 @@ struct TerminalDisplay: RunDisplay {
         return lines.prefix(head) + ["  … \(left) lines omitted"] + lines.suffix(tail)
     }
 
-    private static var rows: Int {
+    private static var terminalHeight: Int {
         var size = winsize()
         guard ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0, size.ws_row > 0 else { return 24 }
         return Int(size.ws_row)

@@ -61,7 +61,7 @@ struct SQLCommand: AsyncParsableCommand {
             for case let argument? in UnsafeBufferPointer(
                 start: CommandLine.unsafeArgv, count: Int(CommandLine.argc))
             where String(validatingCString: argument) == nil {
-                throw SQLScriptText.notUTF8("the command", line: 1)
+                throw SQLScriptText.invalidUTF8Error("the command", line: 1)
             }
             return last
         }

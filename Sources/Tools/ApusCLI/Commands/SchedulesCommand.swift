@@ -32,8 +32,8 @@ struct SchedulesCommand: AsyncParsableCommand {
                             table.add([ActorText.name(kind: actor.kind, actor.key)] + schedule.cells)
                         }
                     }
-                    search.after = try page.following
-                } while search.after != nil
+                    search.cursor = try page.nextCursor
+                } while search.cursor != nil
                 guard !common.json else { return }
                 Console.print(table.isEmpty ? ["no schedules"] : table.lines(.automatic))
             }
@@ -50,7 +50,7 @@ struct SchedulesCommand: AsyncParsableCommand {
         func run() async throws {
             let address = try target.address
             try await common.perform { node in
-                let actor: ActorDocument = try node.decode(from: await node.actor(address))
+                let actor: ActorDocument = try node.decode(from: await node.fetchActor(address))
                 let (document, bytes) = try await node.read(ListFirings(), of: address)
                 if common.json { return Console.print(json: bytes) }
                 var table = TextTable([
@@ -78,7 +78,7 @@ struct SchedulesCommand: AsyncParsableCommand {
         @Option(help: "The schedule's name, as shown by `apus schedules`.")
         var name: String
 
-        func run() async throws { try await target.steer(.unschedule(name: name)) }
+        func run() async throws { try await target.sendCommand(.unschedule(name: name)) }
     }
 }
 
@@ -86,7 +86,7 @@ extension ScheduleDocument {
     fileprivate var cells: [String] {
         [
             Phrases.oneLine(name), action, timeZone.map { "\(comes) (\($0))" } ?? comes,
-            "\(Phrases.time(next)), \(Phrases.until(next, .now))",
+            "\(Phrases.time(next)), \(Phrases.remainingTime(next, .now))",
         ]
     }
 }
@@ -96,7 +96,7 @@ extension ListFirings.Firing {
         [
             Phrases.time(due), Phrases.oneLine(schedule), status,
             endedAt.map { Phrases.duration($0 - startedAt) } ?? "",
-            reason.map(Phrases.oneLine) ?? Phrases.brief(value),
+            reason.map(Phrases.oneLine) ?? Phrases.preview(value),
         ]
     }
 }

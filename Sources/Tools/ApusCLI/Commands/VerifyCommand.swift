@@ -62,10 +62,10 @@ struct VerifyCommand: AsyncParsableCommand {
                 Console.printError("copying the data of \(node.location)")
                 _ = try await BackupRun(from: node, to: folder, rate: nil).run(isTemporary: true)
             }
-            let point = try await folder.point(at: time.at, of: source.cluster)
+            let point = try await folder.restorePoint(at: time.at, of: source.cluster)
             let manifest = point.manifest
             check.cluster = manifest.cluster
-            if point.continuous != nil {
+            if point.continuousBackup != nil {
                 try perform(&check, on: Array(await point.load(into: scratch).values), in: scratch)
             }
             var (batch, bytes) = ([ScratchFile](), 0)

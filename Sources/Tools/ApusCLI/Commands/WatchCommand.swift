@@ -35,7 +35,7 @@ extension RunsCommand {
             var last: RunSnapshot?
             try await common.perform { node in
                 // Fail immediately if the node is unreachable or the actor does not exist.
-                _ = try await node.actor(address)
+                _ = try await node.fetchActor(address)
                 do {
                     last = try await observe(node, address, &display)
                 } catch let error as ActorError where error.group == "event" {
@@ -56,15 +56,15 @@ extension RunsCommand {
             _ node: NodeConnection, _ address: ActorAddress, _ display: inout any RunDisplay
         ) async throws -> RunSnapshot? {
             let observation = try RunObservation(node, address)
-            defer { observation.end() }
-            var actor = KnownActor()
+            defer { observation.cancel() }
+            var actor = ActorMirror()
             var snapshot: RunSnapshot?
             var isUnreachable = false
             for try await updates in observation.updates {
                 switch updates {
                 case .event(let event):
                     isUnreachable = false
-                    do { try actor.take(event) } catch {
+                    do { try actor.applyChange(event) } catch {
                         throw OperatorFailure.foreign(node.location, "cannot decode an event (\(error))")
                     }
                     guard !actor.isPartial else { continue }
@@ -74,7 +74,7 @@ extension RunsCommand {
                     snapshot = try RunSnapshot(node, address, document, actor.history)
                 case .connectionLost:
                     if !isUnreachable {
-                        display.note("the node at \(node.location) is not responding; waiting")
+                        display.showNotice("the node at \(node.location) is not responding; waiting")
                     }
                     isUnreachable = true
                 case .tick: break
@@ -94,11 +94,11 @@ extension RunsCommand {
             while true {
                 display.show(snapshot)
                 guard let run = snapshot.text.actor.run, !run.hasEnded else { return snapshot }
-                snapshot = try await next(node, address, &display)
+                snapshot = try await fetchSnapshot(node, address, &display)
             }
         }
 
-        private func next(
+        private func fetchSnapshot(
             _ node: NodeConnection, _ address: ActorAddress, _ display: inout any RunDisplay
         ) async throws -> RunSnapshot {
             var isUnreachable = false
@@ -109,7 +109,7 @@ extension RunsCommand {
                 } catch {
                     guard case .unreachable = error else { throw error }
                     if !isUnreachable {
-                        display.note("the node at \(node.location) is not responding; retrying")
+                        display.showNotice("the node at \(node.location) is not responding; retrying")
                     }
                     isUnreachable = true
                 }
@@ -121,7 +121,7 @@ extension RunsCommand {
 /// Streams the changes of one actor, and reconnects when the connection is lost.
 private struct RunObservation {
     enum Update {
-        /// The payload of `ClientWire.changes`.
+        /// The payload of `ClientWire.changesEvent`.
         case event(Payload)
         /// The connection was lost.
         case connectionLost
@@ -141,7 +141,7 @@ private struct RunObservation {
         self.updates = updates
         let events = Task {
             do {
-                for try await event in connection.events(address, ClientWire.changes) {
+                for try await event in connection.events(address, ClientWire.changesEvent) {
                     continuation.yield(.event(event.payload))
                 }
                 continuation.finish()
@@ -164,5 +164,5 @@ private struct RunObservation {
         tasks = [events, statuses, seconds]
     }
 
-    func end() { for task in tasks { task.cancel() } }
+    func cancel() { for task in tasks { task.cancel() } }
 }

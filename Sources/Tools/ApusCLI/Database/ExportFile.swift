@@ -3,7 +3,7 @@ import Foundation
 /// Writes an exported database next to its destination, and replaces the destination when it is complete.
 final class ExportFile {
     private let path: String
-    private let partial: String
+    private let temporaryPath: String
     private let file: FileHandle
 
     init(path name: String) throws(OperatorFailure) {
@@ -11,11 +11,11 @@ final class ExportFile {
         let partial = path + ".\(UUID().uuidString.prefix(8)).partial"
         let descriptor = open(partial, O_WRONLY | O_CREAT | O_EXCL, 0o666)
         guard descriptor >= 0 else { throw Self.systemFailure(path) }
-        (self.path, self.partial) = (path, partial)
+        (self.path, self.temporaryPath) = (path, partial)
         file = FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
     }
 
-    deinit { unlink(partial) }
+    deinit { unlink(temporaryPath) }
 
     /// Appends a chunk. An offset of 0 restarts the file.
     func write(_ bytes: Data, at offset: Int) throws(OperatorFailure) {
@@ -31,7 +31,7 @@ final class ExportFile {
         for suffix in ["-wal", "-shm", "-journal"] where unlink(path + suffix) != 0 && errno != ENOENT {
             throw Self.systemFailure(path + suffix)
         }
-        guard rename(partial, path) == 0 else { throw Self.systemFailure(path) }
+        guard rename(temporaryPath, path) == 0 else { throw Self.systemFailure(path) }
     }
 
     private static func systemFailure(_ path: String) -> OperatorFailure {

@@ -11,7 +11,7 @@ final class ImportSource {
     private let name: String
     /// The file that is uploaded: the original if it already has the right layout, or else a copy.
     private var path: String
-    private var modified: Date?
+    private var initialModificationDate: Date?
     private var file: FileHandle?
     private(set) var size = 0
 
@@ -26,8 +26,8 @@ final class ImportSource {
                 throw OperatorFailure.ended("\(name) is truncated")
             }
             // Bytes 16 and 17 are the page size, and byte 20 is the number of reserved bytes in each page.
-            if hasLog || header[16] != 0x10 || header[17] != 0 || header[20] != 0 { try convert() }
-            modified = modificationDate
+            if hasLog || header[16] != 0x10 || header[17] != 0 || header[20] != 0 { try makeNormalizedCopy() }
+            initialModificationDate = modificationDate
             let opened = try FileHandle(forReadingFrom: URL(filePath: path))
             (file, size) = (opened, Int(try opened.seekToEnd()))
         } catch let error as OperatorFailure {
@@ -46,7 +46,7 @@ final class ImportSource {
             bytes = try file?.read(upToCount: count) ?? Data()
         } catch { throw .ended("cannot read \(name): \(error.localizedDescription)") }
         let isLast = offset + count >= size
-        guard bytes.count == count, !isLast || modificationDate == modified && !hasLog else {
+        guard bytes.count == count, !isLast || modificationDate == initialModificationDate && !hasLog else {
             throw .ended("\(name) changed during the import; nothing was imported")
         }
         // Clear the WAL mode flags. Without a log, the file differs from an ordinary one only in these bytes.
@@ -67,9 +67,9 @@ final class ImportSource {
         (try? FileManager.default.attributesOfItem(atPath: path))?[.modificationDate] as? Date
     }
 
-    private func exists(_ suffix: String) -> Bool { FileManager.default.fileExists(atPath: path + suffix) }
+    private func hasSidecarFile(_ suffix: String) -> Bool { FileManager.default.fileExists(atPath: path + suffix) }
 
-    private var hasLog: Bool { exists("-wal") || exists("-journal") }
+    private var hasLog: Bool { hasSidecarFile("-wal") || hasSidecarFile("-journal") }
 
     private func temporaryPath(_ name: String) throws -> String {
         try FileManager.default.createDirectory(
@@ -94,17 +94,17 @@ final class ImportSource {
     }
 
     /// Makes a copy with 4 KiB pages that includes the content of a write-ahead log.
-    private func convert() throws {
+    private func makeNormalizedCopy() throws {
         let connection: Connection
         if !hasLog {
             connection = try Connection(unchanging: path)
-        } else if exists("-shm"), !exists("-journal") {
+        } else if hasSidecarFile("-shm"), !hasSidecarFile("-journal") {
             // Another program may be writing, so SQLite's locks are needed.
             connection = try Connection(readOnly: path)
         } else {
             // Open a copy, because SQLite modifies the files when it recovers a journal.
             let copy = try temporaryPath("original.db")
-            for suffix in ["", "-wal", "-journal"] where exists(suffix) {
+            for suffix in ["", "-wal", "-journal"] where hasSidecarFile(suffix) {
                 try FileManager.default.copyItem(atPath: path + suffix, toPath: copy + suffix)
                 try FileManager.default.setAttributes([.posixPermissions: 0o600], ofItemAtPath: copy + suffix)
             }

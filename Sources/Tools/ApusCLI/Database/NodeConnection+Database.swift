@@ -9,19 +9,19 @@ extension NodeConnection {
     /// The maximum number of import attempts. An import restarts if the actor moves, which loses the chunks.
     private static let importAttemptsMax = 3
     /// How long the node may take to check, migrate and store a large change.
-    private static let largeChangeTime = Duration.seconds(4 * 3_600)
+    private static let largeChangeTimeout = Duration.seconds(4 * 3_600)
 
     /// Runs SQL and returns the JSON response.
     func query(
         _ sql: String, on address: ActorAddress, write: Bool
     ) async throws(OperatorFailure) -> [UInt8] {
-        let query = Payload(encoding: DatabaseDocuments.Query(sql: sql, write: write.ifTrue))
+        let query = Payload(encoding: DatabaseDocuments.Query(sql: sql, write: write.nilIfFalse))
         return try await perform(
-            .database(.init(.query, query)), on: address, onceWithin: Self.largeChangeTime)
+            .database(.init(.query, query)), on: address, onceWithin: Self.largeChangeTimeout)
     }
 
     /// Downloads a consistent snapshot of an actor's database.
-    func database(of address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
+    func downloadDatabase(of address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
         var file: [UInt8] = []
         _ = try await exportDatabase(of: address) { (bytes, offset) throws(OperatorFailure) in
             if offset == 0 { file = [] }
@@ -36,9 +36,9 @@ extension NodeConnection {
         of address: ActorAddress, write: (_ bytes: Data, _ offset: Int) throws(OperatorFailure) -> Void
     ) async throws(OperatorFailure) -> Int {
         for _ in 0..<Self.exportAttemptsMax {
-            var place = DatabaseDocuments.Place(offset: 0, snapshot: true)
+            var place = DatabaseDocuments.ChunkRequest(offset: 0, snapshot: true)
             while true {
-                let piece: DatabaseDocuments.Piece = try decode(
+                let piece: DatabaseDocuments.Chunk = try decode(
                     from: await perform(.database(.init(.read, Payload(encoding: place))), on: address))
                 guard place.version == nil || piece.version == place.version else { break }
                 try write(piece.bytes, place.offset)
@@ -62,8 +62,8 @@ extension NodeConnection {
     private func upload(_ source: ImportSource, to address: ActorAddress) async throws(OperatorFailure) {
         // The version distinguishes concurrent imports, and is the idempotency key of the last chunk.
         let version = UUID().uuidString
-        for offset in stride(from: 0, to: source.size, by: DatabaseDocuments.pieceBytesMax) {
-            let count = min(DatabaseDocuments.pieceBytesMax, source.size - offset)
+        for offset in stride(from: 0, to: source.size, by: DatabaseDocuments.chunkBytesMax) {
+            let count = min(DatabaseDocuments.chunkBytesMax, source.size - offset)
             // Build the JSON directly. Base64 needs no escaping, and an encoder's scan would dominate the
             // time.
             var body = Array(
@@ -85,7 +85,7 @@ extension NodeConnection {
     private func finishUpload(
         _ chunk: ActorRequest.Operation, to address: ActorAddress, key: String
     ) async throws(OperatorFailure) {
-        let deadline = ContinuousClock.now + Self.largeChangeTime
+        let deadline = ContinuousClock.now + Self.largeChangeTimeout
         while true {
             do {
                 _ = try await perform(chunk, on: address, key: key)

@@ -6,7 +6,7 @@ import Foundation
 enum SQLScriptText {
     /// Decodes a script. `source` names it in error messages.
     static func text(of bytes: [UInt8], from source: String) throws(OperatorFailure) -> String {
-        let utf8 = TypedText.utf8(bytes)
+        let utf8 = UserJSON.utf8(bytes)
         // Reject CR line endings. A `--` comment ends only at LF, so it would hide the rest of the script.
         if !utf8.contains(0x0A), utf8.dropLast().contains(0x0D),
             zip(utf8, utf8.dropFirst()).contains(where: { $0 == (0x2D, 0x2D) })
@@ -16,7 +16,7 @@ enum SQLScriptText {
         if let text = String(validating: utf8, as: UTF8.self) { return text }
         let lines = utf8.split(separator: 0x0A, omittingEmptySubsequences: false)
         let line = lines.firstIndex { String(validating: $0, as: UTF8.self) == nil } ?? 0
-        throw notUTF8(source, line: line + 1)
+        throw invalidUTF8Error(source, line: line + 1)
     }
 
     /// Runs a script of any size on a local database, one statement at a time.
@@ -25,7 +25,7 @@ enum SQLScriptText {
             throw .ended("cannot read \(path)")
         }
         if data.prefix(2).contains(where: { $0 == 0 || $0 >= 0xEF }) {
-            data = Data(TypedText.utf8([UInt8](data)))
+            data = Data(UserJSON.utf8([UInt8](data)))
         }
         var (statement, start, line, firstLine) = ("", data.startIndex, 0, 1)
         while start < data.endIndex {
@@ -33,7 +33,7 @@ enum SQLScriptText {
             line += 1
             guard let text = String(validating: data[start..<end], as: UTF8.self), !text.utf8.contains(0)
             else {
-                throw notUTF8("\(path) is not an SQLite database, and", line: line)
+                throw invalidUTF8Error("\(path) is not an SQLite database, and", line: line)
             }
             statement += text
             start = end
@@ -48,7 +48,7 @@ enum SQLScriptText {
         }
     }
 
-    static func notUTF8(_ source: String, line: Int) -> OperatorFailure {
+    static func invalidUTF8Error(_ source: String, line: Int) -> OperatorFailure {
         .ended(
             """
             \(source) has text that is not valid UTF-8 in line \(line); convert it first, for example with \

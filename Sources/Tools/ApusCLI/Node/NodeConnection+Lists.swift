@@ -38,7 +38,7 @@ extension NodeConnection {
         var (isNone, unindexed) = (true, 0)
         repeat {
             let page: RunsDocument<RunDocument> = try decode(from: await sendWithRetries(.GET, search.path))
-            do { try page.confirm(search, checksAge: false) } catch { throw OperatorFailure.refused(error) }
+            do { try page.checkApplied(search, checksAge: false) } catch { throw OperatorFailure.refused(error) }
             unindexed = max(unindexed, page.unindexed ?? 0)
             // Older nodes ignore the age filter, so apply it here.
             let age = page.olderSeconds == nil ? filter.olderSeconds.map(Age.init) : nil
@@ -51,8 +51,8 @@ extension NodeConnection {
                     where ["not_found", "kind_not_found"].contains(error.code)
                 { continue }
             }
-            search.after = try page.following
-        } while search.after != nil
+            search.cursor = try page.nextCursor
+        } while search.cursor != nil
         ActorText.warn(unindexed: unindexed)
         if isNone { try await checkKinds(of: filter) }
     }
@@ -62,7 +62,7 @@ extension NodeConnection {
         for kind in filter.kinds.sorted().compactMap({ try? ActorKind($0) }) {
             // Probe with an actor lookup, which also works for a token that is restricted to this kind.
             do throws(OperatorFailure) {
-                _ = try await actor(ActorAddress(kind: kind, key: ActorKey(unchecked: [""])))
+                _ = try await fetchActor(ActorAddress(kind: kind, key: ActorKey(unchecked: [""])))
             } catch {
                 if case .refused(let cause) = error, cause.is(.kindNotFound) { throw error }
             }

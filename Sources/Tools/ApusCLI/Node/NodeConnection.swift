@@ -12,10 +12,10 @@ package struct NodeConnection: Sendable {
     var deadline: ContinuousClock.Instant?
     /// Whether `sendWithRetries` repeats a request that needs a newer format version.
     var waitsForUpgrade: Bool = true
-    private let caller: HTTPCaller
-    private final class Contact: Sendable { let hasConnected = Atomic(false) }
+    private let httpClient: HTTPCaller
+    private final class Reachability: Sendable { let hasConnected = Atomic(false) }
     /// Whether a connection to the node has ever been made.
-    private let contact = Contact()
+    private let reachability = Reachability()
     /// The access token.
     let token: String?
     let caFile: String?
@@ -28,7 +28,7 @@ package struct NodeConnection: Sendable {
         self.location = location
         self.token = token ?? Self.tokenFromEnvironment
         self.caFile = caFile ?? Self.caFileFromEnvironment
-        caller = HTTPCaller(location.address, token: self.token, caFile: self.caFile)
+        httpClient = HTTPCaller(location.address, token: self.token, caFile: self.caFile)
     }
 
     /// Creates a connection to another node with the same credentials.
@@ -85,7 +85,7 @@ package struct NodeConnection: Sendable {
                 if !waitsForUpgrade, case .refused(let cause) = error, cause.is(.upgradePending) {
                     throw error
                 }
-                guard contact.hasConnected.load(ordering: .relaxed), error.isTransient, deadline > .now else {
+                guard reachability.hasConnected.load(ordering: .relaxed), error.isTransient, deadline > .now else {
                     throw error
                 }
                 pause = min(pause * 2 + .milliseconds(50), .seconds(1))
@@ -106,13 +106,13 @@ package struct NodeConnection: Sendable {
         let reply: HTTPReply
         let headers = key.map { [("Idempotency-Key", $0)] } ?? []
         do throws(HTTPFailure) {
-            reply = try await caller.send(method, path, headers: headers, body: body, timeout: time)
+            reply = try await httpClient.send(method, path, headers: headers, body: body, timeout: time)
         } catch {
             if case .tls(let problem) = error { throw .tls(location, problem) }
-            if error.mayHaveArrived { contact.hasConnected.store(true, ordering: .relaxed) }
+            if error.mayHaveArrived { reachability.hasConnected.store(true, ordering: .relaxed) }
             throw .unreachable(location, error)
         }
-        contact.hasConnected.store(true, ordering: .relaxed)
+        reachability.hasConnected.store(true, ordering: .relaxed)
         if reply.isSuccess { return reply.body }
         if let refusal = try? JSONDecoder().decode(ErrorResponseBody.self, from: Data(reply.body)) {
             if refusal.error.is(.routeNotFound), let older = ActorAddress.legacyPath(of: path) {
@@ -158,11 +158,11 @@ package struct NodeConnection: Sendable {
         return (try decode(from: json), json)
     }
 
-    package func actor(_ address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
+    package func fetchActor(_ address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
         try await perform(.describe, on: address, onceWithin: Self.responseTimeout)
     }
 
-    package func history(_ address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
+    package func fetchHistory(_ address: ActorAddress) async throws(OperatorFailure) -> [UInt8] {
         try await perform(.history, on: address, onceWithin: Self.responseTimeout)
     }
 }

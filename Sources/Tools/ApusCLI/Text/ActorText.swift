@@ -10,8 +10,8 @@ package enum ActorText {
         "\(kind)/\((try? ActorKey(key))?.description ?? key.joined(separator: "/"))"
     }
 
-    /// The actor details that `actors show` and `runs show` have in common.
-    static func facts(_ actor: ActorDocument) -> [(String, String)] {
+    /// The actor details that `actors detailLines` and `runs detailLines` have in common.
+    static func details(_ actor: ActorDocument) -> [(String, String)] {
         var facts = [("created", Phrases.time(actor.createdAt))]
         facts.append(("in memory", actor.awake ? "yes" : "no (hibernating)"))
         if actor.kept == true { facts.append(("expires", "never (kept)")) }
@@ -30,14 +30,14 @@ package enum ActorText {
         return facts
     }
 
-    package static func show(_ actor: ActorDocument, now: Instant, _ style: Style) -> [String] {
+    package static func detailLines(_ actor: ActorDocument, now: Instant, _ style: Style) -> [String] {
         var lines = [style(.bold, name(actor))]
         if let run = actor.run {
             let since = style.status(run.status.rawValue) + " for \(Phrases.duration(now - run.since))"
             lines.append(line("run", since, style))
-            lines += (RunText.reasons(run, [], now) + RunText.steering(run)).map { line($0, $1, style) }
+            lines += (RunText.reasonLines(run, [], now) + RunText.commandLines(run)).map { line($0, $1, style) }
         }
-        lines += facts(actor).map { line($0, $1, style) }
+        lines += details(actor).map { line($0, $1, style) }
         if let input = actor.input { lines.append(line("input", input.description, style)) }
         lines.append(line("state", actor.state?.description ?? "null", style))
         return lines
@@ -81,10 +81,10 @@ package enum ActorText {
             let detail = failure.map(RunText.failureSummary) ?? run?.reason ?? run?.waitingFor ?? ""
             table.add([
                 .init(name(actor)),
-                .init(run?.status.rawValue ?? "", run.flatMap { Style.colour(ofStatus: $0.status.rawValue) }),
+                .init(run?.status.rawValue ?? "", run.flatMap { Style.color(ofStatus: $0.status.rawValue) }),
                 .init(run.map { Phrases.duration(now - $0.since) } ?? ""),
-                .init(Phrases.cut(Phrases.oneLine(detail), 40)),
-                .init(Phrases.brief(actor.state, 40), .faint),
+                .init(Phrases.truncated(Phrases.oneLine(detail), 40)),
+                .init(Phrases.preview(actor.state, 40), .faint),
             ])
         }
         var lines = table.lines(style)

@@ -5,7 +5,7 @@ package enum ClusterText {
     static let unknownState: String =
         "the cluster's state is unknown, because this node cannot reach a majority of the voters"
 
-    package static func show(_ cluster: ClusterDocument, _ style: Style) -> [String] {
+    package static func summaryLines(_ cluster: ClusterDocument, _ style: Style) -> [String] {
         let message = cluster.message.map { Phrases.oneLine($0) }
         guard cluster.member else { return [message ?? "the node is not a member of a cluster"] }
         var lines: [String] = []
@@ -17,7 +17,7 @@ package enum ClusterText {
         line("cluster", cluster.cluster.map { Phrases.oneLine($0) })
         line("this node", cluster.node.map { "\($0)\(part)" })
         line("leader", cluster.leader.map { "node \($0)" })
-        line("voters", cluster.voters.map { numbers($0) })
+        line("voters", cluster.voters.map { spaceSeparated($0) })
         if let nodes = cluster.nodes, cluster.isOutdated == true {
             line("nodes", style(.yellow, "\(nodes), state unknown"))
         } else if let nodes = cluster.nodes, let up = cluster.nodesUp {
@@ -51,7 +51,7 @@ package enum ClusterText {
         let pending = releases.filter { $0.supportedFormatVersion != newest }.map(\.node)
         guard pending.isEmpty else {
             let nodes = pending.count == 1 ? "node" : "nodes"
-            return "format version \(newest) requires the new release to run on \(nodes) \(numbers(pending))"
+            return "format version \(newest) requires the new release to run on \(nodes) \(spaceSeparated(pending))"
         }
         guard releases.contains(where: { $0.keptFormatVersion != nil }) else { return nil }
         return "all nodes support format version \(newest); run `apus cluster upgrade` to raise it"
@@ -89,7 +89,7 @@ package enum ClusterText {
                 node.gossipSince.flatMap { Instant($0) }.map { Phrases.duration(now - $0) } ?? ""
             let state = node.draining ? "\(node.state), draining" : node.state
             table.add([
-                .init(String(node.node)), .init(Phrases.oneLine(state), colour(ofNode: node.state)),
+                .init(String(node.node)), .init(Phrases.oneLine(state), color(ofNode: node.state)),
                 .init(since), gossipCell(node), .init(gossipAge), .init(Phrases.oneLine(node.zone)),
                 .init(Phrases.oneLine(node.consensus ?? "")),
                 .init(String(node.owns)), .init(String(node.inSync)), .init(String(node.learns)),
@@ -113,7 +113,7 @@ package enum ClusterText {
         }
     }
 
-    private static func colour(ofNode state: String) -> Style.Colour? {
+    private static func color(ofNode state: String) -> Style.Color? {
         switch state {
         case "up": .green
         case "joining": .yellow
@@ -143,17 +143,17 @@ package enum ClusterText {
             let losses = partition.dataLossGeneration
             table.add([
                 .init(String(partition.partition)),
-                .init(Phrases.oneLine(partition.state), colour(ofPartition: partition.state)),
+                .init(Phrases.oneLine(partition.state), color(ofPartition: partition.state)),
                 .init(String(partition.epoch)), .init(partition.owner.map(String.init) ?? "-"),
-                .init(numbers(partition.inSync)), .init(numbers(partition.learners)),
-                .init(numbers(partition.targets)),
+                .init(spaceSeparated(partition.inSync)), .init(spaceSeparated(partition.learners)),
+                .init(spaceSeparated(partition.targets)),
                 .init(losses == 0 ? "" : "data loss accepted \(losses) times", .red),
             ])
         }
         return table.lines(style) + notes
     }
 
-    private static func colour(ofPartition state: String) -> Style.Colour? {
+    private static func color(ofPartition state: String) -> Style.Color? {
         switch state {
         case "ok": nil
         case "offline": .red
@@ -170,7 +170,7 @@ package enum ClusterText {
             table.add([
                 .init(Phrases.oneLine(token.id)), .init(String(token.used)), .init(String(token.uses)),
                 .init(
-                    isOver ? "expired" : expiry.map { Phrases.until($0, now) } ?? "", isOver ? .red : nil),
+                    isOver ? "expired" : expiry.map { Phrases.remainingTime($0, now) } ?? "", isOver ? .red : nil),
             ])
         }
         return table.lines(style)
@@ -179,7 +179,7 @@ package enum ClusterText {
     /// Returns an error message if the node or a seed already belongs to a cluster, which forbids
     /// bootstrapping (D29).
     package static func rejectionReason(
-        to own: ClusterDocument, at node: NodeLocation, seeds: [(NodeLocation, ClusterDocument)]
+        for own: ClusterDocument, at node: NodeLocation, seeds: [(NodeLocation, ClusterDocument)]
     ) -> String? {
         if own.member {
             return
@@ -197,7 +197,7 @@ package enum ClusterText {
             """
     }
 
-    private static func numbers(_ numbers: [UInt64]) -> String {
+    private static func spaceSeparated(_ numbers: [UInt64]) -> String {
         numbers.map(String.init).joined(separator: " ")
     }
 }

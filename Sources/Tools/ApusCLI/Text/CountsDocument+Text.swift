@@ -19,7 +19,7 @@ extension CountsDocument {
             if let oldest = group.oldest {
                 cells += [Phrases.duration(now - oldest), group.example ?? "", group.message ?? ""]
             }
-            table.add(cells.map { .init(Phrases.cut(Phrases.oneLine($0), 80)) })
+            table.add(cells.map { .init(Phrases.truncated(Phrases.oneLine($0), 80)) })
         }
         let rest = more ? "; raise --limit to see the smaller groups" : ""
         return table.lines(style) + [style(.faint, "\(count) in total\(rest)")]

@@ -21,12 +21,12 @@ package enum DatabaseText {
         guard let members = try? JSONSlice.members(of: json.span) else { return result }
         var exact = result
         exact.rows = result.rows.map { rows in
-            zip(rows, elements(members["rows"]?.place)).map { row, place in
+            zip(rows, elements(members["rows"]?.range)).map { row, place in
                 zip(row, elements(place)).map { $0.isNumber ? SQLValue(jsonNumber: json[$1]) ?? $0 : $0 }
             }
         }
         exact.earlier = result.earlier.map { earlier in
-            zip(earlier, elements(members["earlier"]?.place)).map {
+            zip(earlier, elements(members["earlier"]?.range)).map {
                 restoringReals(in: $0, from: Array(json[$1]))
             }
         }
@@ -95,17 +95,17 @@ package enum DatabaseText {
             row.map { value in
                 switch value {
                 case .null: ""
-                case .text(let text): cell(text)
+                case .text(let text): csvField(text)
                 case .integer, .real, .blob: text(of: value)
                 }
             }
         }
-        let lines = [(result.columns ?? []).map(cell)] + rows
+        let lines = [(result.columns ?? []).map(csvField)] + rows
         let earlier = (result.earlier ?? []).map { csv($0) + "\r\n" }
         return (earlier + lines.map { $0.joined(separator: ",") + "\r\n" }).joined()
     }
 
-    private static func cell(_ text: String) -> String {
+    private static func csvField(_ text: String) -> String {
         let signs = "=+-@\t\r＝＋－＠".unicodeScalars
         let isFormula = text.unicodeScalars.first.map { signs.contains($0) } ?? false
         let safe = isFormula ? "'" + text : text

@@ -18,19 +18,19 @@ package enum Phrases {
 
     /// Formats a date and time, such as `2026-11-23 03:26:40 UTC`.
     package static func time(_ instant: Instant) -> String {
-        "\(Date(timeIntervalSince1970: instant.seconds.rounded(.down)).formatted(date)) UTC"
+        "\(Date(timeIntervalSince1970: instant.seconds.rounded(.down)).formatted(dateFormat)) UTC"
     }
 
     /// Formats a time of day, such as `03:26:40.133`.
-    package static func clock(_ instant: Instant) -> String {
+    package static func timeOfDay(_ instant: Instant) -> String {
         let millis = (instant.seconds * 1_000).rounded()
         let rest = 1_000 + Int(millis.truncatingRemainder(dividingBy: 1_000))
-        let text = Date(timeIntervalSince1970: (millis / 1_000).rounded(.down)).formatted(date)
+        let text = Date(timeIntervalSince1970: (millis / 1_000).rounded(.down)).formatted(dateFormat)
         return text.suffix(8) + "." + String(rest).dropFirst()
     }
 
     /// Formats the remaining time, such as `in 2d 04h`. Returns `now` if the time has passed.
-    package static func until(_ instant: Instant, _ now: Instant) -> String {
+    package static func remainingTime(_ instant: Instant, _ now: Instant) -> String {
         instant > now ? "in \(duration(instant - now))" : "now"
     }
 
@@ -43,12 +43,12 @@ package enum Phrases {
     }
 
     /// Formats a value on one line, truncated to `columns`.
-    package static func brief(_ value: JSONValue?, _ columns: Int = 48) -> String {
+    package static func preview(_ value: JSONValue?, _ columns: Int = 48) -> String {
         guard let value, value != .null else { return "" }
-        return cut(value.description, columns)
+        return truncated(value.description, columns)
     }
 
-    package static func cut(_ text: String, _ columns: Int) -> String {
+    package static func truncated(_ text: String, _ columns: Int) -> String {
         text.count <= columns ? text : text.prefix(columns - 1) + "…"
     }
 
@@ -61,6 +61,6 @@ package enum Phrases {
         character.isNewline || character.unicodeScalars.contains { $0.properties.generalCategory == .control }
     }
 
-    private static let date = Date.ISO8601FormatStyle(dateTimeSeparator: .space).year().month().day()
+    private static let dateFormat = Date.ISO8601FormatStyle(dateTimeSeparator: .space).year().month().day()
         .time(includingFractionalSeconds: false)
 }

@@ -29,7 +29,7 @@ package struct RunChanges: Sendable {
     }
 
     private static func line(_ entry: EntryDocument, _ now: Instant, _ style: Style) -> String {
-        var line = style(.faint, Phrases.clock(entry.at)) + "  \(Phrases.oneLine(entry.path))  "
+        var line = style(.faint, Phrases.timeOfDay(entry.at)) + "  \(Phrases.oneLine(entry.path))  "
         line += "\(entry.kind) " + style.status(entry.status)
         let durationText = RunText.durationText(entry)
         if !durationText.isEmpty { line += " in \(durationText)" }
@@ -41,8 +41,8 @@ package struct RunChanges: Sendable {
     }
 
     private static func line(_ run: RunDocument, _ text: RunText, _ now: Instant, _ style: Style) -> String {
-        var line = style(.faint, Phrases.clock(run.since)) + "  run " + style.status(run.status.rawValue)
-        if let (label, what) = RunText.waiting(run, text.history.entries, now) {
+        var line = style(.faint, Phrases.timeOfDay(run.since)) + "  run " + style.status(run.status.rawValue)
+        if let (label, what) = RunText.waitDescription(run, text.history.entries, now) {
             line += ", \(label) \(what)"
         }
         if let reason = run.reason { line += ": \(Phrases.oneLine(reason))" }

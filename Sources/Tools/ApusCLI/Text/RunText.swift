@@ -16,7 +16,7 @@ package struct RunText: Sendable {
             style(.bold, ActorText.name(actor)) + "  " + style.status(run.status.rawValue)
                 + " for \(Phrases.duration(now - run.since))"
         ]
-        for (label, text) in facts(run, now) {
+        for (label, text) in details(run, now) {
             lines.append("  " + style(.faint, label.padded(to: 12)) + text)
         }
         lines.append("")
@@ -24,26 +24,26 @@ package struct RunText: Sendable {
         return lines + table(now, style).lines(style, indent: "  ")
     }
 
-    private func facts(_ run: RunDocument, _ now: Instant) -> [(String, String)] {
+    private func details(_ run: RunDocument, _ now: Instant) -> [(String, String)] {
         var facts: [(String, String)] = []
-        facts += Self.reasons(run, history.entries, now)
+        facts += Self.reasonLines(run, history.entries, now)
         facts.append(("started", Phrases.time(run.startedAt)))
         if run.hasEnded {
             facts.append(
                 ("ended", "\(Phrases.time(run.since)), after \(Phrases.duration(run.since - run.startedAt))"))
         }
-        if let output = run.output { facts.append(("returned", Phrases.brief(output, 100))) }
-        facts += Self.steering(run) + ActorText.facts(actor).filter { $0.0 != "created" }
+        if let output = run.output { facts.append(("returned", Phrases.preview(output, 100))) }
+        facts += Self.commandLines(run) + ActorText.details(actor).filter { $0.0 != "created" }
         return facts
     }
 
     /// The lines that explain why a run is waiting, blocked or failed.
-    static func reasons(
+    static func reasonLines(
         _ run: RunDocument, _ entries: [EntryDocument], _ now: Instant
     ) -> [(String, String)] {
         guard let explanation = run.explanation else {
             // Earlier releases provide no explanation.
-            return (waiting(run, entries, now).map { [$0] } ?? []) + problems(run)
+            return (waitDescription(run, entries, now).map { [$0] } ?? []) + problems(run)
         }
         let isOver = run.hasEnded && run.status != .failed
         return (isOver ? [] : [("details", Phrases.oneLine(explanation))]) + problems(run, isExplained: true)
@@ -62,7 +62,7 @@ package struct RunText: Sendable {
     }
 
     /// The lines for the run's management commands, oldest first.
-    static func steering(_ run: RunDocument) -> [(String, String)] {
+    static func commandLines(_ run: RunDocument) -> [(String, String)] {
         (run.steering ?? []).map { command in
             let person = command.by.map { " by \($0)" } ?? ""
             return ("command", Phrases.oneLine("\(Phrases.time(command.at))\(person): \(command.outcome)"))
@@ -70,19 +70,19 @@ package struct RunText: Sendable {
     }
 
     /// Describes the run's current operation and the time until which it waits.
-    static func waiting(
+    static func waitDescription(
         _ run: RunDocument, _ entries: [EntryDocument], _ now: Instant
     ) -> (String, String)? {
         guard let what = run.waitingFor, !run.hasEnded else { return nil }
         if run.status == .running { return ("executing", what) }
         let entry = entries.last { $0.status == run.status.rawValue && $0.path.isEmpty == false }
         let time = entry.flatMap { $0.until ?? $0.retryAt ?? $0.deadline }
-        let suffix = time.map { ", until \(Phrases.time($0)) (\(Phrases.until($0, now)))" } ?? ""
+        let suffix = time.map { ", until \(Phrases.time($0)) (\(Phrases.remainingTime($0, now)))" } ?? ""
         return ("waiting for", what + suffix)
     }
 
     static func failureSummary(_ failure: FailureDocument) -> String {
-        Phrases.cut(Phrases.oneLine("\(failure.type): \(failure.message)"), 160)
+        Phrases.truncated(Phrases.oneLine("\(failure.type): \(failure.message)"), 160)
     }
 
     private func table(_ now: Instant, _ style: Style) -> TextTable {
@@ -93,7 +93,7 @@ package struct RunText: Sendable {
         for (depth, branch) in HistoryTree(history.entries).flattened {
             let indent = String(repeating: "  ", count: depth)
             guard let entry = branch.entry else {
-                table.note(indent + Phrases.oneLine(branch.name), .faint)
+                table.addNote(indent + Phrases.oneLine(branch.name), .faint)
                 continue
             }
             // A compensation has no name of its own, and runs only if the run fails.
@@ -101,11 +101,11 @@ package struct RunText: Sendable {
             let status = isUndo && entry.status == "due" ? "ready" : entry.status
             table.add([
                 .init(indent + (isUndo ? "undo" : Phrases.oneLine(branch.name))), .init(entry.kind, .faint),
-                .init(status, Style.colour(ofStatus: status)), .init(Self.durationText(entry)),
+                .init(status, Style.color(ofStatus: status)), .init(Self.durationText(entry)),
                 .init(entry.attempts.map(String.init) ?? "", (entry.attempts ?? 1) > 1 ? .yellow : nil),
-                .init(Phrases.clock(entry.at), .faint), .init(Self.result(entry, now)),
+                .init(Phrases.timeOfDay(entry.at), .faint), .init(Self.result(entry, now)),
             ])
-            for line in Self.failures(entry) { table.note(indent + "  " + line, .red) }
+            for line in Self.failures(entry) { table.addNote(indent + "  " + line, .red) }
         }
         return table
     }
@@ -123,31 +123,31 @@ package struct RunText: Sendable {
         case "sleep":
             guard let until = entry.until else { return "" }
             return entry.status == "sleeping"
-                ? "wakes \(Phrases.until(until, now))" : "until \(Phrases.clock(until))"
+                ? "wakes \(Phrases.remainingTime(until, now))" : "until \(Phrases.timeOfDay(until))"
         case "loop":
             let iteration = entry.iteration.map { "iteration \($0)" } ?? ""
-            return entry.status == "completed" ? Phrases.brief(entry.value) : iteration
+            return entry.status == "completed" ? Phrases.preview(entry.value) : iteration
         case "next":
             if let messages = entry.messages, let first = messages.first {
                 let more = messages.count > 1 ? " and \(messages.count - 1) more" : ""
-                return "\(first.queue) \(Phrases.brief(first.body))\(more)"
+                return "\(first.queue) \(Phrases.preview(first.body))\(more)"
             }
-            return entry.deadline.map { "times out \(Phrases.until($0, now))" } ?? ""
+            return entry.deadline.map { "times out \(Phrases.remainingTime($0, now))" } ?? ""
         case "send": return entry.to.map { "to \($0)" } ?? ""
         case "call":
-            let value = entry.status == "completed" ? Phrases.brief(entry.value) : ""
+            let value = entry.status == "completed" ? Phrases.preview(entry.value) : ""
             return [entry.to ?? "", value].filter { !$0.isEmpty }.joined(separator: " ")
         case "completion": return entry.message.map { "message \($0)" } ?? ""
         case "join": return (entry.branches ?? []).map(\.name).joined(separator: ", ")
         case "race":
             let winner = entry.branches?.first { $0.status == "completed" }
-            return winner.map { "\($0.name) \(Phrases.brief($0.value))" } ?? ""
+            return winner.map { "\($0.name) \(Phrases.preview($0.value))" } ?? ""
         default:
             if entry.outcome == "unknown", let key = entry.idempotencyKey {
                 return "outcome unknown, idempotency key \(key)"
             }
-            if let retry = entry.retryAt { return "next attempt \(Phrases.until(retry, now))" }
-            return Phrases.brief(entry.value)
+            if let retry = entry.retryAt { return "next attempt \(Phrases.remainingTime(retry, now))" }
+            return Phrases.preview(entry.value)
         }
     }
 

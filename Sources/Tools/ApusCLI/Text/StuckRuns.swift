@@ -19,7 +19,7 @@ package struct StuckRuns {
     private var runs: [(actor: ActorAddress, run: RunDocument)] = []
     private var ages: [OperationKey: [Double]] = [:]
     private let now: Instant
-    var awaits = AwaitGraph()
+    var awaitGraph = AwaitGraph()
 
     package init(now: Instant) { self.now = now }
 
@@ -29,7 +29,7 @@ package struct StuckRuns {
 
     /// Adds an unfinished run.
     package mutating func add(_ actor: ActorAddress, _ run: RunDocument?) {
-        awaits.add(actor, run)
+        awaitGraph.add(actor, run)
         // Sleeping and paused runs are idle on purpose.
         guard let run, ![.sleeping, .paused].contains(run.status) else { return }
         runs.append((actor, run))
@@ -37,12 +37,12 @@ package struct StuckRuns {
     }
 
     /// Returns the stuck runs, longest first.
-    package func found() -> [(actor: ActorAddress, run: RunDocument)] {
+    package func stuckRuns() -> [(actor: ActorAddress, run: RunDocument)] {
         let medians = ages.mapValues { ages in
             ages.count > 1
                 ? ages.sorted()[(ages.count - 1) / 2] * Self.medianMultiplier : Self.defaultThreshold
         }
-        let deadlocked = awaits.deadlocked
+        let deadlocked = awaitGraph.deadlockedRuns
         return runs.filter { actor, run in
             if deadlocked.contains(actor) { return true }
             if [.stalled, .quarantined, .parked].contains(run.status) { return true }
@@ -56,15 +56,15 @@ package struct StuckRuns {
     }
 
     package func lines(_ style: Style) -> [String] {
-        let found = found()
+        let found = stuckRuns()
         guard !found.isEmpty else { return ["no stuck runs"] }
         var table = TextTable([("ACTOR", .left), ("RUN", .left), ("FOR", .right), ("REASON", .left)])
-        let deadlocked = awaits.deadlocked
+        let deadlocked = awaitGraph.deadlockedRuns
         for (actor, run) in found {
-            let reason = awaits.explanation(of: actor, among: deadlocked) ?? run.explanation ?? ""
+            let reason = awaitGraph.explanation(of: actor, among: deadlocked) ?? run.explanation ?? ""
             table.add([
                 .init(actor.description),
-                .init(run.status.rawValue, Style.colour(ofStatus: run.status.rawValue)),
+                .init(run.status.rawValue, Style.color(ofStatus: run.status.rawValue)),
                 .init(Phrases.duration(now - run.since)), .init(Phrases.oneLine(reason)),
             ])
         }

@@ -3,16 +3,16 @@ import Foundation
 /// The color and width settings of terminal output.
 package struct Style: Sendable {
     /// A text color or weight. The raw values are ECMA-48 SGR codes.
-    package enum Colour: String, Sendable {
+    package enum Color: String, Sendable {
         case bold = "1", faint = "2", red = "31", green = "32", yellow = "33", blue = "36"
     }
 
-    package var isColoured: Bool
+    package var usesColor: Bool
     /// The terminal width, or `nil` for no limit.
     package var columns: Int?
 
     package init(isColoured: Bool, columns: Int? = nil) {
-        self.isColoured = isColoured
+        self.usesColor = isColoured
         self.columns = columns
     }
 
@@ -37,12 +37,12 @@ package struct Style: Sendable {
 
     private static func environment(_ name: String) -> String? { getenv(name).map { String(cString: $0) } }
 
-    package func callAsFunction(_ colour: Colour, _ text: String) -> String {
-        isColoured && !text.isEmpty ? "\u{1B}[\(colour.rawValue)m\(text)\u{1B}[0m" : text
+    package func callAsFunction(_ colour: Color, _ text: String) -> String {
+        usesColor && !text.isEmpty ? "\u{1B}[\(colour.rawValue)m\(text)\u{1B}[0m" : text
     }
 
     /// Returns the color for the status of a run or an operation.
-    package static func colour(ofStatus status: String) -> Colour? {
+    package static func color(ofStatus status: String) -> Color? {
         switch status {
         case "completed": .green
         case "failed", "cancelled", "stalled", "quarantined", "timedOut": .red
@@ -53,6 +53,6 @@ package struct Style: Sendable {
     }
 
     package func status(_ status: String) -> String {
-        Self.colour(ofStatus: status).map { self($0, status) } ?? status
+        Self.color(ofStatus: status).map { self($0, status) } ?? status
     }
 }

@@ -1,38 +1,38 @@
 /// A text table whose columns fit their widest cell. On a narrow terminal, columns are truncated from the
 /// right. The first column is never truncated, because users copy it into other commands.
 package struct TextTable: Sendable {
-    package enum Side: Sendable { case left, right }
+    package enum Alignment: Sendable { case left, right }
 
     package struct Cell: Sendable {
         package var text: String
-        package var colour: Style.Colour?
-        package init(_ text: String, _ colour: Style.Colour? = nil) {
+        package var color: Style.Color?
+        package init(_ text: String, _ colour: Style.Color? = nil) {
             self.text = text
-            self.colour = colour
+            self.color = colour
         }
     }
 
     private enum Row {
         case cells([Cell])
-        case note(String, Style.Colour?)
+        case note(String, Style.Color?)
         case rule
     }
 
-    private let columns: [(title: String, side: Side)]
+    private let columns: [(title: String, side: Alignment)]
     private var rows: [Row] = []
     private let gap = "  "
 
-    package init(_ columns: [(title: String, side: Side)]) { self.columns = columns }
+    package init(_ columns: [(title: String, side: Alignment)]) { self.columns = columns }
 
     package var isEmpty: Bool { rows.isEmpty }
 
     package mutating func add(_ cells: [Cell]) { rows.append(.cells(cells)) }
     package mutating func add(_ texts: [String]) { rows.append(.cells(texts.map { Cell($0) })) }
     /// Adds a line that spans all columns.
-    package mutating func note(_ text: String, _ colour: Style.Colour? = nil) {
+    package mutating func addNote(_ text: String, _ colour: Style.Color? = nil) {
         rows.append(.note(text, colour))
     }
-    package mutating func rule() { rows.append(.rule) }
+    package mutating func addRule() { rows.append(.rule) }
 
     package func lines(_ style: Style, indent: String = "") -> [String] {
         var widths = columns.map(\.title.count)
@@ -68,9 +68,9 @@ package struct TextTable: Sendable {
         let last = cells.lastIndex { !$0.text.isEmpty } ?? 0
         var line = ""
         for (index, cell) in cells.enumerated() where index <= last && index < widths.count {
-            let fitting = index == 0 ? cell.text : Phrases.cut(cell.text, widths[index])
+            let fitting = index == 0 ? cell.text : Phrases.truncated(cell.text, widths[index])
             let blanks = String(repeating: " ", count: widths[index] - fitting.count)
-            let text = cell.colour.map { style($0, fitting) } ?? fitting
+            let text = cell.color.map { style($0, fitting) } ?? fitting
             if index > 0 { line += gap }
             switch columns[index].side {
             case .left: line += index == last ? text : text + blanks

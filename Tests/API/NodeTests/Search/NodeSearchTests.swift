@@ -68,8 +68,8 @@ private struct RatedInvoice: DurableActor {
     }
 }
 
-private struct Rated: Registry { let invoice = RatedInvoice() }
-private struct Before: Registry { let invoice = PlainInvoice() }
+private struct RatedRegistry: Registry { let invoice = RatedInvoice() }
+private struct PlainRegistry: Registry { let invoice = PlainInvoice() }
 private struct Billing: Registry { let invoice = Invoice(), payment = Payment() }
 
 @Suite("Search on a node", .timeLimit(.minutes(3))) final class NodeSearchTests {
@@ -114,7 +114,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
     }
 
     @Test("A search reflects each acknowledged turn, and a destroyed actor is gone")
-    func noLag() async throws {
+    func searchReflectsAcknowledgedTurns() async throws {
         try await withNode(Billing()) { client, node in
             for round in 0..<5 {
                 let customer = "a+b &\(round)%"
@@ -133,7 +133,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
     }
 
     @Test("The Swift client sorts, pages and groups by attributes")
-    func client() async throws {
+    func clientSortsPagesAndGroups() async throws {
         try await withNode(Billing()) { client, node in
             for number in 0..<7 {
                 let account = Account(
@@ -227,7 +227,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
 
     @Test("New attributes are backfilled without waking actors, also after a release that lacked them")
     func backfillWakesNoActors() async throws {
-        try await withNode(Before()) { client, _ in
+        try await withNode(PlainRegistry()) { client, _ in
             for key in ["a", "b", "c"] { try await client.invoice(key).set(Account(customer: "ada")) }
         }
         try await withNode(Billing()) { client, node in
@@ -235,7 +235,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
             let page = try await client.invoice.list(ActorFilter(attributes: [.init("total", 0)]))
             #expect(page.unindexed == 0 && page.actors.map(\.state?.wakes) == [0, 0, 0])
         }
-        try await withNode(Before()) { client, _ in
+        try await withNode(PlainRegistry()) { client, _ in
             try await client.invoice("b").set(Account(customer: "bob"))
         }
         try await withNode(Billing()) { (_, node) async throws in
@@ -245,12 +245,12 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
     }
 
     @Test("A value that is not indexed exactly matches no other value")
-    func unknownValues() async throws {
+    func inexactValueMatchesNoOther() async throws {
         try await withNode(Billing()) { client, _ in
             for total in 0..<4 { try await client.invoice("\(total)").set(Account(total: total)) }
             try await client.invoice("3").steer(.park(reason: ""))
         }
-        try await withNode(Rated()) { (client, node) async throws in
+        try await withNode(RatedRegistry()) { (client, node) async throws in
             #expect(try await eventually { try await keys("attr.size.gt=0", node) == ["0", "1", "2"] })
             for query in ["missing=attr.ratio", "attr.ratio="] {
                 #expect(try await keys(query, node) == ["1"])
@@ -270,7 +270,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
     }
 
     @Test("The backfill skips actors for which an attribute traps, and an action can repair them")
-    func trappingAttribute() async {
+    func backfillSkipsTrappingActors() async {
         // Trapped threads never end, so the nodes run in a process of their own.
         await #expect(processExitsWith: .success) { try await NodeSearchTests().backfillWithTraps() }
     }
@@ -279,7 +279,7 @@ private struct Billing: Registry { let invoice = Invoice(), payment = Payment() 
         try await withNode(Billing()) { client, _ in
             for total in -8..<8 { try await client.invoice("\(total)").set(Account(total: total)) }
         }
-        try await withNode(Rated()) { (client, node) async throws in
+        try await withNode(RatedRegistry()) { (client, node) async throws in
             for query in ["attr.size.gt=0", "attr.tier=basic"] {
                 try #require(try await eventually { try await keys(query, node).count == 8 })
             }

@@ -42,7 +42,7 @@ private struct Job: DurableActor {
 private struct Jobs: Registry { let job = Job() }
 
 @Suite("Explanations and ages of runs", .timeLimit(.minutes(3))) struct RunDiagnosisTests {
-    private func started(_ key: String) async throws -> TestNode<Jobs> {
+    private func startJob(_ key: String) async throws -> TestNode<Jobs> {
         let node = try await TestNode(Jobs())
         try await node.client.job(key).create()
         try await node.settle()
@@ -50,8 +50,8 @@ private struct Jobs: Registry { let job = Job() }
     }
 
     @Test("A step that keeps failing is as old as its first attempt")
-    func retryAge() async throws {
-        let node = try await started("retries")
+    func ageCountsFromFirstAttempt() async throws {
+        let node = try await startJob("retries")
         try await node.advance(by: .minutes(10))
         let old = ActorFilter(statuses: ["retrying"], step: "send", error: "outage", older: .minutes(9))
         #expect(try await node.client.job.count(old) == 1)
@@ -59,8 +59,8 @@ private struct Jobs: Registry { let job = Job() }
     }
 
     @Test("An explanation names every wait and every failed branch, also after hibernation")
-    func race() async throws {
-        let node = try await started("race")
+    func explanationNamesEveryBranch() async throws {
+        let node = try await startJob("race")
         for _ in 0..<2 {
             let run = try await node.client.job("race").snapshot().run
             let explanation = try #require(run?.explanation)
@@ -73,15 +73,15 @@ private struct Jobs: Registry { let job = Job() }
     }
 
     @Test("A branch that waits does not hide a branch that retries")
-    func retryBesideAWait() async throws {
-        let node = try await started("stoppable")
+    func waitDoesNotHideRetry() async throws {
+        let node = try await startJob("stoppable")
         let run = try await node.client.job("stoppable").snapshot().run
         #expect(run?.status == "retrying" && run?.step == "try" && run?.error?.type == "Outage")
     }
 
     @Test("A resumed run that awaits another run is waiting", arguments: [false, true])
     func resumedRunAwaitingAnotherIsWaiting(hibernates: Bool) async throws {
-        let node = try await started("parent")
+        let node = try await startJob("parent")
         let parent = node.client.job("parent")
         try await parent.steer(.pause(reason: ""))
         if hibernates { try await node.advance(by: .hours(1)) }

@@ -13,9 +13,9 @@ private struct Sample {
     var address: ActorAddress
     var id: ActorID
     var partition: Int
-    var created: UInt64
+    var createdAt: UInt64
     var status = StoredRunStatus.running
-    var since: UInt64 = 0
+    var statusChangedAt: UInt64 = 0
     var step = ""
     var error: String?
     var name: String?
@@ -29,7 +29,7 @@ private struct Sample {
     ])
 
     var run: TurnOperation {
-        var record = RunRecord(status: status, since: since, startedAt: created)
+        var record = RunRecord(status: status, since: statusChangedAt, startedAt: createdAt)
         record.diagnosis.step = step
         record.diagnosis.error = error.map { FailureRecord(type: "E", message: $0) }
         return .set(.run, record.encoded())
@@ -50,18 +50,18 @@ private struct Sample {
 
 /// A state store with random actors, and the same actors as samples.
 private final class Population {
-    static let partitions = 2
+    static let partitionCount = 2
     static let now: UInt64 = 100_000_000
 
     var samples: [ActorAddress: Sample] = [:]
     private(set) var store: PartitionStore
     private var configuration = StoreConfiguration(directory: NSTemporaryDirectory() + "apus-\(UUID())")
-    private var ends = [(position: LogPosition, hash: UInt64)](repeating: (.zero, 0), count: partitions)
+    private var logEnds = [(position: LogPosition, hash: UInt64)](repeating: (.zero, 0), count: partitionCount)
     private var records: [SealedRecord] = []
     private var random: SplitMix64
 
     init(seed: UInt64, version: FormatVersion) throws {
-        (configuration.partitionCount, configuration.formatVersion) = (Self.partitions, version)
+        (configuration.partitionCount, configuration.formatVersion) = (Self.partitionCount, version)
         (random, store) = (SplitMix64(seed: seed), try Self.open(configuration))
     }
 
@@ -85,7 +85,7 @@ private final class Population {
     private func pick<Item>(_ items: [Item]) -> Item { items[Int(random.next() % UInt64(items.count))] }
 
     /// Creates, changes and destroys actors, and waits until the state store has applied that.
-    func change(_ count: Int) async throws {
+    func applyRandomChanges(_ count: Int) async throws {
         for _ in 0..<count {
             let parts = [pick(["", "a", "a\0", "ab", "é"]), "\(pick(Array(0..<40)))"]
             let address = try ActorAddress(kind: ActorKind(pick(["k", "k", "k-2"])), key: ActorKey(parts))
@@ -93,23 +93,23 @@ private final class Population {
         }
         store.append(exchange(&records, with: []))
         let isApplied = await eventually {
-            store.requestApply(ends.indices.map { PartitionID($0) })
-            return ends.indices.allSatisfy { store.appliedPosition(of: PartitionID($0)) == ends[$0].position }
+            store.requestApply(logEnds.indices.map { PartitionID($0) })
+            return logEnds.indices.allSatisfy { store.appliedPosition(of: PartitionID($0)) == logEnds[$0].position }
         }
         try #require(isApplied)
     }
 
     private func change(_ old: Sample?, at address: ActorAddress) {
-        let partition = address.key.parts[1].utf8.reduce(0) { $0 + Int($1) } % Self.partitions
+        let partition = address.key.parts[1].utf8.reduce(0) { $0 + Int($1) } % Self.partitionCount
         var sample =
             old
             ?? Sample(
-                address: address, id: ActorID(rawValue: ends[partition].position.next.rawValue),
-                partition: partition, created: pick(Array(1...30)) * 1_000_000)
-        var operations: [TurnOperation] = old == nil ? [.create(address, time: sample.created)] : []
+                address: address, id: ActorID(rawValue: logEnds[partition].position.next.rawValue),
+                partition: partition, createdAt: pick(Array(1...30)) * 1_000_000)
+        var operations: [TurnOperation] = old == nil ? [.create(address, time: sample.createdAt)] : []
         if old == nil || pick([true, false]) {
             sample.status = pick([.completed, .completed, .completed, .waiting, .retrying, .failed])
-            (sample.since, sample.step) = (pick(Array(1...99)) * 1_000_000, pick(["", "", "pay", "pay2"]))
+            (sample.statusChangedAt, sample.step) = (pick(Array(1...99)) * 1_000_000, pick(["", "", "pay", "pay2"]))
             sample.error =
                 [.retrying, .failed].contains(sample.status) ? pick(["Timed out", "refused"]) : nil
             operations.append(sample.run)
@@ -138,11 +138,11 @@ private final class Population {
     private func append(_ operations: [TurnOperation], of actor: ActorID?, _ partition: Int) {
         var body = TurnBody(actor: actor)
         for operation in operations { body.append(operation) }
-        let (id, position) = (PartitionID(partition), ends[partition].position.next)
+        let (id, position) = (PartitionID(partition), logEnds[partition].position.next)
         let (bytes, hash) = body.sealed(
             partition: id, epoch: Epoch(rawValue: 1), position: position, time: 1,
-            previousHash: ends[partition].hash)
-        ends[partition] = (position, hash)
+            previousHash: logEnds[partition].hash)
+        logEnds[partition] = (position, hash)
         records.append(SealedRecord(partition: id, position: position, hash: hash, bytes: bytes))
     }
 
@@ -150,7 +150,7 @@ private final class Population {
         var search = search
         search.now = Self.now
         var found = IndexSearch(try CompiledSearch(search, ["k": Sample.schema, "k-2": Sample.schema]))
-        for partition in ends.indices {
+        for partition in logEnds.indices {
             try found.search(#require(try store.index(of: PartitionID(partition))), live: [])
         }
         return found
@@ -163,7 +163,7 @@ private final class Population {
             let positions = try perform(search).page.positions
             all += positions.prefix(search.limit).map(\.address)
             guard positions.count > search.limit else { return all }
-            search.after = SearchPosition(positions[search.limit - 1].description)
+            search.cursor = SearchPosition(positions[search.limit - 1].description)
         }
     }
 }
@@ -180,10 +180,10 @@ private final class Population {
         ("prefix=%C3%A9/1", { $0.address.key.parts[0] == "é" && $0.address.key.parts[1].hasPrefix("1") }),
         ("step=pay", { $0.step == "pay" }), ("missing=step", { $0.step.isEmpty }),
         ("error=TIMED+OUT", { $0.error == "Timed out" }), ("failing=false", { $0.error == nil }),
-        ("errorType=E", { $0.error != nil }), ("older=70s", { $0.since <= 30_000_000 }),
-        ("newer=10s", { $0.since > 90_000_000 }),
-        ("createdAfter=1970-01-01T01:00:27+01:00", { $0.created >= 27_000_000 }),
-        ("createdBefore=80s", { $0.created < 20_000_000 }), ("attr.name=a", { $0.name == "a" }),
+        ("errorType=E", { $0.error != nil }), ("older=70s", { $0.statusChangedAt <= 30_000_000 }),
+        ("newer=10s", { $0.statusChangedAt > 90_000_000 }),
+        ("createdAfter=1970-01-01T01:00:27+01:00", { $0.createdAt >= 27_000_000 }),
+        ("createdBefore=80s", { $0.createdAt < 20_000_000 }), ("attr.name=a", { $0.name == "a" }),
         ("attr.name=b&attr.name=", { $0.name == "b" || $0.name == nil }),
         ("attr.name.prefix=a", { $0.name?.utf8.first == 97 }),
         ("attr.name.gt=a", { $0.name != nil && $0.name != "a" }),
@@ -194,7 +194,7 @@ private final class Population {
     ]
 
     private static let sorts: [(name: String, value: @Sendable (Sample) -> Int64?)] = [
-        ("key", { _ in 0 }), ("created", { Int64($0.created) }), ("since", { Int64($0.since) }),
+        ("key", { _ in 0 }), ("created", { Int64($0.createdAt) }), ("since", { Int64($0.statusChangedAt) }),
         ("attr.total", { $0.total }),
     ]
 
@@ -234,9 +234,9 @@ private final class Population {
         let population = try Population(seed: 1, version: .v3)
         defer { population.remove() }
         var random = SplitMix64(seed: 2)
-        try await population.change(500)
+        try await population.applyRandomChanges(500)
         try compare(population, rounds: Self.conditions.count, &random)
-        try await population.change(400)
+        try await population.applyRandomChanges(400)
         try compare(population, rounds: 2 * Self.conditions.count, &random)
     }
 
@@ -244,19 +244,19 @@ private final class Population {
     func builtAfterAnUpgrade() async throws {
         let population = try Population(seed: 3, version: .v2)
         defer { population.remove() }
-        try await population.change(200)
+        try await population.applyRandomChanges(200)
         #expect(try population.store.index(of: PartitionID(0)) == nil)
         try population.upgrade()
-        try await population.change(20)
+        try await population.applyRandomChanges(20)
         var random = SplitMix64(seed: 4)
         try compare(population, rounds: Self.conditions.count, &random)
     }
 
     @Test("Key patterns restrict pages and counts, also together with a prefix")
-    func keyPatterns() async throws {
+    func keyPatternsRestrictResults() async throws {
         let population = try Population(seed: 5, version: .v3)
         defer { population.remove() }
-        try await population.change(200)
+        try await population.applyRandomChanges(200)
         for (texts, prefix) in [(["a/*"], nil), (["*/1*", "a*/1"], nil), (["ab/2*", "a/*"], "ab")] {
             var search = ActorSearch(ActorFilter(keyPrefix: prefix), limit: 5)
             search.keyPatterns = texts.compactMap(KeyPattern.init)

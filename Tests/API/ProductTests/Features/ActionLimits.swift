@@ -15,12 +15,12 @@ struct ActionLimits: Feature {
         case cleanUp
     }
 
-    private var expected: [Int] = []
+    private var expectedValues: [Int] = []
 
     static var usage: FeatureUsage { .expensive }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        .write(dice.id(), limit: dice.pick(Limit.allCases), isAbove: !dice.oneIn(3))
+        .write(dice.nextID(), limit: dice.pick(Limit.allCases), isAbove: !dice.oneIn(3))
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
@@ -32,20 +32,20 @@ struct ActionLimits: Feature {
             response.isSuccess || isAbove || isDoubled, "a value below a limit is accepted",
             "\(limit): \(response)")
         try verify(response.status < 500, "a value above a limit gets a typed error", "\(limit): \(response)")
-        if response.isSuccess { expected.append(id) }
+        if response.isSuccess { expectedValues.append(id) }
         try await actor.deployment.crashAndRestart()
         _ = try await actor.call(Self.self, .cleanUp)
     }
 
     func check(_ actor: TestActor) async throws {
         try verify(
-            actor.list(Self.name) == expected, "a large action takes effect only if it is acknowledged",
-            "\(actor.key) has \(actor.list(Self.name)), expected \(expected)")
+            actor.list(Self.name) == expectedValues, "a large action takes effect only if it is acknowledged",
+            "\(actor.key) has \(actor.list(Self.name)), expected \(expectedValues)")
     }
 
     static var migrations: [SQL] { ["CREATE TABLE bulk (body BLOB)"] }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         guard case .write(let id, let limit, let isAbove) = operation else {
             turn.state.padding = ""
             let count = turn.state.lists.removeValue(forKey: "bulk")?.first ?? 0

@@ -13,10 +13,10 @@ struct Actions: Feature {
         case pad(bytes: Int)
     }
 
-    private var expected: [Int] = []
+    private var expectedValues: [Int] = []
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let (id, bytes) = (dice.id(), dice.pick([0, 4_000, 9_000]))
+        let (id, bytes) = (dice.nextID(), dice.pick([0, 4_000, 9_000]))
         return dice.pick([
             .append(id), .append(id), .appendAsTool(id), .appendAsync(id), .appendAndThrow(id),
             .pad(bytes: bytes),
@@ -26,9 +26,9 @@ struct Actions: Feature {
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         switch operation {
         case .append(let id):
-            if try await actor.call(Self.self, operation) { expected.append(id) }
+            if try await actor.call(Self.self, operation) { expectedValues.append(id) }
         case .appendAsync(let id):
-            if try await actor.call(Self.self, operation, action: "performAsync") { expected.append(id) }
+            if try await actor.call(Self.self, operation, action: "performAsync") { expectedValues.append(id) }
         case .appendAsTool(let id):
             guard actor.acceptsActions || actor.isParked else { return }
             let arguments = #"{"key":"\#(actor.key)","input":\#(try Call(Self.self, operation).json)}"#
@@ -38,7 +38,7 @@ struct Actions: Feature {
             try verify(
                 response.body["result"]?["isError"]?.description == "\(actor.isParked)",
                 "an MCP tool runs unless its actor is parked", "\(response)")
-            if !actor.isParked { expected.append(id) }
+            if !actor.isParked { expectedValues.append(id) }
         case .appendAndThrow: _ = try await actor.call(Self.self, operation, expecting: 422)
         case .pad: _ = try await actor.call(Self.self, operation)
         }
@@ -46,11 +46,11 @@ struct Actions: Feature {
 
     func check(_ actor: TestActor) async throws {
         try verify(
-            actor.list(Self.name) == expected, "an acknowledged action takes effect once",
-            "\(actor.key) has \(actor.list(Self.name)), expected \(expected)")
+            actor.list(Self.name) == expectedValues, "an acknowledged action takes effect once",
+            "\(actor.key) has \(actor.list(Self.name)), expected \(expectedValues)")
     }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         switch operation {
         case .append(let id), .appendAsync(let id), .appendAsTool(let id): turn.append(id, to: name)
         case .appendAndThrow(let id):

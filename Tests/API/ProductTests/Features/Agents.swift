@@ -25,13 +25,13 @@ struct Agents: Feature {
         }
     }
 
-    private static let (calls, answers) = ("agent-calls", "agent-answers")
+    private static let (callsList, answersList) = ("agent-calls", "agent-answers")
 
     static var targets: [String] { ActorKeys.workers }
 
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
-    static func randomOperation(_ dice: inout Dice) -> Operation { .generate(dice.id()) }
+    static func randomOperation(_ dice: inout Dice) -> Operation { .generate(dice.nextID()) }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
         try await ToolService.start()
@@ -39,7 +39,7 @@ struct Agents: Feature {
     }
 
     func check(_ actor: TestActor) async throws {
-        let (calls, answers) = (actor.list(Self.calls), actor.list(Self.answers))
+        let (calls, answers) = (actor.list(Self.callsList), actor.list(Self.answersList))
         try verify(
             Set(answers).isSubset(of: calls), "an answer contains the result of a committed tool call",
             "calls \(calls), answers \(answers)")
@@ -50,7 +50,7 @@ struct Agents: Feature {
     ) async throws -> Int {
         guard case .generate(let id) = operation else { return 0 }
         let remember = Tool<Subject>.turn("remember", "") { (turn, value: Int) -> Int in
-            turn.append(value, to: calls)
+            turn.append(value, to: callsList)
             return value
         }
         var tools = [remember]
@@ -58,7 +58,7 @@ struct Agents: Feature {
         let answer = try await workflow.generate(
             "agent", model: Model(), messages: [.user(#"{"value":\#(id)}"#)], tools: tools,
             output: Int.self)
-        try await workflow.turn("answer") { $0.append(answer.output, to: answers) }
+        try await workflow.turn("answer") { $0.append(answer.output, to: answersList) }
         return answer.output
     }
 }

@@ -15,43 +15,43 @@ struct Approvals: Feature {
     }
 
     private static let replier = "replier"
-    private var last: Int?
-    private var approved: Set<Int> = []
+    private var lastJob: Int?
+    private var approvedJobs: Set<Int> = []
     /// The jobs whose stop was acknowledged before their approval.
-    private var stopped: Set<Int> = []
+    private var stoppedJobs: Set<Int> = []
     /// Whether the expected values are exact. They become inexact after a command or a restore that may
     /// repeat jobs or requeue messages.
     private var isExact = true
 
     /// Whether an approval job was started, so that the run also consumes messages other than jobs.
-    var isUsed: Bool { last != nil }
+    var isUsed: Bool { lastJob != nil }
 
     static var targets: [String] { ActorKeys.workers }
 
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let id = dice.id()
+        let id = dice.nextID()
         return dice.pick([.start(id), .start(id), .approve, .approve, .stop, .approveOther(id), .collect])
     }
 
     /// Lets the last job end. Earlier jobs were stopped when the next one started.
-    static var closing: [Operation] { [.approve] }
+    static var closingOperations: [Operation] { [.approve] }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         switch operation {
         case .start(let id):
             try await perform(.stop, on: actor)
-            if try await actor.enqueue("jobs", Call(Self.self, operation).json) { last = id }
+            if try await actor.enqueue("jobs", Call(Self.self, operation).json) { lastJob = id }
         case .approve:
-            if let last, try await actor.enqueue("approvals", "\(last)") { approved.insert(last) }
+            if let lastJob, try await actor.enqueue("approvals", "\(lastJob)") { approvedJobs.insert(lastJob) }
         case .stop:
-            guard let last, try await actor.enqueue("stops", "\(last)") else { return }
-            if !approved.contains(last) { stopped.insert(last) }
+            guard let lastJob, try await actor.enqueue("stops", "\(lastJob)") else { return }
+            if !approvedJobs.contains(lastJob) { stoppedJobs.insert(lastJob) }
         case .approveOther(let id): try await actor.enqueue("approvals", "\(id)")
         case .collect:
             try await perform(.stop, on: actor)
-            if try await actor.enqueue("jobs", Call(Self.self, operation).json) { last = last ?? 0 }
+            if try await actor.enqueue("jobs", Call(Self.self, operation).json) { lastJob = lastJob ?? 0 }
             try await actor.enqueue("approvals", "0")
         case .reply: break
         }
@@ -60,9 +60,9 @@ struct Approvals: Feature {
     func check(_ actor: TestActor) async throws {
         guard isExact else { return }
         let done = actor.list(Self.name)
-        let detail = "\(actor.key) has \(done); approved \(approved.sorted()), stopped \(stopped.sorted())"
-        try verify(approved.isSuperset(of: done), "a job takes only its own approval and reply", detail)
-        try verify(stopped.isDisjoint(with: done), "stopped work does not continue", detail)
+        let detail = "\(actor.key) has \(done); approved \(approvedJobs.sorted()), stopped \(stoppedJobs.sorted())"
+        try verify(approvedJobs.isSuperset(of: done), "a job takes only its own approval and reply", detail)
+        try verify(stoppedJobs.isDisjoint(with: done), "stopped work does not continue", detail)
         try verify(Set(done).count == done.count, "approved work is done once", detail)
     }
 

@@ -3,7 +3,7 @@ import ApusRuntime
 import Foundation
 import PythonPrograms
 
-/// `apus backup create`, the continuous backup, `apus backup restore` and `apus actors restore`.
+/// `runCLI backup create`, the continuous backup, `runCLI backup restore` and `runCLI actors restore`.
 struct Backups: Feature {
     enum Operation: Codable {
         case create, restoreAll
@@ -54,7 +54,7 @@ struct Backups: Feature {
                 folder = "s3://backups/\(UUID())"
                 options = try await S3Server.shared.options(credentialsFile: deployment.newPath())
             }
-            try await world.apus(
+            try await world.runCLI(
                 ["backup", "create", "--to", folder, "--keep", "2"] + options, port: deployment.ports[0])
             (latest, destination) = (Backup(of: world, in: folder, options: options), (folder, options))
             return
@@ -63,14 +63,14 @@ struct Backups: Feature {
         case .create, .createInBucket, .markTime: break
         case .restoreAll:
             let directory = deployment.newPath()
-            try await world.apus(
+            try await world.runCLI(
                 ["backup", "restore", backup.folder, "--data", directory] + backup.options, port: nil)
             try await deployment.bootstrap(from: directory)
             for (key, model) in backup.models { world.actor(key).restoreModel(from: model, .deployment) }
         case .restoreActor(let index):
             guard !backup.actors.isEmpty else { return }
             let key = backup.actors[index % backup.actors.count]
-            try await world.apus(
+            try await world.runCLI(
                 ["actors", "restore", "subject", key, "--from", backup.folder, "--yes"] + backup.options,
                 port: deployment.ports[0])
             if let model = backup.models[key] { world.actor(key).restoreModel(from: model, .actor) }
@@ -87,7 +87,7 @@ struct Backups: Feature {
                 await backup.flush(within: Deployment.timeout), "all changes are shipped",
                 "\(backup.metrics())")
         }
-        let time = Timeline.text(deployment.clock.reading().wall.rawValue + 500_000)
+        let time = Timeline.formattedTime(deployment.clock.reading().wall.rawValue + 500_000)
         let options = ["--at", time, "--backup-key-file", deployment.backupKeyFile]
         latest = Backup(of: world, in: deployment.shippingFolder, options: options)
         try await deployment.advance(by: .seconds(1))
@@ -102,7 +102,7 @@ struct Backups: Feature {
         // Backups are named after the second in which they finish.
         try await Task.sleep(for: .seconds(1))
         // The command may reject the folder.
-        try? await world.apus(["backup", "create", "--to", copy, "--keep", "1"], port: other.ports[0])
+        try? await world.runCLI(["backup", "create", "--to", copy, "--keep", "1"], port: other.ports[0])
         await other.remove()
         let deleted = Set(before).subtracting(try FileManager.default.subpathsOfDirectory(atPath: copy))
         try verify(

@@ -15,16 +15,16 @@ struct Blobs: Feature {
 
     private var isUsed: Bool = false
     /// The names of the blobs that clients and turns stored. Blobs that steps stored have negative names.
-    private var numbers: Set<Int> = []
+    private var blobNumbers: Set<Int> = []
 
     static var targets: [String] { ActorKeys.workers }
-    static var closing: [Operation] { [.download] }
+    static var closingOperations: [Operation] { [.download] }
     static func needsCurrentFormat(_ operation: Operation) -> Bool {
         if case .download = operation { false } else { true }
     }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let id = dice.id()
+        let id = dice.nextID()
         return dice.pick([
             .upload(id), .store(id), .storeAndThrow(id), .export(id), .export(id), .deleteMultiples(of: 2),
             .download,
@@ -42,14 +42,14 @@ struct Blobs: Feature {
         case .upload(let number):
             let response = try await actor.world.send(.POST, "\(path)?name=\(number)", Self.content(number))
             try verify(response.isSuccess != actor.isParked, "a client can upload a blob", "\(response)")
-            if response.isSuccess { numbers.insert(number) }
-        case .store(let number): if try await actor.call(Self.self, operation) { numbers.insert(number) }
+            if response.isSuccess { blobNumbers.insert(number) }
+        case .store(let number): if try await actor.call(Self.self, operation) { blobNumbers.insert(number) }
         case .storeAndThrow: _ = try await actor.call(Self.self, operation, expecting: 422)
         case .export: try await actor.enqueue("jobs", Call(Self.self, operation).json)
         case .deleteMultiples(let divisor):
             for (number, id) in try await list(actor) where number > 0 && number % divisor == 0 {
                 _ = try await actor.world.send(.DELETE, "\(path)/\(id)")
-                numbers.remove(number)
+                blobNumbers.remove(number)
             }
         case .download:
             for (number, id) in try await list(actor) {
@@ -66,8 +66,8 @@ struct Blobs: Feature {
         guard isUsed else { return }
         let found = try await list(actor).map(\.number)
         try verify(
-            found.filter { $0 > 0 } == numbers.sorted(), "acknowledged blobs exist once",
-            "\(found), expected \(numbers)")
+            found.filter { $0 > 0 } == blobNumbers.sorted(), "acknowledged blobs exist once",
+            "\(found), expected \(blobNumbers)")
         try verify(
             actor.list(Self.name).allSatisfy(found.contains), "a step's blobs commit with its result",
             "\(found)")
@@ -76,7 +76,7 @@ struct Blobs: Feature {
     /// Restoring one actor adds the backup's blobs, and keeps newer ones.
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         isUsed = isUsed || backup.isUsed
-        numbers = scope == .actor ? numbers.union(backup.numbers) : backup.numbers
+        blobNumbers = scope == .actor ? blobNumbers.union(backup.blobNumbers) : backup.blobNumbers
     }
 
     private func list(_ actor: TestActor) async throws -> [(number: Int, id: String)] {
@@ -87,7 +87,7 @@ struct Blobs: Feature {
         }
     }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         switch operation {
         case .store(let number), .storeAndThrow(let number):
             _ = turn.blobs.store(content(number).utf8, name: "\(number)")

@@ -69,17 +69,17 @@ struct Chats: Feature {
 
     private var prompts: [(number: Int, status: AnswerStatus)] = []
     private var faults: [Int: Helpdesk.Fault] = [:]
-    private var expected = Helpdesk.State()
+    private var expectedState = Helpdesk.State()
 
     /// The index of the answer that waits for approval.
-    private var waiting: Int? { prompts.firstIndex { $0.status == .running } }
+    private var waitingIndex: Int? { prompts.firstIndex { $0.status == .running } }
 
     static var targets: [String] { [ActorKeys.deployment] }
-    static var closing: [Operation] { [.approve, .stopAndAsk, .readTranscript] }
+    static var closingOperations: [Operation] { [.approve, .stopAndAsk, .readTranscript] }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let id = dice.id()
+        let id = dice.nextID()
         let fault = dice.pick(Helpdesk.Fault.allCases)
         if dice.oneIn(20) { return .destroy }
         return dice.pick([
@@ -107,10 +107,10 @@ struct Chats: Feature {
         case _ where prompts.isEmpty: return
         case .stopAndAsk:
             try await perform(.stop, on: actor)
-            try await perform(.prompt(-2 * (expected.answered.count + 1)), on: actor)
+            try await perform(.prompt(-2 * (expectedState.answered.count + 1)), on: actor)
         case .deleteFirst:
             try await post("actions/deleteExchange", #""\#(prompts[0].number)""#, world)
-            if waiting == 0 { expected.answered.append(prompts[0].number) }
+            if waitingIndex == 0 { expectedState.answered.append(prompts[0].number) }
             prompts.removeFirst()
         case .repeatLastPrompt:
             let number = prompts[prompts.count - 1].number
@@ -139,13 +139,13 @@ struct Chats: Feature {
         let state = try await actor.world.get(Self.path).body["state"]
         let list = { (name: String) in state?[name]?.array?.compactMap(\.integer) }
         try verify(
-            list("notes") == expected.notes, "a tool runs once, and only after its approval",
-            "\(state ?? .null), expected \(expected)")
+            list("notes") == expectedState.notes, "a tool runs once, and only after its approval",
+            "\(state ?? .null), expected \(expectedState)")
         try verify(
-            list("answered") == expected.answered, "each answer ends once, in the order of the prompts",
-            "\(state ?? .null), expected \(expected)")
+            list("answered") == expectedState.answered, "each answer ends once, in the order of the prompts",
+            "\(state ?? .null), expected \(expectedState)")
         let hasFailed = prompts.last { [.completed, .failed].contains($0.status) }?.status == .failed
-        for (reason, applies) in [("approval", waiting != nil), ("failedAnswer", hasFailed)] {
+        for (reason, applies) in [("approval", waitingIndex != nil), ("failedAnswer", hasFailed)] {
             let found = try await actor.world.get("/actors/count?kind=helpdesk&attention=\(reason)")
             try verify(
                 found.body["count"]?.integer == (applies ? 1 : 0),
@@ -158,7 +158,7 @@ struct Chats: Feature {
     private func text(_ number: Int) -> String { faults[number]?.rawValue ?? "\(number)" }
 
     private mutating func answerQueuedPrompts() {
-        while waiting == nil, let index = prompts.firstIndex(where: { $0.status == .queued }) {
+        while waitingIndex == nil, let index = prompts.firstIndex(where: { $0.status == .queued }) {
             prompts[index].status = .running
             let fault = faults[prompts[index].number]
             if prompts[index].number.isMultiple(of: 2) { finish(index, runsTool: fault == nil) }
@@ -168,12 +168,12 @@ struct Chats: Feature {
 
     private mutating func finish(_ index: Int, runsTool: Bool) {
         prompts[index].status = .completed
-        if runsTool { expected.notes.append(prompts[index].number) }
-        expected.answered.append(prompts[index].number)
+        if runsTool { expectedState.notes.append(prompts[index].number) }
+        expectedState.answered.append(prompts[index].number)
     }
 
     private mutating func stopAnswers() {
-        if let waiting { expected.answered.append(prompts[waiting].number) }
+        if let waitingIndex { expectedState.answered.append(prompts[waitingIndex].number) }
         for index in prompts.indices where !prompts[index].status.isFinished {
             prompts[index].status = .stopped
         }
@@ -182,7 +182,7 @@ struct Chats: Feature {
     // MARK: Requests
 
     private mutating func decide(isApproved: Bool, _ world: World) async throws {
-        guard let waiting else { return }
+        guard let waitingIndex else { return }
         let uses = try await transcript(world).flatMap(\.toolUses).filter { $0.state == .awaitingApproval }
         try verify(uses.count == 1, "the running answer has one call that awaits approval", "\(uses)")
         let mayCrash = world.crashDelay != nil
@@ -196,7 +196,7 @@ struct Chats: Feature {
         try verify(isAudited || mayCrash, "the audit log has the decision and its caller", decision)
         let decided = try await transcript(world).flatMap(\.toolUses).first { $0.id == uses[0].id }
         try verify(decided?.decidedBy == "operator", "the transcript names the approver", decision)
-        finish(waiting, runsTool: isApproved)
+        finish(waitingIndex, runsTool: isApproved)
     }
 
     private func transcript(_ world: World) async throws -> [Exchange] {

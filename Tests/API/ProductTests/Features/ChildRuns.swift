@@ -17,12 +17,12 @@ struct ChildRuns: Feature {
 
     static var targets: [String] { [ActorKeys.parent] }
 
-    static func opening(_ dice: inout Dice) -> [Operation] { [.start(dice.id())] }
+    static func openingOperations(_ dice: inout Dice) -> [Operation] { [.start(dice.nextID())] }
 
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        dice.oneIn(2) ? .start(dice.id()) : .finishChild
+        dice.oneIn(2) ? .start(dice.nextID()) : .finishChild
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
@@ -30,7 +30,7 @@ struct ChildRuns: Feature {
         case .start:
             guard actor.exists else { return try await actor.create(Self.self, operation) }
             let input = try Call(Self.self, operation).json
-            try await actor.command("restart", #"{"input":\#(input)}"#, event: .restarted)
+            try await actor.sendCommand("restart", #"{"input":\#(input)}"#, event: .restarted)
         case .finishChild: try await actor.world.actor(ActorKeys.child).enqueue("signals", "true")
         case .child: break
         }

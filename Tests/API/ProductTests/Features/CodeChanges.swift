@@ -25,19 +25,19 @@ struct CodeChanges: Feature {
     /// The maximum number of deploys in a script. Each deploy takes seconds in a cluster, and may count as a
     /// crash of the hanging steps.
     private static let deploysMax = 2
-    private var deploys = 0
-    private var data: DataChanges = DataChanges()
+    private var deployCount = 0
+    private var dataChanges: DataChanges = DataChanges()
     /// The incompatibilities that the last deploy check found, by key; nil after a restore.
     private var predictions: [String: String]? = [:]
     private var couriers: [(key: String, change: Change)] = []
 
     static var targets: [String] { [ActorKeys.deployment] }
-    static var closing: [Operation] { [.finish] }
+    static var closingOperations: [Operation] { [.finish] }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         if dice.oneIn(3) { return .deploy(dice.pick(DeployStyle.allCases)) }
-        return .start(dice.id(), dice.pick(Change.allCases), isInFlight: dice.oneIn(2))
+        return .start(dice.nextID(), dice.pick(Change.allCases), isInFlight: dice.oneIn(2))
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
@@ -50,11 +50,11 @@ struct CodeChanges: Feature {
             try verify(response.isSuccess, "an actor can be created", "\(response)")
             couriers.append((key, change))
         case .deploy(let style):
-            guard deploys < Self.deploysMax, !couriers.isEmpty else { return }
-            deploys += 1
-            try await data.prepare(world)
+            guard deployCount < Self.deploysMax, !couriers.isEmpty else { return }
+            deployCount += 1
+            try await dataChanges.prepare(world)
             try await deploy(style, world)
-            try await data.verifyDeploy(world)
+            try await dataChanges.verifyDeploy(world)
         case .finish:
             for (key, _) in couriers {
                 for step in ["send", "confirm"] { services.set(.normal, for: "\(key) \(step)") }
@@ -119,9 +119,9 @@ struct CodeChanges: Feature {
     func check(_ actor: TestActor) async throws {
         for (key, change) in couriers {
             let effects = actor.world.actor(key).effects.map(\.element)
-            let pairs = Set(effects.map { [$0.work, $0.key] })
+            let pairs = Set(effects.map { [$0.workID, $0.key] })
             try verify(
-                pairs.count == Set(effects.map(\.work)).count && pairs.count == Set(effects.map(\.key)).count,
+                pairs.count == Set(effects.map(\.workID)).count && pairs.count == Set(effects.map(\.key)).count,
                 "each effect has one idempotency key across deploys", "\(change): \(pairs)")
         }
     }
@@ -129,7 +129,7 @@ struct CodeChanges: Feature {
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         predictions = nil
         couriers = backup.couriers
-        data = backup.data
+        dataChanges = backup.dataChanges
     }
 }
 

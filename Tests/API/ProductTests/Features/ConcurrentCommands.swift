@@ -21,7 +21,7 @@ struct ConcurrentCommands: Feature {
         let other = try await Self.post("\(operation)", "", port: ports[ports.count - 1])
         let (deleted, exists) = (try await deletion, try await world.get(path).isSuccess)
         try verify(
-            deleted.changed != other.changed && exists == other.changed,
+            deleted.didChange != other.didChange && exists == other.didChange,
             "a deletion never overtakes an acknowledged command", "\(deleted) and \(other)")
         _ = try await Self.post("delete", #"{"includeKept":true}"#, port: ports[0])
     }

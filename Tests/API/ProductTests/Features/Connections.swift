@@ -21,12 +21,12 @@ struct Connections: Feature {
         var number: Int
         var position: String?
         /// The notes that were acknowledged since the last check.
-        var expected: [Int] = []
+        var expectedNotes: [Int] = []
     }
 
     private var clients: [Int: ExpectedClient] = [:]
     /// The expected hook calls: the connection number for a connect, and the negated number for a disconnect.
-    private var hooks: [Int] = []
+    private var expectedHooks: [Int] = []
     private var lastNumber = 0
 
     var hasClients: Bool { !clients.isEmpty }
@@ -35,10 +35,10 @@ struct Connections: Feature {
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
     static func user(of client: Int) -> String { "user-\(client % 2)" }
 
-    static func opening(_ dice: inout Dice) -> [Operation] { [.join(guest: 0, number: dice.id())] }
+    static func openingOperations(_ dice: inout Dice) -> [Operation] { [.join(guest: 0, number: dice.nextID())] }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let (id, client) = (dice.id(), dice.number(0...2))
+        let (id, client) = (dice.nextID(), dice.number(0...2))
         return dice.pick([
             .join(guest: client, number: id), .join(guest: client, number: id), .leave(guest: client),
             .kick(guest: client), .announce(id), .announce(id), .whisper(id, user: user(of: client)),
@@ -53,7 +53,7 @@ struct Connections: Feature {
             guard number > lastNumber else { return }
             end(client)
             (clients[client], lastNumber) = (ExpectedClient(number: number), number)
-            hooks.append(number)
+            expectedHooks.append(number)
             let position = try await read(client, actor).position
             clients[client]?.position = position
         case .leave(let client):
@@ -63,24 +63,24 @@ struct Connections: Feature {
         case .kick(let client): if try await actor.call(Self.self, operation) { end(client) }
         case .announce(let id):
             guard try await actor.call(Self.self, operation, action: "performAsync") else { return }
-            for client in clients.keys { clients[client]?.expected.append(id) }
+            for client in clients.keys { clients[client]?.expectedNotes.append(id) }
         case .whisper(let id, let user):
             guard try await actor.call(Self.self, operation) else { return }
             for client in clients.keys where Self.user(of: client) == user {
-                clients[client]?.expected.append(id)
+                clients[client]?.expectedNotes.append(id)
             }
         case .announceAndThrow: _ = try await actor.call(Self.self, operation, expecting: 422)
         }
     }
 
     private mutating func end(_ client: Int) {
-        if let number = clients.removeValue(forKey: client)?.number { hooks.append(-number) }
+        if let number = clients.removeValue(forKey: client)?.number { expectedHooks.append(-number) }
     }
 
     mutating func check(_ actor: TestActor) async throws {
         try verify(
-            actor.list(Self.name) == hooks, "onConnect and onDisconnect run once for each connection",
-            "\(actor.list(Self.name)), expected \(hooks)")
+            actor.list(Self.name) == expectedHooks, "onConnect and onDisconnect run once for each connection",
+            "\(actor.list(Self.name)), expected \(expectedHooks)")
         guard lastNumber > 0 else { return }
         // The latest connection of a user provides the user's presence.
         let presence = Dictionary(clients.map { (Self.user(of: $0), $1.number) }, uniquingKeysWith: max)
@@ -88,8 +88,8 @@ struct Connections: Feature {
         for (index, client) in clients {
             let seen = try await read(index, actor)
             try verify(
-                seen.notes == client.expected, "a connection receives each of its events once",
-                "guest \(index): \(seen.notes), expected \(client.expected)")
+                seen.notes == client.expectedNotes, "a connection receives each of its events once",
+                "guest \(index): \(seen.notes), expected \(client.expectedNotes)")
             try verify(
                 presence.allSatisfy { seen.users[$0]?.integer == $1 }
                     && (0...1).map(Self.user).allSatisfy { presence[$0] != nil || seen.users[$0] == nil },
@@ -100,13 +100,13 @@ struct Connections: Feature {
         try verify(list.body["count"]?.integer == clients.count, "the open connections are listed", "\(list)")
         for (index, position) in positions {
             clients[index]?.position = position
-            clients[index]?.expected = []
+            clients[index]?.expectedNotes = []
         }
     }
 
     /// The restore of one actor replaces its state, and leaves its connections open.
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
-        if scope == .deployment { self = backup } else { hooks = backup.hooks }
+        if scope == .deployment { self = backup } else { expectedHooks = backup.expectedHooks }
     }
 
     // MARK: Requests
@@ -162,7 +162,7 @@ struct Connections: Feature {
 
     // MARK: Actor code
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         switch operation {
         case .kick(let client): turn.disconnect(.tag("\(client)"))
         case .announce(let id): turn.broadcast(\.note, id)

@@ -57,12 +57,12 @@ struct Cooperation: Feature {
 
     private struct Model {
         var notes: [Int] = []
-        var events: Int = 0
+        var eventCount: Int = 0
         var isClosed: Bool = false
     }
 
     private static let path: String = "/v2/actors/complaint/1,c"
-    private static let notepad: String = "/v2/actors/notepad/1,c"
+    private static let notepadPath: String = "/v2/actors/notepad/1,c"
 
     /// The expected complaint; nil if it does not exist.
     private var model: Model?
@@ -70,11 +70,11 @@ struct Cooperation: Feature {
 
     static var targets: [String] { [ActorKeys.deployment] }
     /// Sends one event to a full queue, and one to an ended run.
-    static var closing: [Operation] { [.mail(-1), .mail(-2), .close, .mail(-3)] }
+    static var closingOperations: [Operation] { [.mail(-1), .mail(-2), .close, .mail(-3)] }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let id = dice.id()
+        let id = dice.nextID()
         return dice.pick([
             .create, .create, .note(id), .note(id), .mail(id), .mail(id), .close, .destroy, .search,
         ])
@@ -91,11 +91,11 @@ struct Cooperation: Feature {
         case .mail(let id):
             response = try await world.send(.POST, "/webhooks/complaint/mail", "\(id)", token: "none")
             model = model ?? Model()
-            model?.events += 1
+            model?.eventCount += 1
         case .note(let id):
             response = try await world.send(.POST, Self.path + "/actions/note", "\(id)")
             model?.notes.append(id)
-            let direct = try await world.send(.POST, Self.notepad + "/actions/add", "0")
+            let direct = try await world.send(.POST, Self.notepadPath + "/actions/add", "0")
             try verify(direct.status == 403, "no client calls an internal action", "\(direct)")
         case .close:
             guard model?.isClosed != true else { return }
@@ -114,7 +114,7 @@ struct Cooperation: Feature {
         guard case .close = operation, model != nil else { return }
         try await actor.deployment.settle()
         try await actor.deployment.advance(by: Complaint.period + .seconds(70))
-        if model?.events == 0 { model = nil } else { model?.isClosed = true }
+        if model?.eventCount == 0 { model = nil } else { model?.isClosed = true }
     }
 
     private func searchAsUsers(_ world: World) async throws {
@@ -129,10 +129,10 @@ struct Cooperation: Feature {
     func check(_ actor: TestActor) async throws {
         guard isInUse else { return }
         let (complaint, notepad) = (
-            try await actor.world.get(Self.path), try await actor.world.get(Self.notepad)
+            try await actor.world.get(Self.path), try await actor.world.get(Self.notepadPath)
         )
         let events: Int? = complaint.isSuccess ? complaint.body["queues"]?["mail"]?.integer ?? 0 : nil
-        try verify(events == model?.events, "an actor expires only without unread events", "\(complaint)")
+        try verify(events == model?.eventCount, "an actor expires only without unread events", "\(complaint)")
         try verify(
             notepad.body["state"]?["notes"]?.array?.compactMap(\.integer) == model?.notes,
             "a turn's calls take effect once and in order", "\(notepad)")

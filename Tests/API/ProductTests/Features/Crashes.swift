@@ -14,7 +14,7 @@ struct Crashes: Feature {
     private var count = 0
 
     static var targets: [String] { [ActorKeys.deployment] }
-    static var closing: [Operation] { [.crashAll] }
+    static var closingOperations: [Operation] { [.crashAll] }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let (node, delay) = (dice.number(0...2), dice.number(0...6_000))

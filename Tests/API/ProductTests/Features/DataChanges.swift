@@ -12,14 +12,14 @@ struct DataChanges {
         ("purse/a", nil),
     ]
 
-    private var exists: Bool = false
+    private var hasActors: Bool = false
 
     /// Creates the actors, and verifies that the deploy check reports exactly the affected ones.
     mutating func prepare(_ world: World) async throws {
         let kinds = try RegistryReader.kinds(of: world.deployment.nextProgram)
         let isRollback = world.deployment.runsChangedCode
-        guard exists || !isRollback else { return }
-        exists = true
+        guard hasActors || !isRollback else { return }
+        hasActors = true
         for (path, status) in Self.outcomes where !isRollback || path == "purse/a" {
             if !isRollback { _ = try await world.send(.PUT, "/actors/\(path)") }
             try await world.deployment.settle()
@@ -33,7 +33,7 @@ struct DataChanges {
     }
 
     func verifyDeploy(_ world: World) async throws {
-        guard exists else { return }
+        guard hasActors else { return }
         try await world.deployment.advance(by: Dossier.delay)
         if world.deployment.runsChangedCode {
             try await useChangedCode(world)

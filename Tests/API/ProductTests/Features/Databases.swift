@@ -14,10 +14,10 @@ struct Databases: Feature {
     private var rows: [Int] = []
 
     static var migrations: [SQL] { ["CREATE TABLE entry (id INTEGER NOT NULL, body BLOB)"] }
-    static var closing: [Operation] { [.read] }
+    static var closingOperations: [Operation] { [.read] }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let (id, bytes) = (dice.id(), dice.pick([10, 5_000, 40_000]))
+        let (id, bytes) = (dice.nextID(), dice.pick([10, 5_000, 40_000]))
         return dice.pick([
             .insert(id, bytes: bytes), .insert(id, bytes: 1), .insertAndThrow(id), .insertAsOperator(id),
             .deleteMultiples(of: 3), .read, .read,
@@ -48,7 +48,7 @@ struct Databases: Feature {
         }
     }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         switch operation {
         case .insert(let id, let bytes):
             _ = try turn.db.execute("INSERT INTO entry VALUES (\(id), randomblob(\(bytes)))")

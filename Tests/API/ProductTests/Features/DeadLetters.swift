@@ -14,7 +14,7 @@ struct DeadLetters: Feature {
     private var queues: [String: [Int]]? = ["letters": [], "retried": []]
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let id = dice.id()
+        let id = dice.nextID()
         return dice.pick([.add(id), .add(id), .cancelOldest, .redeliverOldest])
     }
 
@@ -25,12 +25,12 @@ struct DeadLetters: Feature {
         }
         guard actor.exists, let oldest = try await messages(in: "letters", actor).first else { return }
         let redelivers = if case .redeliverOldest = operation { true } else { false }
-        let response = try await actor.command(
+        let response = try await actor.sendCommand(
             redelivers ? "redeliver" : "cancel-message", #"{"queue":"letters","message":\#(oldest.id)}"#)
         try verify(
-            response.changed || redelivers && response.errorCode == "run_ended",
+            response.didChange || redelivers && response.errorCode == "run_ended",
             "a listed message can be cancelled or redelivered", "\(response)")
-        guard response.changed else { return }
+        guard response.didChange else { return }
         queues?["letters"]?.removeAll { $0 == oldest.body }
         if redelivers { queues?["retried"]?.append(oldest.body) }
     }

@@ -5,7 +5,7 @@ import ApusCLI
 struct Deployments: Feature {
     enum Operation: Codable { case deployAndRollBack }
 
-    private var count = 0
+    private var completedDeploys = 0
 
     static var targets: [String] { [ActorKeys.deployment] }
 
@@ -14,10 +14,10 @@ struct Deployments: Feature {
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         let (world, deployment) = (actor.world, actor.deployment)
         let workers = ActorKeys.workers.map(world.actor).filter(\.exists)
-        guard count < 2, workers.allSatisfy(\.isWaitingForJob),
+        guard completedDeploys < 2, workers.allSatisfy(\.isWaitingForJob),
             workers.contains(where: { !$0.list(Queues.name).isEmpty })
         else { return }
-        count += 1
+        completedDeploys += 1
         for release in [2, 1] {
             if world.isReference { try await deployment.stop(0) }
             await deployment.crash(deployment.nodes)

@@ -5,22 +5,22 @@ struct Effects: Feature {
     private static let services = ["deliver", "reserve", "charge", "ship"]
 
     /// The index of the first service call of the current execution. Commands may delete earlier history.
-    private var firstEffect = 0
+    private var firstEffectIndex = 0
     /// The positions in the service call log at which an operator repeated work with new idempotency keys.
-    private var resets: [Int] = []
+    private var resetIndices: [Int] = []
     /// The positions in the service call log at which this actor was restored individually.
     private var actorRestores: [Int] = []
     /// The calls that the last rewind or restart interrupted, until a check has verified them.
-    private var interrupted: [MockServices.Effect] = []
-    /// The idempotency keys of the compensations for `interrupted`, which a rewind deletes from the history.
+    private var interruptedCalls: [MockServices.Effect] = []
+    /// The idempotency keys of the compensations for `interruptedCalls`, which a rewind deletes from the history.
     private var discardedKeys: [String] = []
     /// The cancellation of the current execution, and how often `onCancel` had run before it.
     private var cancellation: (rollback: Bool, earlierHooks: Int)?
 
     static var targets: [String] { [ActorKeys.deployment] }
-    static var closing: [Operation] { services.map { .set(service: $0, to: .normal) } }
+    static var closingOperations: [Operation] { services.map { .set(service: $0, to: .normal) } }
 
-    static func opening(_ dice: inout Dice) -> [Operation] {
+    static func openingOperations(_ dice: inout Dice) -> [Operation] {
         // Make the reservation hang less often, because it runs first and would block the later steps.
         services.filter { dice.oneIn($0 == "reserve" ? 6 : 2) }.map { .set(service: $0, to: .hanging) }
     }
@@ -38,33 +38,33 @@ struct Effects: Feature {
     mutating func check(_ actor: TestActor) async throws {
         try checkKeys(actor)
         guard actor.exists, !actor.isParked else { return }
-        let current = actor.effects.filter { $0.offset >= firstEffect }.map(\.element)
+        let current = actor.effects.filter { $0.offset >= firstEffectIndex }.map(\.element)
         // A step that is still in flight, or that a crash interrupted, is recorded when an attempt ends.
         let inFlight = current.filter { $0.outcome == .inFlight }.map(\.key)
-        if !interrupted.isEmpty {
+        if !interruptedCalls.isEmpty {
             discardedKeys += current.filter { $0.step == ServiceClient.compensationStep }.map(\.key)
         }
         let exempt = inFlight + discardedKeys
         let ended = current.filter { $0.outcome != .lostInCrash && !exempt.contains($0.key) }
-        try await checkHistory(contains: ended + interrupted, actor)
+        try await checkHistory(contains: ended + interruptedCalls, actor)
         let isChild = actor.key == ActorKeys.child
         let isRolledBack = actor.status == "cancelled" && (cancellation?.rollback == true || isChild)
-        let compensable = (isRolledBack || actor.status == "failed" ? current : []) + interrupted
+        let compensable = (isRolledBack || actor.status == "failed" ? current : []) + interruptedCalls
         for effect in compensable where effect.needsCompensation && actor.status != "paused" {
             try verify(
-                current.contains { $0.work == "\(ServiceClient.compensationStep) \(effect.work)" },
+                current.contains { $0.workID == "\(ServiceClient.compensationStep) \(effect.workID)" },
                 "a rollback compensates every effect that asked for it",
-                "\(effect.work) is \(effect.outcome) and not compensated; \(actor.runSummary)")
+                "\(effect.workID) is \(effect.outcome) and not compensated; \(actor.runSummary)")
         }
         if let cancellation, actor.status == "cancelled" {
             try verify(
                 actor.list(Self.name).count == cancellation.earlierHooks + 1, "onCancel runs once",
                 "\(actor.list(Self.name).count - cancellation.earlierHooks) calls; \(actor.runSummary)")
         }
-        if actor.status != "paused" { interrupted = [] }
+        if actor.status != "paused" { interruptedCalls = [] }
         // The parent can restart the child at any time, so each of the child's calls is verified only once.
         if isChild {
-            firstEffect =
+            firstEffectIndex =
                 actor.effects.first { $0.element.outcome == .inFlight }?.offset
                 ?? actor.deployment.services.effects.count
         }
@@ -73,15 +73,15 @@ struct Effects: Feature {
     private func checkKeys(_ actor: TestActor) throws {
         let all = actor.deployment.services.effects
         for (index, effect) in actor.effects {
-            if let other = all[..<index].first(where: { $0.key == effect.key && $0.work != effect.work }) {
+            if let other = all[..<index].first(where: { $0.key == effect.key && $0.workID != effect.workID }) {
                 throw Violation(
                     "different effects have different idempotency keys",
-                    "\(other.work) and \(effect.work) both have \(effect.key)")
+                    "\(other.workID) and \(effect.workID) both have \(effect.key)")
             }
             // These calls may have started either before or after a reset.
             let isAmbiguous = actor.key == ActorKeys.child || effect.step == ServiceClient.compensationStep
-            guard let previous = all[..<index].lastIndex(where: { $0.work == effect.work }),
-                !resets.contains(where: { isAmbiguous || (previous < $0 && $0 <= index) })
+            guard let previous = all[..<index].lastIndex(where: { $0.workID == effect.workID }),
+                !resetIndices.contains(where: { isAmbiguous || (previous < $0 && $0 <= index) })
             else { continue }
             // A restore can revert or reorder jobs, which changes the jobs that precede this one.
             if let restore = actorRestores.first(where: { previous < $0 && $0 <= index }) {
@@ -93,7 +93,7 @@ struct Effects: Feature {
             }
             try verify(
                 all[previous].key == effect.key, "a repeated effect keeps its idempotency key",
-                "\(effect.work) has \(all[previous].key), then \(effect.key)")
+                "\(effect.workID) has \(all[previous].key), then \(effect.key)")
         }
     }
 
@@ -108,7 +108,7 @@ struct Effects: Feature {
         guard let effect = missing.first else { return }
         throw Violation(
             "every effect that began is in the history",
-            "\(effect.work) is \(effect.outcome) under \(effect.key), and the history is \(history)")
+            "\(effect.workID) is \(effect.outcome) under \(effect.key), and the history is \(history)")
     }
 
     mutating func handle(_ event: ActorEvent, _ actor: TestActor) {
@@ -117,27 +117,27 @@ struct Effects: Feature {
         case .cancelled(let rollback):
             cancellation = (rollback, actor.list(Self.name).count)
             return
-        case .parentRepeated: return resets.append(effectCount)
-        case .destroyed: interrupted = []
+        case .parentRepeated: return resetIndices.append(effectCount)
+        case .destroyed: interruptedCalls = []
         case .rewound, .restarted:
-            interrupted = actor.effectsInFlight
-            let last = actor.effects.last { firstEffect <= $0.offset && $0.offset < effectCount }?.element
-            if actor.status == "paused", let last, last.outcome == .cutOff { interrupted.append(last) }
+            interruptedCalls = actor.effectsInFlight
+            let last = actor.effects.last { firstEffectIndex <= $0.offset && $0.offset < effectCount }?.element
+            if actor.status == "paused", let last, last.outcome == .cutOff { interruptedCalls.append(last) }
             // If a node crashed earlier in this script line, steps have run again with their old keys.
             let known = Set(actor.world.effectsBeforeLine.map(\.key))
             let repeated = actor.effects.last { $0.offset >= effectCount && known.contains($0.element.key) }
-            if let repeated { resets.append(repeated.offset + 1) }
+            if let repeated { resetIndices.append(repeated.offset + 1) }
         }
-        (firstEffect, cancellation) = (effectCount, nil)
-        resets.append(effectCount)
+        (firstEffectIndex, cancellation) = (effectCount, nil)
+        resetIndices.append(effectCount)
     }
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
-        firstEffect = actor.world.effectsBeforeLine.count
-        if scope == .actor { actorRestores.append(firstEffect) }
+        firstEffectIndex = actor.world.effectsBeforeLine.count
+        if scope == .actor { actorRestores.append(firstEffectIndex) }
         // Undoing a reset brings older keys back, and a lost approval or stop changes the keys of later jobs.
-        if resets != backup.resets || actor.model(of: Approvals.self).isUsed { resets.append(firstEffect) }
-        (interrupted, cancellation) = ([], backup.cancellation)
+        if resetIndices != backup.resetIndices || actor.model(of: Approvals.self).isUsed { resetIndices.append(firstEffectIndex) }
+        (interruptedCalls, cancellation) = ([], backup.cancellation)
     }
 }
 

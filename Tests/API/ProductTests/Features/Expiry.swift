@@ -15,7 +15,7 @@ struct Ticket: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws { _ = try await workflow.step("work") { 1 } }
 }
 
-/// Expiry, exemption and `apus actors delete`.
+/// Expiry, exemption and `runCLI actors delete`.
 struct Expiry: Feature {
     enum Operation: Codable { case use, keep, unkeep, delete, previewDelete, wait }
 
@@ -31,7 +31,7 @@ struct Expiry: Feature {
     private var isInUse = false
 
     static var targets: [String] { [ActorKeys.deployment] }
-    static var closing: [Operation] { [.wait] }
+    static var closingOperations: [Operation] { [.wait] }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
@@ -52,11 +52,11 @@ struct Expiry: Feature {
             try await perform(.use, on: actor)
             let response = try await world.send(.POST, "\(Self.path)/\(operation)", "{}")
             try verify(
-                response.changed == (isKept != (operation == .keep)), "keep is idempotent", "\(response)")
+                response.didChange == (isKept != (operation == .keep)), "keep is idempotent", "\(response)")
             isKept = operation == .keep
         case .delete, .previewDelete:
             let confirmation = operation == .delete ? ["--yes"] : []
-            try await world.apus(
+            try await world.runCLI(
                 ["actors", "delete", "--kind", "ticket"] + confirmation, port: deployment.ports[0])
             if operation == .delete, !isKept { lastUse = nil }
         case .wait:

@@ -19,8 +19,8 @@ struct IdempotencyKeys: Feature {
     static let keys = ["order-7", "caf\u{E9}", "cafe\u{301}"]
 
     /// The first request under each key.
-    private var known: [Int: String] = [:]
-    private var expected: [Int] = []
+    private var firstRequestByKey: [Int: String] = [:]
+    private var expectedValues: [Int] = []
 
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
@@ -48,10 +48,10 @@ struct IdempotencyKeys: Feature {
         }
         let response = try await actor.world.send(
             .POST, "\(actor.path)/\(path)", body, idempotencyKey: Self.keys[key], token: token)
-        guard let first = known[key] else {
+        guard let first = firstRequestByKey[key] else {
             try verify(response.isSuccess, "a request under a new key is performed", "\(response)")
-            known[key] = body + route.rawValue
-            if route != .queue { expected.append(10 * key + value) }
+            firstRequestByKey[key] = body + route.rawValue
+            if route != .queue { expectedValues.append(10 * key + value) }
             return
         }
         if first == body + route.rawValue {
@@ -63,21 +63,21 @@ struct IdempotencyKeys: Feature {
 
     func check(_ actor: TestActor) async throws {
         try verify(
-            actor.list(Self.name) == expected, "each idempotency key has one effect",
-            "\(actor.key) has \(actor.list(Self.name)), expected \(expected)")
+            actor.list(Self.name) == expectedValues, "each idempotency key has one effect",
+            "\(actor.key) has \(actor.list(Self.name)), expected \(expectedValues)")
     }
 
     /// Clears the expected values when the actor is destroyed. Its idempotency keys remain in effect.
     mutating func handle(_ event: ActorEvent, _ actor: TestActor) {
-        if event == .destroyed { expected = [] }
+        if event == .destroyed { expectedValues = [] }
     }
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
-        expected = backup.expected
-        if scope == .deployment { known = backup.known }
+        expectedValues = backup.expectedValues
+        if scope == .deployment { firstRequestByKey = backup.firstRequestByKey }
     }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         if case .request(let key, _, let value) = operation { turn.append(10 * key + value, to: name) }
     }
 }

@@ -11,7 +11,7 @@ struct Management: Feature {
         case rewind(entriesBack: Int)
     }
 
-    static var closing: [Operation] { [.release, .resume] }
+    static var closingOperations: [Operation] { [.release, .resume] }
 
     static func needsCurrentFormat(_ operation: Operation) -> Bool {
         switch operation {
@@ -34,22 +34,22 @@ struct Management: Feature {
         let isChild = actor.key == ActorKeys.child
         switch operation {
         case .pause: try await change(actor, by: "pause", to: "paused")
-        case .resume: try await actor.command("resume")
-        case .recover: try await actor.command("recover")
-        case .retry: try await actor.command("retry")
+        case .resume: try await actor.sendCommand("resume")
+        case .recover: try await actor.sendCommand("recover")
+        case .retry: try await actor.sendCommand("retry")
         case .outdated(let name):
-            let response = try await actor.command(name, #"{"ifStatus":["quarantined"]}"#)
-            try verify(!response.changed, "a command for another status changes nothing", "\(response)")
+            let response = try await actor.sendCommand(name, #"{"ifStatus":["quarantined"]}"#)
+            try verify(!response.didChange, "a command for another status changes nothing", "\(response)")
         case .park:
-            if try await actor.command("park").changed { actor.isParked = true }
+            if try await actor.sendCommand("park").didChange { actor.isParked = true }
         case .release:
-            let response = try await actor.command("release")
-            try verify(response.changed == actor.isParked, "release resumes a parked actor", "\(response)")
+            let response = try await actor.sendCommand("release")
+            try verify(response.didChange == actor.isParked, "release resumes a parked actor", "\(response)")
             actor.isParked = false
-        case .restart where !isChild: try await actor.command("restart", event: .restarted)
+        case .restart where !isChild: try await actor.sendCommand("restart", event: .restarted)
         case .destroy where !isChild: try await actor.destroy()
         case .cancel(let rollback) where !isChild:
-            try await actor.command(
+            try await actor.sendCommand(
                 "cancel", #"{"rollback":\#(rollback)}"#, event: .cancelled(rollback: rollback))
         case .rewind(let entriesBack) where !isChild: try await rewind(actor, entriesBack)
         case .restart, .destroy, .cancel, .rewind: break
@@ -57,7 +57,7 @@ struct Management: Feature {
     }
 
     private func change(_ actor: TestActor, by command: String, to status: String) async throws {
-        guard try await actor.command(command).changed, !actor.isParked else { return }
+        guard try await actor.sendCommand(command).didChange, !actor.isParked else { return }
         let run = try await actor.world.get(actor.path).body["run"]
         try verify(run?["status"]?.string == status, "\(command) changes the status", "\(run ?? .null)")
     }
@@ -67,13 +67,13 @@ struct Management: Feature {
         // Whether an unfinished operation is already recorded depends on hibernation.
         let paths = entries.filter { $0["status"]?.string == "completed" }.compactMap { $0["path"] }
         guard let path = paths.suffix(entriesBack + 1).first else { return }
-        let preview = try await actor.command("rewind", #"{"step":\#(path),"preview":true}"#)
+        let preview = try await actor.sendCommand("rewind", #"{"step":\#(path),"preview":true}"#)
         for effect in actor.effectsInFlight where preview.isSuccess {
             try verify(
                 [effect.step, effect.key].contains { preview.description.contains($0) },
-                "a preview lists the steps in flight", "\(effect.work) is missing from \(preview)")
+                "a preview lists the steps in flight", "\(effect.workID) is missing from \(preview)")
         }
-        try await actor.command("rewind", #"{"step":\#(path)}"#, event: .rewound)
+        try await actor.sendCommand("rewind", #"{"step":\#(path)}"#, event: .rewound)
     }
 
     func check(_ actor: TestActor) async throws {

@@ -10,8 +10,8 @@ struct Migrations: Feature {
     }
 
     /// The migration that each deploy appends.
-    static var addition: SQL { "UPDATE counter SET n = n + 1; INSERT INTO pad VALUES (randomblob(60000))" }
-    static var closing: [Operation] { [.read] }
+    static var addedMigration: SQL { "UPDATE counter SET n = n + 1; INSERT INTO pad VALUES (randomblob(60000))" }
+    static var closingOperations: [Operation] { [.read] }
 
     static func randomOperation(_ dice: inout Dice) -> Operation { dice.oneIn(2) ? .deploy : .read }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { operation == .deploy }

@@ -24,8 +24,8 @@ struct Orders: Feature {
 
     static var targets: [String] { [ActorKeys.order] }
 
-    static func opening(_ dice: inout Dice) -> [Operation] {
-        [.place(dice.id(), payment: dice.pick(Payment.allCases))]
+    static func openingOperations(_ dice: inout Dice) -> [Operation] {
+        [.place(dice.nextID(), payment: dice.pick(Payment.allCases))]
     }
 
     static func needsCurrentFormat(_ operation: Operation) -> Bool {
@@ -34,7 +34,7 @@ struct Orders: Feature {
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         guard dice.oneIn(2) else { return .signal(approved: dice.oneIn(2)) }
-        return .replace(dice.id(), payment: dice.pick(Payment.allCases))
+        return .replace(dice.nextID(), payment: dice.pick(Payment.allCases))
     }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
@@ -43,7 +43,7 @@ struct Orders: Feature {
             let order = Operation.place(id, payment: payment)
             guard actor.exists else { return try await actor.create(Self.self, order) }
             let input = try Call(Self.self, order).json
-            try await actor.command("restart", #"{"input":\#(input)}"#, event: .restarted)
+            try await actor.sendCommand("restart", #"{"input":\#(input)}"#, event: .restarted)
         case .signal(let approved):
             try await actor.deployment.advance(by: Self.headStart)
             try await actor.enqueue("signals", "\(approved)")

@@ -19,10 +19,10 @@ struct Queues: Feature {
     }
 
     /// The virtual time by which an unblocked worker must have processed each acknowledged message.
-    private var required: [Int: UInt64] = [:]
+    private var deadlineByMessage: [Int: UInt64] = [:]
     /// The messages that may be processed again, because an operator rewound or restarted the run.
-    private var repeatable: Set<Int> = []
-    private var sent: Set<Int> = []
+    private var repeatableIDs: Set<Int> = []
+    private var sentIDs: Set<Int> = []
     private var mayHaveEnded = false
     /// The message ID for each used deduplication key, or nil if unknown, such as after the actor is
     /// destroyed.
@@ -31,7 +31,7 @@ struct Queues: Feature {
     static var targets: [String] { ActorKeys.workers }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let (id, seconds) = (dice.id(), dice.number(1...100))
+        let (id, seconds) = (dice.nextID(), dice.number(1...100))
         return dice.pick([
             .send(id), .send(id), .send(id), .sendWithPriority(id), .sendDelayed(id, seconds: seconds),
             .sendFromActor(id, to: ""), .sendSleeping(id, seconds: seconds),
@@ -50,36 +50,36 @@ struct Queues: Feature {
         case .sendDeduplicated(let id, let key):
             guard usedKeys != nil, !actor.hasEnded, !actor.isParked else { return }
             options = #","dedupKey":"\#(IdempotencyKeys.keys[key])""#
-            if !use(key, for: id) {
+            if !claimKey(key, for: id) {
                 try await actor.enqueue("jobs", Call(Self.self, operation).json, options: options)
                 return
             }
         case .sendByWebhook(let id, let event):
             guard usedKeys != nil, !actor.hasEnded, !actor.isParked else { return }
             try await Self.postEvent(event, Call(Self.self, operation), to: actor)
-            guard use(-1 - event, for: id) else { return }
-            sent.insert(id)
-            required[id] = due
+            guard claimKey(-1 - event, for: id) else { return }
+            sentIDs.insert(id)
+            deadlineByMessage[id] = due
             return
         case .sendFromActor(let id, _):
             guard !actor.hasEnded, !actor.isParked else { return }
             let call = try Call(Self.self, .sendFromActor(id, to: actor.key))
             let response = try await actor.world.actor("sender").post("actions/perform", call.json)
             try verify(response.isSuccess, "an actor can send a message", "\(response)")
-            sent.insert(id)
-            required[id] = due
+            sentIDs.insert(id)
+            deadlineByMessage[id] = due
             return
         }
         guard try await actor.enqueue("jobs", Call(Self.self, operation).json, options: options) else {
             return
         }
-        sent.insert(operation.id)
+        sentIDs.insert(operation.id)
         // A parked actor hides whether its run has ended.
-        if !actor.isParked || !mayHaveEnded { required[operation.id] = due }
+        if !actor.isParked || !mayHaveEnded { deadlineByMessage[operation.id] = due }
     }
 
     /// Records a message's deduplication key. Returns false if an earlier message used the key.
-    private mutating func use(_ key: Int, for id: Int) -> Bool {
+    private mutating func claimKey(_ key: Int, for id: Int) -> Bool {
         guard usedKeys?[key] == nil else { return false }
         usedKeys?[key] = id
         return true
@@ -97,15 +97,15 @@ struct Queues: Feature {
 
     func check(_ actor: TestActor) async throws {
         let processed = actor.list(Self.name)
-        let doubled = processed.filter { id in !repeatable.contains(id) && processed.count { $0 == id } > 1 }
+        let doubled = processed.filter { id in !repeatableIDs.contains(id) && processed.count { $0 == id } > 1 }
         try verify(doubled.isEmpty, "a message is processed once", "\(actor.key) has \(processed)")
         try verify(
-            sent.isSuperset(of: processed), "only acknowledged messages are processed",
-            "\(actor.key) has \(processed), expected a subset of \(sent.sorted())")
+            sentIDs.isSuperset(of: processed), "only acknowledged messages are processed",
+            "\(actor.key) has \(processed), expected a subset of \(sentIDs.sorted())")
         guard Self.targets.contains(actor.key) else { return }
         try verify(actor.status != "failed", "a run fails only if its code throws", actor.runSummary)
         guard actor.isWaitingForJob else { return }
-        let missing = required.filter { $0.value <= actor.deployment.now && !processed.contains($0.key) }
+        let missing = deadlineByMessage.filter { $0.value <= actor.deployment.now && !processed.contains($0.key) }
         try verify(
             missing.isEmpty, "an acknowledged message is processed",
             "\(actor.key) is idle and lacks \(missing.keys.sorted())")
@@ -117,9 +117,9 @@ struct Queues: Feature {
             self = Self()
             usedKeys = nil
         case .parentRepeated: break
-        case .rewound: repeatable = sent
-        case .restarted: (required, repeatable, mayHaveEnded) = ([:], sent, false)
-        case .cancelled: (required, mayHaveEnded) = ([:], true)
+        case .rewound: repeatableIDs = sentIDs
+        case .restarted: (deadlineByMessage, repeatableIDs, mayHaveEnded) = ([:], sentIDs, false)
+        case .cancelled: (deadlineByMessage, mayHaveEnded) = ([:], true)
         }
     }
 
@@ -130,17 +130,17 @@ struct Queues: Feature {
         }
         // The restore reverts the messages that were processed since the backup, and keeps all others.
         let processed = actor.list(Self.name)
-        let unprocessed = required.filter { !processed.contains($0.key) && !backup.sent.contains($0.key) }
-        required = backup.required.merging(backup.mayHaveEnded ? [:] : unprocessed, uniquingKeysWith: max)
+        let unprocessed = deadlineByMessage.filter { !processed.contains($0.key) && !backup.sentIDs.contains($0.key) }
+        deadlineByMessage = backup.deadlineByMessage.merging(backup.mayHaveEnded ? [:] : unprocessed, uniquingKeysWith: max)
         // A message whose effects are reverted can be sent again under its key.
-        let kept = usedKeys?.filter { backup.sent.contains($1) || unprocessed[$1] != nil }
-        usedKeys = mayHaveEnded || backup.mayHaveEnded || !repeatable.isEmpty ? nil : kept
+        let kept = usedKeys?.filter { backup.sentIDs.contains($1) || unprocessed[$1] != nil }
+        usedKeys = mayHaveEnded || backup.mayHaveEnded || !repeatableIDs.isEmpty ? nil : kept
         mayHaveEnded = backup.mayHaveEnded
-        repeatable.formUnion(backup.repeatable)
-        sent.formUnion(backup.sent)
+        repeatableIDs.formUnion(backup.repeatableIDs)
+        sentIDs.formUnion(backup.sentIDs)
     }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         guard case .sendFromActor(let id, let key) = operation else { return }
         turn.send(try Call(Self.self, .send(id)), to: \.jobs, of: \Program.subject, key)
     }

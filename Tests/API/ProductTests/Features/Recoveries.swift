@@ -1,4 +1,4 @@
-/// `apus cluster recover` from one surviving member, which must lose nothing. The reference run skips it.
+/// `runCLI cluster recover` from one surviving member, which must lose nothing. The reference run skips it.
 struct Recoveries: Feature {
     enum Operation: Codable { case loseMajority(survivor: Int) }
 
@@ -21,7 +21,7 @@ struct Recoveries: Feature {
         try await deployment.awaitReplicas()
         await deployment.crash([survivor] + deployment.nodes)
         let directory = deployment.newPath()
-        try await world.apus(
+        try await world.runCLI(
             ["cluster", "recover", deployment.directories[survivor], "--data", directory], port: nil)
         try await deployment.bootstrap(from: directory)
     }

@@ -19,7 +19,7 @@ struct RunLimits: Feature {
     }
 
     /// While this mock service rejects calls, the run's code produces oversized values.
-    private static let oversized = "oversized"
+    private static let oversizeService = "oversized"
 
     static var usage: FeatureUsage { .expensive }
     static var targets: [String] { [ActorKeys.deployment] }
@@ -31,7 +31,7 @@ struct RunLimits: Feature {
     func perform(_ operation: Operation, on target: TestActor) async throws {
         guard case .run(let limit, let isAbove) = operation else { return }
         let (actor, deployment) = (target.world.actor("large"), target.deployment)
-        deployment.services.set(isAbove ? .rejecting : .normal, for: Self.oversized)
+        deployment.services.set(isAbove ? .rejecting : .normal, for: Self.oversizeService)
         try await actor.create(Self.self, operation)
         if limit == .reply {
             _ = try await actor.post("queues/questions", #"{"body":1,"wait":true,"timeoutMs":0}"#)
@@ -42,8 +42,8 @@ struct RunLimits: Feature {
         try await deployment.crashAndRestart()
         try await refresh(actor)
         if isAbove, actor.status == "stalled", limit != .endedChildren, limit != .rewoundMessages {
-            deployment.services.set(.normal, for: Self.oversized)
-            try await actor.command("recover")
+            deployment.services.set(.normal, for: Self.oversizeService)
+            try await actor.sendCommand("recover")
             try await refresh(actor)
         }
         try verify(actor.status == "completed", "a run at the limit \(limit) can complete", actor.runSummary)
@@ -59,8 +59,8 @@ struct RunLimits: Feature {
         for _ in 0..<count { _ = try await actor.post("queues/texts", #"{"body":"\#(filler(60_000))"}"#) }
         _ = try await actor.post("queues/signals", #"{"body":true}"#)
         try await actor.deployment.settle()
-        let response = try await actor.command("rewind", #"{"step":"import"}"#)
-        try verify(response.changed, "a rewind of many messages succeeds", "\(response)")
+        let response = try await actor.sendCommand("rewind", #"{"step":"import"}"#)
+        try verify(response.didChange, "a rewind of many messages succeeds", "\(response)")
         _ = try await actor.post("queues/signals", #"{"body":true}"#)
         try await refresh(actor)
         try verify(
@@ -73,7 +73,7 @@ struct RunLimits: Feature {
     ) async throws -> Int {
         guard case .run(let limit, let isAbove) = operation else { return 0 }
         let size: @Sendable (_ below: Int, _ above: Int) -> Int = {
-            services.services.mode(of: oversized) == .rejecting ? $1 : $0
+            services.services.mode(of: oversizeService) == .rejecting ? $1 : $0
         }
         switch limit {
         case .stateInTurn:

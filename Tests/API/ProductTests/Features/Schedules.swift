@@ -15,16 +15,16 @@ struct Schedules: Feature {
         case fire(count: Int)
     }
 
-    private struct Pending {
-        var due: UInt64
+    private struct PendingSchedule {
+        var dueMicros: UInt64
         var interval: UInt64?
     }
 
-    private static let second: UInt64 = 1_000_000
+    private static let microsPerSecond: UInt64 = 1_000_000
     private static let cronName = "cron"
-    private var pending: [String: Pending] = [:]
+    private var pending: [String: PendingSchedule] = [:]
     /// The due times that have fired, in microseconds.
-    private var fired: [Int] = []
+    private var firedTimes: [Int] = []
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let (name, seconds) = (dice.pick(["x", "y", "z"]), dice.number(1...200))
@@ -38,47 +38,47 @@ struct Schedules: Feature {
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         let now = actor.deployment.now
         if case .cancelAsOperator(let name) = operation {
-            let response = try await actor.command("unschedule", #"{"schedule":"\#(name)"}"#)
+            let response = try await actor.sendCommand("unschedule", #"{"schedule":"\#(name)"}"#)
             try verify(
-                response.changed == (pending[name] != nil) || actor.isParked,
+                response.didChange == (pending[name] != nil) || actor.isParked,
                 "unschedule cancels an existing schedule", "\(response)")
-            if response.changed { pending[name] = nil }
+            if response.didChange { pending[name] = nil }
             return
         }
         // An action that changes a repeating schedule of the same name can keep its next due time.
         if case .every(let name, _) = operation, pending[name]?.interval != nil { return }
         guard try await actor.call(Self.self, operation) else { return }
         switch operation {
-        case .once(let name, let seconds): pending[name] = Pending(due: now + UInt64(seconds) * Self.second)
+        case .once(let name, let seconds): pending[name] = PendingSchedule(dueMicros: now + UInt64(seconds) * Self.microsPerSecond)
         case .every(let name, let seconds):
-            let interval = UInt64(seconds) * Self.second
-            pending[name] = Pending(due: now + interval, interval: interval)
+            let interval = UInt64(seconds) * Self.microsPerSecond
+            pending[name] = PendingSchedule(dueMicros: now + interval, interval: interval)
         case .declareAtWake:
-            let interval = 120 * Self.second
-            pending[Self.cronName] = Pending(due: (now / interval + 1) * interval, interval: interval)
+            let interval = 120 * Self.microsPerSecond
+            pending[Self.cronName] = PendingSchedule(dueMicros: (now / interval + 1) * interval, interval: interval)
         case .cancel(let name): pending[name] = nil
         case .cancelAsOperator, .fire: break
         }
     }
 
     mutating func check(_ actor: TestActor) async throws {
-        while !actor.isParked, let (name, next) = pending.min(by: { $0.value.due < $1.value.due }),
-            next.due <= actor.deployment.now
+        while !actor.isParked, let (name, next) = pending.min(by: { $0.value.dueMicros < $1.value.dueMicros }),
+            next.dueMicros <= actor.deployment.now
         {
-            fired.append(Int(next.due))
-            pending[name] = next.interval.map { Pending(due: next.due + $0, interval: $0) }
+            firedTimes.append(Int(next.dueMicros))
+            pending[name] = next.interval.map { PendingSchedule(dueMicros: next.dueMicros + $0, interval: $0) }
         }
         let found = actor.list(Self.name)
-        let detail = "\(actor.key) fired at \(found), expected \(fired)"
-        try verify(found.sorted() == fired, "each due time of a schedule fires once", detail)
-        try verify(found == fired, "schedules fire in the order of their due times", detail)
+        let detail = "\(actor.key) fired at \(found), expected \(firedTimes)"
+        try verify(found.sorted() == firedTimes, "each due time of a schedule fires once", detail)
+        try verify(found == firedTimes, "schedules fire in the order of their due times", detail)
         let listed = actor.description?["schedules"]?.array?.compactMap { $0["name"]?.string } ?? []
         try verify(
             listed.sorted() == pending.keys.sorted(), "acknowledged schedules are listed",
             "\(actor.key) lists \(listed), expected \(pending.keys.sorted())")
     }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         let fire = try Call(Self.self, .fire(count: 0))
         switch operation {
         case .once(let name, let seconds):
@@ -87,7 +87,7 @@ struct Schedules: Feature {
             _ = turn.schedule(every: .seconds(seconds), named: name, missed: .all) { $0.perform(fire) }
         case .declareAtWake:
             turn.state.lists[cronName] = []
-            try wake(&turn)
+            try onWake(&turn)
         case .cancel(let name): turn.cancelSchedule(name)
         case .fire:
             let due = Int(turn.scheduledAt?.rawValue ?? 0)
@@ -96,7 +96,7 @@ struct Schedules: Feature {
         }
     }
 
-    static func wake(_ turn: inout Turn<Subject>) throws {
+    static func onWake(_ turn: inout Turn<Subject>) throws {
         guard turn.state.lists[cronName] != nil else { return }
         let fire = try Call(Self.self, .fire(count: turn.state.lists[name]?.count ?? 0))
         _ = turn.schedule(cron: "*/2 * * * *", named: cronName, missed: .all) { $0.perform(fire) }

@@ -9,7 +9,7 @@ struct Searches: Feature {
     /// format.
     private var isChecked = false
 
-    static func randomOperation(_ dice: inout Dice) -> Operation { .tag(dice.id()) }
+    static func randomOperation(_ dice: inout Dice) -> Operation { .tag(dice.nextID()) }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
@@ -57,7 +57,7 @@ struct Searches: Feature {
             "\(counts), expected \(statuses)")
     }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         if case .tag(let id) = operation { turn.append(id, to: name) }
     }
 }

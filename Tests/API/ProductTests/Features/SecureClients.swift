@@ -8,10 +8,10 @@ import TestCertificates
 struct SecureClients: Feature {
     enum Operation: Codable { case https(Int), webSocket(Int) }
 
-    private var expected: [Int] = []
+    private var expectedValues: [Int] = []
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let id = dice.id()
+        let id = dice.nextID()
         return dice.pick([.https(id), .webSocket(id)])
     }
 
@@ -20,14 +20,14 @@ struct SecureClients: Feature {
         case .https(let id):
             actor.world.usesTLS = true
             defer { actor.world.usesTLS = false }
-            if try await actor.call(Self.self, operation) { expected.append(id) }
+            if try await actor.call(Self.self, operation) { expectedValues.append(id) }
         case .webSocket(let id):
             guard actor.acceptsActions, !actor.isParked,
                 let address = ActorAddress(path: "subject/\(actor.key)")
             else { return }
             var configuration = ClientConfiguration()
             configuration.accessToken = Deployment.operatorToken
-            configuration.caFile = try Deployment.identity.get().file
+            configuration.caFile = try Deployment.certificate.get().file
             // The nodes advertise their plain-text ports, so this node must forward the request.
             let ports = actor.deployment.securePorts
             let client = try ApusConnection(
@@ -37,17 +37,17 @@ struct SecureClients: Feature {
             do { _ = try await client.call(address, "perform", input) } catch { failure = error }
             await client.close()
             try verify(failure == nil, "an action runs over a secure WebSocket", "\(failure as Any)")
-            expected.append(id)
+            expectedValues.append(id)
         }
     }
 
     func check(_ actor: TestActor) async throws {
         try verify(
-            actor.list(Self.name) == expected, "an action over TLS takes effect once",
-            "\(actor.key) has \(actor.list(Self.name)), expected \(expected)")
+            actor.list(Self.name) == expectedValues, "an action over TLS takes effect once",
+            "\(actor.key) has \(actor.list(Self.name)), expected \(expectedValues)")
     }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         switch operation {
         case .https(let id), .webSocket(let id): turn.append(id, to: name)
         }

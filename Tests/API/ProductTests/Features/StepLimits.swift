@@ -20,16 +20,16 @@ struct StepLimits: Feature {
     private var isUsed = false
 
     static var targets: [String] { ActorKeys.workers }
-    static var closing: [Operation] { [.service(.normal), .reset] }
+    static var closingOperations: [Operation] { [.service(.normal), .reset] }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
-    static func opening(_ dice: inout Dice) -> [Operation] {
+    static func openingOperations(_ dice: inout Dice) -> [Operation] {
         [dice.pick([.service(.hanging), .override(concurrency: 0)])]
     }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         dice.pick([
-            .job(dice.id()), .job(dice.id()), .pagedJob(dice.id()), .service(dice.pick([.normal, .hanging])),
+            .job(dice.nextID()), .job(dice.nextID()), .pagedJob(dice.nextID()), .service(dice.pick([.normal, .hanging])),
             .override(concurrency: dice.pick([0, 1, 3])), .reset,
         ])
     }

@@ -10,15 +10,15 @@ struct StreamedCalls: Feature {
 
     /// The ID of the last enqueued job, which must appear in the results. It is nil after a command that may
     /// have removed the job.
-    private var required: Int?
+    private var expectedJob: Int?
 
     static var targets: [String] { ActorKeys.workers }
 
-    static func randomOperation(_ dice: inout Dice) -> Operation { .fetch(dice.id(), isCut: dice.oneIn(3)) }
+    static func randomOperation(_ dice: inout Dice) -> Operation { .fetch(dice.nextID(), isCut: dice.oneIn(3)) }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         guard case .fetch(let id, _) = operation, !actor.isParked else { return }
-        if try await actor.enqueue("jobs", Call(Self.self, operation).json) { required = id }
+        if try await actor.enqueue("jobs", Call(Self.self, operation).json) { expectedJob = id }
     }
 
     func check(_ actor: TestActor) async throws {
@@ -26,12 +26,12 @@ struct StreamedCalls: Feature {
         try verify(
             results.allSatisfy { $0 > 0 }, "a step's result has each event of one response once", "\(results)"
         )
-        guard let required, actor.isWaitingForJob else { return }
-        try verify(results.contains(required), "a response that is cut off is requested again", "\(results)")
+        guard let expectedJob, actor.isWaitingForJob else { return }
+        try verify(results.contains(expectedJob), "a response that is cut off is requested again", "\(results)")
     }
 
-    mutating func handle(_ event: ActorEvent, _ actor: TestActor) { required = nil }
-    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) { required = nil }
+    mutating func handle(_ event: ActorEvent, _ actor: TestActor) { expectedJob = nil }
+    mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) { expectedJob = nil }
 
     static func run(
         _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient

@@ -12,10 +12,10 @@ struct StreamedReplies: Feature {
         case count(above: Int)
     }
 
-    private var expected: [Int] = []
+    private var expectedValues: [Int] = []
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let id = dice.id()
+        let id = dice.nextID()
         return dice.pick([.appendOverHTTP(id), .appendInStream(id), .count(above: id / 2)])
     }
 
@@ -27,35 +27,35 @@ struct StreamedReplies: Feature {
         switch operation {
         case .appendOverHTTP(let id):
             let response = try await actor.world.send(.POST, "/v2\(actor.path)/request/perform", call)
-            expected.append(id)
+            expectedValues.append(id)
             let found = response.body.array?.compactMap(\.integer)
-            try verify(found == expected, "onRequest reads its own turn", "\(response), expected \(expected)")
+            try verify(found == expectedValues, "onRequest reads its own turn", "\(response), expected \(expectedValues)")
         case .appendInStream(let id):
             let wire = WireExchange(port: actor.deployment.ports[id % actor.deployment.ports.count])
             let key = "Idempotency-Key: \(UUID())"
-            expected.append(id)
-            let events = ":\n\n" + expected.map { "data: \($0)\n\n" }.joined() + "event: end\ndata: null\n\n"
+            expectedValues.append(id)
+            let events = ":\n\n" + expectedValues.map { "data: \($0)\n\n" }.joined() + "event: end\ndata: null\n\n"
             for _ in 0..<2 {
                 let text = try await wire.send(
                     "POST subject/\(actor.key)/actions/performAndList", call, headers: [key]
                 ).text
                 try verify(
-                    text == events, "a repeated stream has the same values", "\(text), expected \(expected)")
+                    text == events, "a repeated stream has the same values", "\(text), expected \(expectedValues)")
             }
         case .count(let limit):
             let response = try await actor.post("actions/countAbove", "\(limit)")
-            let count = expected.count { $0 > limit }
+            let count = expectedValues.count { $0 > limit }
             try verify(response.body["output"]?.integer == count, "a query receives its input", "\(response)")
         }
     }
 
     func check(_ actor: TestActor) async throws {
         try verify(
-            actor.list(Self.name) == expected, "the turn of a streamed reply takes effect once",
-            "\(actor.key) has \(actor.list(Self.name)), expected \(expected)")
+            actor.list(Self.name) == expectedValues, "the turn of a streamed reply takes effect once",
+            "\(actor.key) has \(actor.list(Self.name)), expected \(expectedValues)")
     }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         switch operation {
         case .appendOverHTTP(let id), .appendInStream(let id):
             guard turn.caller?.name == "operator" else {

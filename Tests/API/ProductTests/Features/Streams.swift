@@ -21,16 +21,16 @@ struct Streams: Feature {
 
     private var isUsed = false
     /// The events that the reader has received.
-    private var seen: [StreamEntry] = []
+    private var receivedEntries: [StreamEntry] = []
     /// The values that were acknowledged since the last check.
-    private var appended: [Int] = []
+    private var appendedValues: [Int] = []
 
     static var targets: [String] { ActorKeys.workers }
 
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let id = dice.id()
+        let id = dice.nextID()
         return dice.pick([
             .append(id), .appendAndThrow(id), .narrate(id), .narrate(id), .narrate(id), .publish(id),
         ])
@@ -40,7 +40,7 @@ struct Streams: Feature {
         guard !actor.hasEnded else { return }
         isUsed = true
         switch operation {
-        case .append(let id): if try await actor.call(Self.self, operation) { appended.append(id) }
+        case .append(let id): if try await actor.call(Self.self, operation) { appendedValues.append(id) }
         case .appendAndThrow: _ = try await actor.call(Self.self, operation, expecting: 422)
         case .narrate: try await actor.enqueue("jobs", Call(Self.self, operation).json)
         case .publish(let id):
@@ -60,8 +60,8 @@ struct Streams: Feature {
     mutating func check(_ actor: TestActor) async throws {
         guard isUsed, actor.exists else { return }
         let all = try await read(actor, from: .beginning)
-        if let last = seen.last, !last.isEnd {
-            let resumed = seen + (try await read(actor, from: .after(last.offset)))
+        if let last = receivedEntries.last, !last.isEnd {
+            let resumed = receivedEntries + (try await read(actor, from: .after(last.offset)))
             // After its final event, the stream may have been reopened.
             try verify(
                 resumed == all || resumed.last?.isEnd == true, "a resumed reader receives each event once",
@@ -70,8 +70,8 @@ struct Streams: Feature {
         let contents = StreamContents(events: all)
         let values = contents.values.compactMap { Int(String(decoding: $0, as: UTF8.self)) }
         try verify(
-            Set(values).count == values.count && !values.contains(0) && appended.allSatisfy(values.contains),
-            "a stream has each surviving value once", "\(Self.text(all)), expected \(appended)")
+            Set(values).count == values.count && !values.contains(0) && appendedValues.allSatisfy(values.contains),
+            "a stream has each surviving value once", "\(Self.text(all)), expected \(appendedValues)")
         let inFlight = actor.effects.count { $0.element.outcome == .inFlight }
         try verify(
             contents.attempts.count { $0.outcome == .running } <= inFlight,
@@ -80,11 +80,11 @@ struct Streams: Feature {
         try verify(
             all.isEmpty || !actor.hasEnded || contents.end != nil, "the end of a run ends its streams",
             "\(Self.text(all)); \(actor.runSummary)")
-        (seen, appended) = (all, [])
+        (receivedEntries, appendedValues) = (all, [])
     }
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
-        (isUsed, seen) = (isUsed || backup.isUsed, scope == .deployment ? backup.seen : seen)
+        (isUsed, receivedEntries) = (isUsed || backup.isUsed, scope == .deployment ? backup.receivedEntries : receivedEntries)
     }
 
     /// Returns the events that the actor's owner delivers without waiting.
@@ -120,7 +120,7 @@ struct Streams: Feature {
 
     private static func text(_ events: [StreamEntry]) -> String { events.map(\.json.text).joined() }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         switch operation {
         case .append(let id): turn.append(id, to: notes)
         case .appendAndThrow:

@@ -8,7 +8,7 @@ struct Time: Feature {
     }
 
     static var targets: [String] { [ActorKeys.deployment] }
-    static var closing: [Operation] { [.advance(seconds: 300)] }
+    static var closingOperations: [Operation] { [.advance(seconds: 300)] }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let seconds = dice.pick([1, 20, 100, 250])

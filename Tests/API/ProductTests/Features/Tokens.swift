@@ -4,20 +4,20 @@ import NIOHTTP1
 struct Tokens: Feature {
     enum Operation: Codable, Equatable { case create, revokeOldest, revokeUser(Int) }
 
-    private var valid: [(id: String, secret: String)] = []
+    private var validTokens: [(id: String, secret: String)] = []
     private var revokedJWT: String?
 
     static var targets: [String] { [ActorKeys.deployment] }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        dice.pick([.create, .create, .revokeOldest, .revokeUser(dice.id())])
+        dice.pick([.create, .create, .revokeOldest, .revokeUser(dice.nextID())])
     }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
-        if operation == .create, valid.count < 2 {
-            valid.append(try await actor.world.createToken(#"{"may":["read"]}"#))
-        } else if operation == .revokeOldest, !valid.isEmpty {
-            let response = try await actor.world.send(.DELETE, "/access/\(valid.removeFirst().id)")
+        if operation == .create, validTokens.count < 2 {
+            validTokens.append(try await actor.world.createToken(#"{"may":["read"]}"#))
+        } else if operation == .revokeOldest, !validTokens.isEmpty {
+            let response = try await actor.world.send(.DELETE, "/access/\(validTokens.removeFirst().id)")
             try verify(response.isSuccess, "a token can be revoked", "\(response)")
         } else if case .revokeUser(let user) = operation {
             let response = try await actor.world.send(.DELETE, "/access/jwt:user-\(user)")
@@ -32,7 +32,7 @@ struct Tokens: Feature {
         while let revokedJWT, try await actor.world.get("/whoami", token: revokedJWT).status != 401 {
             try verify(.now < deadline, "a revoked JWT stays revoked", "")
         }
-        guard let token = valid.first else { return }
+        guard let token = validTokens.first else { return }
         let response = try await actor.world.get(actor.world.actor("absent").path, token: token.secret)
         try verify(response.status == 404, "an acknowledged token stays valid", "\(response)")
     }

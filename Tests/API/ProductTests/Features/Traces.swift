@@ -15,7 +15,7 @@ struct Traces: Feature {
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
-        let id = dice.id()
+        let id = dice.nextID()
         return dice.pick([
             .send(id, sleepSeconds: 0), .send(id, sleepSeconds: dice.number(1...100)),
             .sendFromActor(id, to: ""),
@@ -48,7 +48,7 @@ struct Traces: Feature {
             "only running code has open spans", "\(open)")
     }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         guard case .sendFromActor(let id, let key) = operation else { return }
         turn.send(try Call(Self.self, .send(id, sleepSeconds: 0)), to: \.jobs, of: \Program.subject, key)
     }

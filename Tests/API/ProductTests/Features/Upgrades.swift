@@ -17,7 +17,7 @@ struct Upgrades: Feature {
 
     static var targets: [String] { [ActorKeys.deployment] }
 
-    static func opening(_ dice: inout Dice) -> [Operation] {
+    static func openingOperations(_ dice: inout Dice) -> [Operation] {
         dice.oneIn(2) ? [dice.oneIn(3) ? .bootstrapWithVersion2 : .bootstrapWithVersion3] : []
     }
     static func randomOperation(_ dice: inout Dice) -> Operation { .raiseFormatVersion }

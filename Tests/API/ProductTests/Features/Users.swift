@@ -37,7 +37,7 @@ struct Users: Feature {
             "=", with: "")
     }
 
-    static func randomOperation(_ dice: inout Dice) -> Operation { .call(user: dice.id()) }
+    static func randomOperation(_ dice: inout Dice) -> Operation { .call(user: dice.nextID()) }
     /// Nodes forward the caller only under the current format version.
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
@@ -54,7 +54,7 @@ struct Users: Feature {
             "\(followed)")
     }
 
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {
         guard case .call(let user) = operation, turn.caller?.subject == "user-\(user)",
             turn.caller?.claims?.integer("team") == user
         else { throw ActorError("wrong_caller", turn.caller?.name ?? "none") }

@@ -27,9 +27,9 @@ extension Deployment {
                 served += await host.committedPartitionCount()
             }
             let isIdle =
-                served == partitionCount && activity.isQuiescent(but: services.hangingCount)
+                served == partitionCount && activity.isQuiescent(exceptAttempts: services.hangingCount)
                 && !activity.hasMessagesInFlight
-            idleRounds = isIdle && activity.done == last.done ? idleRounds + 1 : 0
+            idleRounds = isIdle && activity.progressCount == last.progressCount ? idleRounds + 1 : 0
             last = activity
             try verify(.now < deadline, "all work ends", "\(served) partitions are served; \(activity)")
             // Redelivery waits for the virtual clock, which must not move here.
@@ -99,7 +99,7 @@ extension ActorHost {
         var count = 0
         for shard in shards {
             count += await shard.executor.run {
-                shard.partitions.values.count { $0.isServing && $0.isCommitted && !$0.holdsSteps }
+                shard.partitions.values.count { $0.isServing && $0.isCommitted && !$0.defersSteps }
             }
         }
         return count

@@ -20,7 +20,7 @@ import TestCertificates
 final class Deployment {
     static let operatorToken = String(repeating: "0123456789abcdef", count: 4)
     /// The certificate of every node's TLS port.
-    static let identity = Result { try TestCertificate() }
+    static let certificate = Result { try TestCertificate() }
     private static let clusterPartitions = 4
 
     private enum Process {
@@ -58,7 +58,7 @@ final class Deployment {
     private let idleTimeout: Duration
     private let failures = FailureLog()
     private var slots: [Slot] = []
-    private var launches = 0
+    private var launchCount = 0
     /// The folder of the continuous backup. Each bootstrap uses a new one, because the clock may not advance.
     private(set) var shippingFolder: String
     let backupKeyFile: String
@@ -161,8 +161,8 @@ final class Deployment {
     func start(_ nodes: [Int]) async throws {
         for node in nodes where slots[node].running == nil {
             let client = services.connect()
-            launches += 1
-            slots[node].tracer = registry == nil && launches.isMultiple(of: 2) ? RecordingTracer() : nil
+            launchCount += 1
+            slots[node].tracer = registry == nil && launchCount.isMultiple(of: 2) ? RecordingTracer() : nil
             do { slots[node].running = (try await launch(slots[node], client), client) } catch {
                 throw Violation("a node restarts", "\(error)")
             }
@@ -178,12 +178,12 @@ final class Deployment {
         if registry == nil {
             let store = try EncryptedStore(LocalStore(location: shippingFolder), keyFile: backupKeyFile)
             configuration.backup = .init(destination: store)
-            configuration.backup?.interval = .milliseconds(200)
+            configuration.backup?.uploadInterval = .milliseconds(200)
             configuration.backup?.baseInterval = .seconds(400)
             configuration.backup?.retention = .seconds(3_650 * 86_400)
         }
-        let identity = try Self.identity.get()
-        configuration.gateway.secure = .init(
+        let identity = try Self.certificate.get()
+        configuration.gateway.tlsListener = .init(
             host: "127.0.0.1", port: 0,
             certificate: try ServerCertificate(chain: identity.file, key: identity.keyFile))
         (configuration.settings.tracer, configuration.gateway.tracer) = (slot.tracer, slot.tracer)
@@ -219,8 +219,8 @@ final class Deployment {
             guard let running = slots[node].running.take() else { continue }
             services.disconnect(running.services)
             switch running.process {
-            case .single(let node): await node.abandon()
-            case .member(let node): await node.abandon()
+            case .single(let node): await node.simulateCrash()
+            case .member(let node): await node.simulateCrash()
             }
         }
     }

@@ -19,9 +19,9 @@ protocol Feature: Sendable {
     static var usage: FeatureUsage { get }
     static func randomOperation(_ dice: inout Dice) -> Operation
     /// Operations at the start of a script, for each target.
-    static func opening(_ dice: inout Dice) -> [Operation]
+    static func openingOperations(_ dice: inout Dice) -> [Operation]
     /// Operations at the end of a script, for each target. They unblock pending work and read results.
-    static var closing: [Operation] { get }
+    static var closingOperations: [Operation] { get }
     /// Whether the operation keeps its invariants only under the current format version, or under version 3
     /// if `Upgrades.featuresOfVersion3` lists the feature.
     static func needsCurrentFormat(_ operation: Operation) -> Bool
@@ -42,9 +42,9 @@ protocol Feature: Sendable {
 
     static var migrations: [SQL] { get }
     /// Runs as an action for `TestActor.call`, or for a schedule.
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws
     /// Runs in the actor's `onWake`.
-    static func wake(_ turn: inout Turn<Subject>) throws
+    static func onWake(_ turn: inout Turn<Subject>) throws
     /// Runs as the workflow of an actor whose input is the operation, or as one job in a worker's loop.
     static func run(
         _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
@@ -55,8 +55,8 @@ extension Feature {
     static var name: String { "\(Self.self)" }
     static var targets: [String] { ActorKeys.all }
     static var usage: FeatureUsage { .common }
-    static func opening(_ dice: inout Dice) -> [Operation] { [] }
-    static var closing: [Operation] { [] }
+    static func openingOperations(_ dice: inout Dice) -> [Operation] { [] }
+    static var closingOperations: [Operation] { [] }
     static func needsCurrentFormat(_ operation: Operation) -> Bool { usage == .expensive }
 
     mutating func check(_ actor: TestActor) async throws {}
@@ -66,8 +66,8 @@ extension Feature {
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) { self = backup }
 
     static var migrations: [SQL] { [] }
-    static func turn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {}
-    static func wake(_ turn: inout Turn<Subject>) throws {}
+    static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws {}
+    static func onWake(_ turn: inout Turn<Subject>) throws {}
     static func run(
         _ operation: Operation, _ workflow: inout Workflow<Subject>, _ services: ServiceClient
     ) async throws -> Int { 0 }
@@ -117,7 +117,7 @@ struct Dice {
     init(seed: UInt64) { random = SplitMix64(seed: seed) }
 
     /// Returns a number that is unique within the script.
-    mutating func id() -> Int {
+    mutating func nextID() -> Int {
         lastID += 1
         return lastID
     }

@@ -14,7 +14,7 @@ final class MockServices: Sendable {
         let actor: String
         let step: String
         /// Identifies the piece of work. Retries have the same value.
-        let work: String
+        let workID: String
         let key: String
         /// The step's path in the history.
         let path: String
@@ -28,8 +28,8 @@ final class MockServices: Sendable {
         var modes: [String: Mode] = [:]
         /// Wakes the hanging calls, by index in `effects`.
         var waiters: [Int: AsyncStream<Void>.Continuation] = [:]
-        var processes = 0
-        var crashed: Set<Int> = []
+        var processCount = 0
+        var crashedProcesses: Set<Int> = []
     }
 
     private let state = Mutex(State())
@@ -58,15 +58,15 @@ final class MockServices: Sendable {
     /// Returns the client for one process of a node.
     func connect() -> ServiceClient {
         state.withLock { state in
-            state.processes += 1
-            return ServiceClient(services: self, process: state.processes)
+            state.processCount += 1
+            return ServiceClient(services: self, process: state.processCount)
         }
     }
 
     /// Drops the calls of a process that has ended.
     func disconnect(_ client: ServiceClient) {
         state.withLock { state in
-            state.crashed.insert(client.process)
+            state.crashedProcesses.insert(client.process)
             for (index, effect) in state.effects.enumerated()
             where effect.process == client.process && effect.outcome == .inFlight {
                 state.effects[index].outcome = .lostInCrash
@@ -78,7 +78,7 @@ final class MockServices: Sendable {
     fileprivate func perform(_ effect: Effect) async throws {
         let (changes, waiter) = AsyncStream<Void>.makeStream()
         let index = state.withLock { state -> Int? in
-            guard !state.crashed.contains(effect.process) else { return nil }
+            guard !state.crashedProcesses.contains(effect.process) else { return nil }
             state.effects.append(effect)
             state.waiters[state.effects.count - 1] = waiter
             return state.effects.count - 1
@@ -100,7 +100,7 @@ final class MockServices: Sendable {
             if state.waiters.removeValue(forKey: index) != nil { state.effects[index].outcome = outcome }
         }
         if outcome == .cutOff { throw CancellationError() }
-        if outcome == .rejected { throw Unretryable("the service rejected \(effect.work)") }
+        if outcome == .rejected { throw Unretryable("the service rejected \(effect.workID)") }
     }
 }
 
@@ -125,7 +125,7 @@ struct ServiceClient: Sendable {
         guard let attempt = StepAttempt.current else { throw Unretryable("\(step) is not inside a step") }
         try await services.perform(
             MockServices.Effect(
-                actor: String(attempt.actor.dropFirst("subject/".count)), step: step, work: work,
+                actor: String(attempt.actor.dropFirst("subject/".count)), step: step, workID: work,
                 key: attempt.idempotencyKey, path: attempt.step, compensation: compensation, process: process)
         )
     }

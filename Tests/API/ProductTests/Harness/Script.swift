@@ -19,7 +19,7 @@ struct Script: CustomStringConvertible {
     }
 
     let seed: UInt64
-    var nodes: Int
+    var nodeCount: Int
     let actors: [String]
     var lines: [Line] = []
 
@@ -28,7 +28,7 @@ struct Script: CustomStringConvertible {
     init(seed: UInt64, nodes: Int, only: [String]? = nil) throws {
         var dice = Dice(seed: seed)
         self.seed = seed
-        self.nodes = nodes
+        self.nodeCount = nodes
         let groups =
             ActorKeys.workers.map { [$0] } + [[ActorKeys.order], [ActorKeys.parent, ActorKeys.child]]
         let first = dice.pick(groups)
@@ -52,16 +52,16 @@ struct Script: CustomStringConvertible {
         }
         // Run the opening operations of unselected features too, so that other features can act on their
         // runs.
-        for feature in Features.all { lines += try opening(feature, &dice) }
+        for feature in Features.all { lines += try openingLines(feature, &dice) }
         lines += body
-        for feature in usable.reversed() { lines += try closing(feature) }
+        for feature in usable.reversed() { lines += try closingLines(feature) }
     }
 
     var hasReferenceRun: Bool { lines.allSatisfy { $0.feature.usage == .common } }
 
     var description: String {
         let numbered = lines.enumerated().map { "  \($0.offset + 1). \($0.element)" }
-        return ([nodes == 1 ? "On a single node:" : "On \(nodes) nodes:"] + numbered).joined(separator: "\n")
+        return ([nodeCount == 1 ? "On a single node:" : "On \(nodeCount) nodes:"] + numbered).joined(separator: "\n")
     }
 
     private func targets(of feature: any Feature.Type) -> [String] {
@@ -73,15 +73,15 @@ struct Script: CustomStringConvertible {
         return try Line(feature, operation, target: dice.pick(targets(of: feature)))
     }
 
-    private func opening<F: Feature>(_ feature: F.Type, _ dice: inout Dice) throws -> [Line] {
+    private func openingLines<F: Feature>(_ feature: F.Type, _ dice: inout Dice) throws -> [Line] {
         try targets(of: feature).flatMap { target in
-            try F.opening(&dice).map { try Line(feature, $0, target: target) }
+            try F.openingOperations(&dice).map { try Line(feature, $0, target: target) }
         }
     }
 
-    private func closing<F: Feature>(_ feature: F.Type) throws -> [Line] {
+    private func closingLines<F: Feature>(_ feature: F.Type) throws -> [Line] {
         try targets(of: feature).flatMap { target in
-            try F.closing.map { try Line(feature, $0, target: target) }
+            try F.closingOperations.map { try Line(feature, $0, target: target) }
         }
     }
 }

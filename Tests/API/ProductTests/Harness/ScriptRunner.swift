@@ -48,7 +48,7 @@ struct ScriptRunner {
             best = found
             return true
         }
-        if best.script.nodes > 1 { _ = try await attempt { $0.nodes = 1 } }
+        if best.script.nodeCount > 1 { _ = try await attempt { $0.nodeCount = 1 } }
         for name in Set(best.script.lines.map(\.call.feature)).sorted() {
             _ = try await attempt { $0.lines.removeAll { $0.call.feature == name } }
         }
@@ -66,7 +66,7 @@ struct ScriptRunner {
         self.script = script
         self.reference = reference
         let deployment = try Deployment(
-            nodes: isReference ? 1 : script.nodes,
+            nodes: isReference ? 1 : script.nodeCount,
             idleTimeout: isReference ? .seconds(86_400) : Hibernation.idleTimeout)
         deployment.splitsDatabaseChanges = !isReference
         world = World(deployment, isReference: isReference)

@@ -31,12 +31,12 @@ struct Subject: DurableActor {
     }
 
     struct Actions: Declarations {
-        let perform = Action<Call, NoOutput> { turn, call in try call.turn(&turn) }
+        let perform = Action<Call, NoOutput> { turn, call in try call.runTurn(&turn) }
         let performAsync = AsyncAction<Call, NoOutput> { context, call in
-            try await context.turn { try call.turn(&$0) }
+            try await context.turn { try call.runTurn(&$0) }
         }
         let performAndList = StreamAction<Call, Int> { context, call, stream in
-            try await context.turn { try call.turn(&$0) }
+            try await context.turn { try call.runTurn(&$0) }
             for value in try await context.state.lists[call.feature] ?? [] { try await stream.yield(value) }
         }
         let countAbove = QueryWithInput<Int, Int> { view, limit in
@@ -73,20 +73,20 @@ struct Subject: DurableActor {
     let options = ActorOptions(retainedIterations: 200, turnTimeout: .minutes(10), uploadBytesMax: 8 << 20)
     var migrations: [SQL] {
         let initial: [SQL] = Features.all.flatMap { $0.migrations }
-        return initial + [SQL](repeating: Migrations.addition, count: addedMigrations)
+        return initial + [SQL](repeating: Migrations.addedMigration, count: addedMigrations)
     }
 
     var webhooks: [Webhook<Self>] { [.jobs] }
 
     func onWake(_ turn: inout Turn<Self>) throws {
-        for feature in Features.all { try feature.wake(&turn) }
+        for feature in Features.all { try feature.onWake(&turn) }
     }
 
     func onRequest(
         _ context: ActionContext<Self>, _ request: ActorHTTPRequest
     ) async throws -> ActorHTTPResponse {
         let call = try request.decode(Call.self)
-        try await context.turn { try call.turn(&$0) }
+        try await context.turn { try call.runTurn(&$0) }
         return try .json(try await context.state.lists[call.feature])
     }
 
@@ -128,14 +128,14 @@ struct Call: Codable, Sendable {
         try JSONDecoder().decode(F.Operation.self, from: Data(operation.utf8))
     }
 
-    func turn(_ turn: inout Turn<Subject>) throws { try self.turn(Features.named(feature), &turn) }
+    func runTurn(_ turn: inout Turn<Subject>) throws { try self.runTurn(Features.named(feature), &turn) }
 
     func run(_ workflow: inout Workflow<Subject>, _ services: ServiceClient) async throws -> Int {
         try await run(Features.named(feature), &workflow, services)
     }
 
-    private func turn<F: Feature>(_ feature: F.Type, _ turn: inout Turn<Subject>) throws {
-        try F.turn(decoded(for: feature), &turn)
+    private func runTurn<F: Feature>(_ feature: F.Type, _ turn: inout Turn<Subject>) throws {
+        try F.runTurn(decoded(for: feature), &turn)
     }
 
     private func run<F: Feature>(

@@ -3,7 +3,7 @@ import NIOHTTP1
 
 /// A feature's handle to one actor.
 struct TestActor {
-    private static let endings: [String?] = ["completed", "failed", "cancelled"]
+    private static let terminalStatuses: [String?] = ["completed", "failed", "cancelled"]
 
     let key: String
     let world: World
@@ -17,7 +17,7 @@ struct TestActor {
     var description: JSONValue? { world.descriptions[key] }
     var exists: Bool { description != nil }
     var status: String? { description?["run"]?["status"]?.string }
-    var hasEnded: Bool { Self.endings.contains(status) }
+    var hasEnded: Bool { Self.terminalStatuses.contains(status) }
     /// Whether a worker has nothing to do but wait for its next message.
     var isWaitingForJob: Bool {
         status == "waiting" && description?["run"]?["waitingFor"]?.string?.contains("\"jobs\"") == true
@@ -71,7 +71,7 @@ struct TestActor {
         if scope == .deployment { isParked = backup.isParked }
     }
 
-    private func announce(_ event: ActorEvent) {
+    private func notifyFeatures(_ event: ActorEvent) {
         var features = world.models[key]?.features ?? []
         for index in features.indices { features[index].handle(event, self) }
         world.models[key]?.features = features
@@ -83,7 +83,7 @@ struct TestActor {
         try await world.send(.POST, "\(path)/\(route)", body, idempotencyKey: idempotencyKey)
     }
 
-    /// Runs `Feature.turn` as an action, and verifies the response.
+    /// Runs `Feature.runTurn` as an action, and verifies the response.
     /// - Returns: false if the actor cannot run actions now.
     func call<F: Feature>(
         _ feature: F.Type, _ operation: F.Operation, action: String = "perform", expecting status: Int = 200
@@ -113,7 +113,7 @@ struct TestActor {
         if response.errorCode == "run_ended" {
             // The run may have ended since the last check, if the current line has advanced the clock.
             let status = try await world.get(path).body["run"]?["status"]?.string
-            isExplained = isParked || Self.endings.contains(status)
+            isExplained = isParked || Self.terminalStatuses.contains(status)
         }
         try verify(response.isSuccess || isExplained, "a queue accepts messages", "\(response)")
         return response.isSuccess
@@ -122,15 +122,15 @@ struct TestActor {
     /// Sends a management command.
     /// - Parameter event: announced to the models of all features if the command changed something.
     @discardableResult
-    func command(_ name: String, _ body: String = "{}", event: ActorEvent? = nil) async throws -> Response {
+    func sendCommand(_ name: String, _ body: String = "{}", event: ActorEvent? = nil) async throws -> Response {
         let response = try await post(name, body)
         try verify(
             response.status < 500 || response.errorCode == "parked", "a command succeeds or is rejected",
             "\(response)")
-        guard response.changed, let event else { return response }
-        announce(event)
+        guard response.didChange, let event else { return response }
+        notifyFeatures(event)
         if key == ActorKeys.parent, event == .rewound || event == .restarted {
-            world.actor(ActorKeys.child).announce(.parentRepeated)
+            world.actor(ActorKeys.child).notifyFeatures(.parentRepeated)
         }
         return response
     }
@@ -140,6 +140,6 @@ struct TestActor {
         try verify(response.isSuccess || !exists || isParked, "an actor can be destroyed", "\(response)")
         guard response.isSuccess else { return }
         isParked = false
-        announce(.destroyed)
+        notifyFeatures(.destroyed)
     }
 }

@@ -21,15 +21,15 @@ enum ToolService {
         return (server: server, client: MCPClient(server.url + "/mcp"))
     }
 
-    private static let started = Mutex<MCPClient?>(nil)
+    private static let startedClient = Mutex<MCPClient?>(nil)
 
     /// The client, or nil until `start` has returned. It is stored here because a run cannot await the
     /// server's start outside a step.
-    static var client: MCPClient? { started.withLock { $0 } }
+    static var client: MCPClient? { startedClient.withLock { $0 } }
 
     static func start() async throws {
         let client = try await connection.value.client
-        started.withLock { $0 = client }
+        startedClient.withLock { $0 = client }
     }
 
     private static func result(of request: Request) -> String {

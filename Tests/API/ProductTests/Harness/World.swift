@@ -16,7 +16,7 @@ struct Response: CustomStringConvertible {
     var isSuccess: Bool { 200..<300 ~= status }
     var errorCode: String? { body["error"]?["code"]?.string }
     /// Whether the management command changed anything.
-    var changed: Bool { body["changed"]?.boolean == true }
+    var didChange: Bool { body["changed"]?.boolean == true }
     var description: String { "\(status) \(body)" }
 }
 
@@ -109,7 +109,7 @@ final class World {
         if ["/actors/", "/v2/", "/mcp", "/webhooks/"].contains(where: path.hasPrefix),
             let delay = crashDelay.take()
         {
-            let caller = nextCaller(token)
+            let caller = nextClient(token)
             let attempt = Task {
                 try? await caller.send(method, path, headers: headers, body: Array(body.utf8))
             }
@@ -120,7 +120,7 @@ final class World {
             try await deployment.settle()
         }
         let response = try await exchange(method, path, body: body, headers: headers, token: token)
-        outcomes.append("\(response.status) \(response.errorCode ?? (response.changed ? "changed" : "ok"))")
+        outcomes.append("\(response.status) \(response.errorCode ?? (response.didChange ? "changed" : "ok"))")
         return response
     }
 
@@ -131,7 +131,7 @@ final class World {
         while true {
             let reply: HTTPReply
             do {
-                reply = try await nextCaller(token)
+                reply = try await nextClient(token)
                     .send(method, path, headers: headers, body: Array(body.utf8), timeout: Deployment.timeout)
             } catch { throw Violation("every request gets a response", "\(method) \(path): \(error)") }
             let response = Response(status: reply.status, body: try JSONValue(reply.body))
@@ -157,17 +157,17 @@ final class World {
     }
 
     /// Returns a client for the next running node, in round-robin order.
-    private func nextCaller(_ token: String) -> HTTPCaller {
+    private func nextClient(_ token: String) -> HTTPCaller {
         requestCount += 1
         let ports = usesTLS ? deployment.securePorts : deployment.ports
         let address = NodeAddress(
             host: "127.0.0.1", port: ports[requestCount % ports.count], isSecure: usesTLS)
-        return HTTPCaller(address, token: token, caFile: try? Deployment.identity.get().file)
+        return HTTPCaller(address, token: token, caFile: try? Deployment.certificate.get().file)
     }
 
-    /// Runs the `apus` command in this process.
+    /// Runs the `runCLI` command in this process.
     /// - Parameter port: the node to contact; nil for a command that only uses files.
-    func apus(_ arguments: [String], port: Int?) async throws {
+    func runCLI(_ arguments: [String], port: Int?) async throws {
         let tokenFile = deployment.newPath()
         try Deployment.operatorToken.write(toFile: tokenFile, atomically: false, encoding: .utf8)
         let connection = port.map { ["--node", "127.0.0.1:\($0)", "--access-token-file", tokenFile] } ?? []

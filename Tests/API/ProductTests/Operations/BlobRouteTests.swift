@@ -123,10 +123,10 @@ struct BlobRouteTests {
         #expect(try host.store.items(of: id, in: partition, space: .blobChunk).count == 6)
 
         let (world, folder) = (World(deployment, isReference: false), deployment.newPath())
-        try await world.apus(["backup", "create", "--to", folder], port: wire.port)
+        try await world.runCLI(["backup", "create", "--to", folder], port: wire.port)
         _ = try await wire.send("DELETE album/b")
         #expect(try await wire.send("GET \(path)").status == 404)
-        try await world.apus(["actors", "restore", "album", "b", "--from", folder, "--yes"], port: wire.port)
+        try await world.runCLI(["actors", "restore", "album", "b", "--from", folder, "--yes"], port: wire.port)
         let isRestored = try await wire.send("GET \(path)").text == text
         #expect(isRestored)
     }

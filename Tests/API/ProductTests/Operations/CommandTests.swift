@@ -21,7 +21,7 @@ struct CommandTests {
     }
 
     @Test("A command skips an actor that has changed since it was selected", arguments: [false, true])
-    func changedSinceSelection(hibernates: Bool) async throws {
+    func skipsActorChangedSinceSelection(hibernates: Bool) async throws {
         let changes: [[(method: HTTPMethod, route: String, body: String)]] = [
             [], [(.POST, "/keep", "")], [(.POST, "/restart", "")], [(.POST, "/pause", "")],
             [(.POST, "/actions/add", "1")], [(.DELETE, "", ""), (.PUT, "", "")],
@@ -40,7 +40,7 @@ struct CommandTests {
                     let condition = #"{"ifRun":\#(run),"ifMatch":"status=waiting&attr.count=0"}"#
                     let response = try await world.send(.POST, "\(path)/\(command)", condition)
                     let applies = number == 0 || number == 1 && command == "cancel"
-                    #expect(response.isSuccess && response.changed == applies, "\(path): \(response)")
+                    #expect(response.isSuccess && response.didChange == applies, "\(path): \(response)")
                     #expect(try await (world.get(path).body["run"] == before["run"]) != applies, "\(path)")
                 }
             }
@@ -57,18 +57,18 @@ struct CommandTests {
     @Test(
         "A planned deletion removes only previewed actors that are unchanged",
         arguments: [FormatVersion.v3, .v4])
-    func plannedDeletion(format: FormatVersion) async throws {
+    func deletionFollowsPlan(format: FormatVersion) async throws {
         try await withWorld(format: format) { world in
             let command = ["actors", "delete", "--kind", "piece", "--plan", world.deployment.newPath()]
             for key in ["kept", "plain", "restarted"] {
                 _ = try await world.send(.PUT, "/actors/piece/" + key)
             }
-            try await world.apus(command, port: world.deployment.ports[0])
+            try await world.runCLI(command, port: world.deployment.ports[0])
             for route in ["kept/keep", "restarted/restart"] {
                 _ = try await world.send(.POST, "/actors/piece/" + route)
             }
             _ = try await world.send(.PUT, "/actors/piece/later")
-            try await world.apus(command + ["--yes"], port: world.deployment.ports[0])
+            try await world.runCLI(command + ["--yes"], port: world.deployment.ports[0])
             let keys = try await world.get("/actors").body["actors"]?.array?.compactMap { $0["key"] }
             #expect(keys == [["kept"], ["later"], ["restarted"]])
             let response = try await world.send(.POST, "/v2/actors/piece/later/delete")
@@ -101,7 +101,7 @@ struct CommandTests {
     }
 
     @Test("The Swift client awaits a run with the call or follow scope, and throws other rejections")
-    func awaitingRuns() async throws {
+    func awaitNeedsCallOrFollowScope() async throws {
         try await withWorld { world in
             _ = try await world.send(.PUT, "/actors/piece/a", "0")
             for scope in ["call", "follow", "cancel"] {

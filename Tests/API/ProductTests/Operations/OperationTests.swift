@@ -14,7 +14,7 @@ struct OperationTests {
     ]
 
     @Test("HTTP and WebSocket agree on results, errors, scopes and duplicates, with and without forwarding")
-    func everyOperation() async throws {
+    func httpAndWebSocketAgree() async throws {
         let deployment = try Deployment(nodes: 3, idleTimeout: .seconds(600))
         deployment.registry = Workshop()
         do {
@@ -32,7 +32,7 @@ struct OperationTests {
             for (index, definition) in OperationDefinition.all.enumerated() {
                 var paths: [OperationPath] = []
                 for number in 0..<(definition == .request ? 2 : 4) {
-                    let key = "actor-\(index)-\(definition.repetition == .readOnly ? 0 : number)"
+                    let key = "actor-\(index)-\(definition.idempotency == .readOnly ? 0 : number)"
                     paths.append(
                         try await OperationPath(
                             definition, key, isForwarded: number % 2 == 1, isHTTP: number < 2, deployment))
@@ -68,7 +68,7 @@ struct OperationTests {
         if path.isHTTP {
             // A read ignores its idempotency key, and a change reserves it.
             let isReserved = try await path.isKeyReserved()
-            if definition.repetition == .readOnly { #expect(!isReserved, name) }
+            if definition.idempotency == .readOnly { #expect(!isReserved, name) }
             if result.contains(#""changed":true"#) { #expect(isReserved, name) }
         }
         // The ID of a new message depends on the position in its partition's log.
@@ -119,12 +119,12 @@ private struct OperationPath {
         let wire = WireExchange(port: port, token: token)
         let json =
             isHTTP
-            ? try await overHTTP(input, wire, isIdentified) : try await overSocket(input, wire, isIdentified)
+            ? try await sendOverHTTP(input, wire, isIdentified) : try await sendOverSocket(input, wire, isIdentified)
         let text = json["error"].map { "error \($0["code"]?.string ?? "") \($0.text)" } ?? "ok \(json.text)"
         return text.replacing(address.key.description, with: "KEY")
     }
 
-    private func overHTTP(
+    private func sendOverHTTP(
         _ input: Payload, _ wire: WireExchange, _ isIdentified: Bool
     ) async throws -> Payload {
         let (target, body) =
@@ -139,7 +139,7 @@ private struct OperationPath {
         return json["output"] ?? json
     }
 
-    private func overSocket(
+    private func sendOverSocket(
         _ input: Payload, _ wire: WireExchange, _ isIdentified: Bool
     ) async throws -> Payload {
         let frames: [OperationDefinition: RequestFrame.Operation] = [

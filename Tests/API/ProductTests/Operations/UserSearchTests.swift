@@ -3,7 +3,7 @@ import ApusCLI
 import NIOHTTP1
 import Testing
 
-private struct Shared: DurableActor {
+private struct SharedActor: DurableActor {
     struct State: DurableState { var level: Int = 1 }
     struct SearchAttributes: Declarations { let level: SearchAttribute = .init { $0.level } }
 
@@ -11,15 +11,15 @@ private struct Shared: DurableActor {
         .keys(underAnyOf: caller.name == "nobody" ? [] : ["a"])
     }
 }
-private struct Guarded: DurableActor {
+private struct GuardedActor: DurableActor {
     func authorize(_ caller: Caller, _ request: AccessRequest) -> Bool { true }
 }
-private struct Mistaken: DurableActor { func authorizeSearch(_ caller: Caller) -> Bool { true } }
+private struct WrongSignatureActor: DurableActor { func authorizeSearch(_ caller: Caller) -> Bool { true } }
 private struct Plain: DurableActor {}
 private struct Tenants: Registry {
-    let shared: Shared = Shared()
-    let guarded: Guarded = Guarded()
-    let mistaken: Mistaken = Mistaken()
+    let shared: SharedActor = SharedActor()
+    let guarded: GuardedActor = GuardedActor()
+    let mistaken: WrongSignatureActor = WrongSignatureActor()
     let plain: Plain = Plain()
     let notepad: Notepad = Notepad()
 }

@@ -3,12 +3,12 @@ import Synchronization
 
 /// Lets a test observe the code of `Radio`, across nodes and restarts.
 final class RadioProbe: Sendable {
-    let yielded = Atomic(0)
-    let running = Atomic(0)
+    let yieldedCount = Atomic(0)
+    let runningCount = Atomic(0)
 
     func track(_ body: () async throws -> Void) async rethrows {
-        running.add(1, ordering: .relaxed)
-        defer { running.subtract(1, ordering: .relaxed) }
+        runningCount.add(1, ordering: .relaxed)
+        defer { runningCount.subtract(1, ordering: .relaxed) }
         try await body()
     }
 }
@@ -51,7 +51,7 @@ struct Radio: DurableActor {
             try await probe.track {
                 while true {
                     try await stream.yield(filler(8_000))
-                    probe.yielded.add(1, ordering: .relaxed)
+                    probe.yieldedCount.add(1, ordering: .relaxed)
                 }
             }
         }
@@ -97,7 +97,7 @@ struct Radio: DurableActor {
                 try await probe.track {
                     while true {
                         try await writer.write([UInt8](repeating: 0x61, count: 32_000))
-                        probe.yielded.add(1, ordering: .relaxed)
+                        probe.yieldedCount.add(1, ordering: .relaxed)
                     }
                 }
             }

@@ -25,17 +25,17 @@ struct StreamedReplyTests {
                 .createToken(#"{"may":["call","read"],"name":"ann"}"#).secret
             for port in deployment.ports {
                 let checks = try Checks(deployment, port: port, token: token, probe: station.radio.probe)
-                try await checks.callers()
-                try await checks.valueStreams()
-                try await checks.serverSentEvents()
-                try await checks.rawRequests()
-                try await checks.slowReaders()
+                try await checks.checkCallers()
+                try await checks.checkValueStreams()
+                try await checks.checkServerSentEvents()
+                try await checks.checkRawRequests()
+                try await checks.checkSlowReaders()
                 await checks.client.close()
             }
             let checks = try Checks(
                 deployment, port: deployment.ports[0], token: token, probe: station.radio.probe)
-            try await checks.handlerTimeout()
-            try await checks.failover()
+            try await checks.checkHandlerTimeout()
+            try await checks.checkFailover()
             await checks.client.close()
         } catch { Issue.record(error) }
         await deployment.remove()
@@ -70,7 +70,7 @@ private struct Checks {
     private func awaitRunning(_ count: Int) async throws {
         let isReached = try await eventually {
             try await Task.sleep(for: .milliseconds(2))
-            return probe.running.load(ordering: .relaxed) == count
+            return probe.runningCount.load(ordering: .relaxed) == count
         }
         #expect(isReached, "\(count) producers should be running")
     }
@@ -80,13 +80,13 @@ private struct Checks {
         var (last, stableRounds) = (0, 0)
         while stableRounds < 5, last < 2_000 {
             try await Task.sleep(for: .milliseconds(10))
-            let count = probe.yielded.load(ordering: .relaxed)
+            let count = probe.yieldedCount.load(ordering: .relaxed)
             (last, stableRounds) = (count, count == last && count > 0 ? stableRounds + 1 : 0)
         }
         return last
     }
 
-    func callers() async throws {
+    func checkCallers() async throws {
         let radio = client.radio("callers")
         let seen = try await radio.whoami()
         #expect(seen[0] == "ann" && seen[1]?.count == 16 && seen[3] == "future", "\(seen)")
@@ -108,7 +108,7 @@ private struct Checks {
         #expect(try await radio.plus(4) == 4)
     }
 
-    func valueStreams() async throws {
+    func checkValueStreams() async throws {
         let radio = client.radio("values")
         // This stream exceeds both the client's window of values and the node's window of bytes.
         #expect(try await collect(radio.numbers(1_200)) == Array(0..<1_200))
@@ -126,7 +126,7 @@ private struct Checks {
         #expect(try await wire.send("GET radio/absent").status == 404)
     }
 
-    func serverSentEvents() async throws {
+    func checkServerSentEvents() async throws {
         let route = "POST radio/values/actions/"
         let resumed = try await wire.send(route + "numbers", "3", headers: ["Last-Event-ID: 0"])
         #expect(resumed.headers["content-type"] == "text/event-stream" && resumed.isComplete)
@@ -139,7 +139,7 @@ private struct Checks {
         #expect(try await wire.send(route + "countAndFail", headers: key).text == failed.text)
     }
 
-    func rawRequests() async throws {
+    func checkRawRequests() async throws {
         let prefix = "radio/raw/request/"
         let bytes = (0..<100_000).map { UInt8(truncatingIfNeeded: $0) }
         let echo = try await wire.send(
@@ -174,9 +174,9 @@ private struct Checks {
     }
 
     /// Checks that a stalled reader blocks its own producer, but no other stream of the actor or connection.
-    func slowReaders() async throws {
+    func checkSlowReaders() async throws {
         let radio = client.radio("slow")
-        probe.yielded.store(0, ordering: .relaxed)
+        probe.yieldedCount.store(0, ordering: .relaxed)
         var stalled = Optional(radio.noise().makeAsyncIterator())
         _ = try await stalled?.next()
         // The client buffers 64 values, and the node buffers 64 KiB.
@@ -186,7 +186,7 @@ private struct Checks {
         stalled = nil
         try await awaitRunning(0)
 
-        probe.yielded.store(0, ordering: .relaxed)
+        probe.yieldedCount.store(0, ordering: .relaxed)
         try await wire.open("GET radio/slow/request/noise") { _ in
             // The socket buffers hold a few megabytes.
             let count = try await awaitStall()
@@ -197,7 +197,7 @@ private struct Checks {
     }
 
     /// Checks that `actionTimeout` applies to a handler that has not responded, but not to an open stream.
-    func handlerTimeout() async throws {
+    func checkHandlerTimeout() async throws {
         var open = client.radio("timeout").noise().makeAsyncIterator()
         _ = try await open.next()
         let hanging = Task { [wire] in try await wire.send("GET radio/timeout/request/hang") }
@@ -210,7 +210,7 @@ private struct Checks {
 
     /// Checks that after a failover, a stream with positions resumes without gaps or duplicates, and a stream
     /// without positions fails.
-    func failover() async throws {
+    func checkFailover() async throws {
         // In a cluster, the client's node survives and its router resumes the stream.
         var (key, owner) = ("failover", 0)
         while deployment.isCluster, owner == 0 {

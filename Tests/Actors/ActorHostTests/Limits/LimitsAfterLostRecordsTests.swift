@@ -13,8 +13,8 @@ import WorkflowTrials
 
     /// The limit's partition, and three actors that share another partition.
     private struct Placement {
-        let limit: PartitionID
-        let steps: PartitionID
+        let limitPartition: PartitionID
+        let stepPartition: PartitionID
         let keys: [String]
 
         init(_ node: HarnessNode<Lab>) throws {
@@ -25,15 +25,15 @@ import WorkflowTrials
                 ActorAddress(path: "lab/\(key)").map { ring.partition(of: $0) } == steps
             }
             try #require(keys.count >= 3)
-            (self.limit, self.steps, self.keys) = (limit, steps, Array(keys.prefix(3)))
+            (self.limitPartition, self.stepPartition, self.keys) = (limit, steps, Array(keys.prefix(3)))
         }
     }
 
     private let service = SlowService()
 
-    private var oneCall: LabActor.Script { call(limit: .concurrency("api", 1)) }
+    private var oneCallScript: LabActor.Script { callScript(limit: .concurrency("api", 1)) }
 
-    private func call(limit: StepLimit) -> LabActor.Script {
+    private func callScript(limit: StepLimit) -> LabActor.Script {
         { [service] workflow, _ in
             try await workflow.step("call", limit: limit, timeout: nil) {
                 try await service.call()
@@ -73,18 +73,18 @@ import WorkflowTrials
     func waitingRunsRequestTheirSlotsAgain(side: Side, variant: (Bool, Bool)) async throws {
         let (areAwake, hasTwoLimits) = variant
         service.finish()
-        let twoLimits = call(limit: .concurrency("api", 1).and(.concurrency("api/outer", 3)))
-        try await live(hasTwoLimits ? twoLimits : oneCall) { node in
+        let twoLimits = callScript(limit: .concurrency("api", 1).and(.concurrency("api/outer", 3)))
+        try await runLive(hasTwoLimits ? twoLimits : oneCallScript) { node in
             let placement = try Placement(node)
             try await node.override(#"{"concurrency":0}"#)
             var earlier = try await settledStore(node)
-            for key in placement.keys { try await node.arrive(key) }
+            for key in placement.keys { try await node.createInOrder(key) }
             if side == .steps {
                 earlier = try await settledStore(node)
                 try await node.override("null")
                 for key in placement.keys { try await node.expect(key, "completed") }
             }
-            let lossy = side == .limit ? placement.limit : placement.steps
+            let lossy = side == .limit ? placement.limitPartition : placement.stepPartition
             node.replaceStore(by: try await settledStore(node).reopened(reverting: lossy, to: earlier))
             try await node.override("null")
             try await advance(node, by: .seconds(5), until: "all runs have completed") {
@@ -107,17 +107,17 @@ import WorkflowTrials
     /// is lost.
     @Test("A slot without a step is released", arguments: Side.allCases)
     func aSlotWithoutAStepIsReleased(side: Side) async throws {
-        try await live(oneCall) { node in
+        try await runLive(oneCallScript) { node in
             let placement = try Placement(node)
             var earlier = try await settledStore(node)
-            try await node.arrive(placement.keys[0])
+            try await node.createInOrder(placement.keys[0])
             try await node.until("the step has started") { service.calls.count == 1 }
             if side == .limit {
                 earlier = try await settledStore(node)
                 service.finish()
                 try await node.expect(placement.keys[0], "completed")
             }
-            let lossy = side == .limit ? placement.limit : placement.steps
+            let lossy = side == .limit ? placement.limitPartition : placement.stepPartition
             node.replaceStore(by: try await settledStore(node).reopened(reverting: lossy, to: earlier))
             #expect(try await node.queue() == "\(placement.keys[0]) |")
             try await advance(node, by: .seconds(5), until: "nothing is stored") {
@@ -130,8 +130,8 @@ import WorkflowTrials
 
     @Test("Checks do not change an intact queue")
     func checksDoNotChangeAnIntactQueue() async throws {
-        try await live(oneCall) { node in
-            try await node.arrive("a", "b", "c")
+        try await runLive(oneCallScript) { node in
+            try await node.createInOrder("a", "b", "c")
             try await node.until("a has started") { service.calls == ["a"] }
             for _ in 0..<3 {
                 node.clock.advance(by: .minutes(10))

@@ -15,7 +15,7 @@ import WorkflowTrials
 
     private let service = SlowService()
 
-    private var oneCall: LabActor.Script {
+    private var oneCallScript: LabActor.Script {
         { [service] workflow, _ in try await workflow.step("call", timeout: nil) { try await service.call() }
         }
     }
@@ -23,7 +23,7 @@ import WorkflowTrials
     /// Lets `a` occupy the node's only step slot, and queues the other actors.
     private func saturate(_ node: HarnessNode<Lab>, queueing keys: [String]) async throws {
         node.configure { ($0.runningStepsMax, $0.waitingStepsMax) = (1, 4) }
-        let actor = LabActor(log: node.effects, oneCall)
+        let actor = LabActor(log: node.effects, oneCallScript)
         try node.deploy(TwoKinds(lab: actor, other: actor))
         try await node.create("a")
         try await node.until("a has started") { service.calls == ["a"] }
@@ -35,7 +35,7 @@ import WorkflowTrials
 
     @Test("Excess steps wait on disk and kinds take turns")
     func excessStepsWaitOnDiskAndKindsTakeTurns() async throws {
-        try await live(oneCall) { node in
+        try await runLive(oneCallScript) { node in
             try await saturate(node, queueing: ["b", "c", "d"])
             try await node.create("other", "x")
             try await node.hibernate("x", kind: "other")
@@ -53,7 +53,7 @@ import WorkflowTrials
 
     @Test("A full backlog rejects only new actors")
     func aFullBacklogRejectsOnlyNewActors() async throws {
-        try await live(oneCall) { node in
+        try await runLive(oneCallScript) { node in
             try await saturate(node, queueing: ["b", "c", "d", "e"])
             #expect(try await node.refusal("lab", "f", .getOrCreate(input: nil)) == "node.overloaded")
             #expect(
@@ -67,7 +67,7 @@ import WorkflowTrials
 
     /// A workflow in which the actor `parent` starts `child` when it receives a job. All other actors call
     /// the service.
-    private var family: LabActor.Script {
+    private var parentChildScript: LabActor.Script {
         { [service] workflow, _ in
             guard workflow.key.parts == ["parent"] else {
                 return try await workflow.step("call", limit: .concurrency("api", 1), timeout: nil) {
@@ -85,9 +85,9 @@ import WorkflowTrials
         node.configure { $0.waitingStepsMax = 2 }
         node.crash()
         try await node.create("parent")
-        try await node.arrive("a")
+        try await node.createInOrder("a")
         try await node.until("a has started") { service.calls == ["a"] }
-        try await node.arrive("b", "c")
+        try await node.createInOrder("b", "c")
         try await node.send("lab", "parent", "jobs", #""go""#)
         let partition = node.store.identity.ring.partition(of: try #require(ActorAddress(path: "lab/child")))
         try await node.until("the start is stored") {
@@ -103,7 +103,7 @@ import WorkflowTrials
 
     @Test("A child run waits for room in the backlog", arguments: [false, true])
     func aChildRunWaitsForRoomInTheBacklog(crashes: Bool) async throws {
-        try await live(family) { node in
+        try await runLive(parentChildScript) { node in
             try await deferChild(node)
             if crashes { node.crash() }
             service.finish()
@@ -116,7 +116,7 @@ import WorkflowTrials
 
     @Test("A cancellation reaches a child whose start waits")
     func aCancellationReachesAChildWhoseStartWaits() async throws {
-        try await live(family) { node in
+        try await runLive(parentChildScript) { node in
             try await deferChild(node)
             _ = try await node.steer("lab", "parent", .cancel(rollback: false))
             try await awaitChild(node, "cancelled")
@@ -128,7 +128,7 @@ import WorkflowTrials
 
     @Test("A message that creates an actor waits for room in the backlog")
     func creatingMessageWaitsForBacklog() async throws {
-        try await live(oneCall) { node in
+        try await runLive(oneCallScript) { node in
             try await saturate(node, queueing: ["b", "c", "d", "f"])
             _ = try await node.call("lab", "b", "tell", "1")
             try await node.hibernate("b")
@@ -144,7 +144,7 @@ import WorkflowTrials
 
     @Test("The branches of a fan-out enter a full backlog one at a time", arguments: [false, true])
     func branchesEnterBacklogOneByOne(hibernates: Bool) async throws {
-        try await live { workflow, log in
+        try await runLive { workflow, log in
             try await workflow.forEach("all", over: Array(0..<12)) { branch, item in
                 try await branch.step("call", limit: .concurrency(item < 11 ? "api" : "free", 1)) {
                     log.note("\(item)")
@@ -167,7 +167,7 @@ import WorkflowTrials
 
     @Test("The backlog survives a crash without counting attempts")
     func theBacklogSurvivesACrashWithoutCountingAttempts() async throws {
-        try await live(oneCall) { node in
+        try await runLive(oneCallScript) { node in
             try await saturate(node, queueing: ["b", "c"])
             node.crash()
             service.finish()
@@ -188,7 +188,7 @@ import WorkflowTrials
             node.crash()
             try await node.create("a")
             try await node.expect("a", "completed")
-            return try await node.end()
+            return try await node.settledStatus()
         }
     }
 
@@ -196,12 +196,12 @@ import WorkflowTrials
     func aNodeCloseToItsMemoryLimitShedsActors() async throws {
         final class Usage: Sendable { let pages = Atomic(1), limit = Atomic(1 << 30) }
         let usage = Usage()
-        try await live { _, _ in
+        try await runLive { _, _ in
         } _: { node in
             node.configure { settings in
                 settings.memoryBytesMax = 1 << 30
                 settings.followsMemoryLimit = true
-                settings.memory.read = { path in
+                settings.memory.readFile = { path in
                     if path.hasSuffix("memory.high") { return "\(usage.limit.load(ordering: .relaxed))" }
                     return path.hasSuffix("statm") ? "0 \(usage.pages.load(ordering: .relaxed)) 0 0" : nil
                 }
@@ -238,8 +238,8 @@ import WorkflowTrials
         ])
     func theLimitsFitTheContainer(files: [String: String]) {
         var settings = HostSettings(shards: 2)
-        settings.memory.read = { files[$0] }
-        settings.fit(memoryBytes: settings.memory.limit)
+        settings.memory.readFile = { files[$0] }
+        settings.fit(memoryBytes: settings.memory.limitBytes)
         #expect(settings.memoryBytesMax == 256 << 20)
         #expect(
             [settings.runningStepsMax, settings.waitingStepsMax, settings.liveActorsMax] == [
@@ -250,7 +250,7 @@ import WorkflowTrials
     #if os(Linux)
     @Test("The resident size is read from the system")
     func theResidentSizeIsReadFromTheSystem() {
-        #expect(ProcessMemory().resident ?? 0 > 1 << 20)
+        #expect(ProcessMemory().residentBytes ?? 0 > 1 << 20)
     }
     #endif
 }

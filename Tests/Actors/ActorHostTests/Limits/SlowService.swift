@@ -12,7 +12,7 @@ final class SlowService: Sendable {
     private struct State {
         var calls: [String] = []
         var waiters: [(name: String, continuation: AsyncStream<Void>.Continuation)] = []
-        var finished: Set<String> = []
+        var unblockedActors: Set<String> = []
         var isOpen = false
     }
 
@@ -27,7 +27,7 @@ final class SlowService: Sendable {
         state.withLock { state in
             state.calls.append(name)
             state.waiters.append((name, continuation))
-            if state.isOpen || state.finished.contains(name) { continuation.finish() }
+            if state.isOpen || state.unblockedActors.contains(name) { continuation.finish() }
         }
         for await _ in stream {}
         try Task.checkCancellation()
@@ -36,7 +36,7 @@ final class SlowService: Sendable {
     /// Unblocks the current and future calls of the named actor. If `name` is nil, unblocks all calls.
     func finish(_ name: String? = nil) {
         state.withLock { state in
-            if let name { state.finished.insert(name) } else { state.isOpen = true }
+            if let name { state.unblockedActors.insert(name) } else { state.isOpen = true }
             for waiter in state.waiters where name ?? waiter.name == waiter.name {
                 waiter.continuation.finish()
             }
@@ -67,7 +67,7 @@ extension HarnessNode {
     }
 
     /// Creates actors one at a time, so that they arrive at the limit in that order.
-    func arrive(_ keys: String...) async throws {
+    func createInOrder(_ keys: String...) async throws {
         for key in keys {
             try await create("lab", key)
             try await until("\(key) has arrived") {

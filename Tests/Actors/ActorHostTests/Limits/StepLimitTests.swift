@@ -9,7 +9,7 @@ import WorkflowTrials
     private let service = SlowService()
 
     /// A workflow with one step that calls the service under a concurrency limit of 1.
-    private var oneCall: LabActor.Script {
+    private var oneCallScript: LabActor.Script {
         { [service] workflow, _ in
             try await workflow.step("call", limit: .concurrency("api", 1), timeout: nil) {
                 try await service.call()
@@ -19,8 +19,8 @@ import WorkflowTrials
 
     @Test("Waiting runs hibernate and start in order of arrival")
     func waitingRunsHibernateAndStartInOrderOfArrival() async throws {
-        try await live(oneCall) { node in
-            try await node.arrive("a", "d", "b", "c")
+        try await runLive(oneCallScript) { node in
+            try await node.createInOrder("a", "d", "b", "c")
             try await node.hibernate("c")
             let waiting = try await node.describe("lab", "c")
             #expect(waiting.status == "waiting")
@@ -37,7 +37,7 @@ import WorkflowTrials
 
     @Test("The wait does not count toward the timeout or the only attempt")
     func theWaitDoesNotCountTowardTheTimeoutOrTheOnlyAttempt() async throws {
-        try await live { workflow, log in
+        try await runLive { workflow, log in
             try await workflow.step(
                 "call", limit: .concurrency("api", 1), retry: .never, timeout: .seconds(5)
             ) {
@@ -45,7 +45,7 @@ import WorkflowTrials
             }
         } _: { node in
             try await node.override(#"{"concurrency":0}"#)
-            try await node.arrive("a")
+            try await node.createInOrder("a")
             node.clock.advance(by: .hours(1))
             node.crash()
             try await node.expectQueue("| a")
@@ -60,8 +60,8 @@ import WorkflowTrials
 
     @Test("Commands free slots and queue positions", arguments: Ending.allCases, [false, true])
     func commandsFreeSlotsAndQueuePositions(ending: Ending, isHibernated: Bool) async throws {
-        try await live(oneCall) { node in
-            try await node.arrive("a", "b", "c")
+        try await runLive(oneCallScript) { node in
+            try await node.createInOrder("a", "b", "c")
             if isHibernated { try await node.hibernate("b") }
             for (key, queue) in [("b", "a | c"), ("a", "c |")] {
                 switch ending {
@@ -85,10 +85,10 @@ import WorkflowTrials
 
     @Test("A quarantine frees slots, queue positions and the node's capacity")
     func quarantineReleasesLimits() async throws {
-        try await live(oneCall) { node in
+        try await runLive(oneCallScript) { node in
             node.configure { $0.runningStepsMax = 1 }
             node.crash()
-            try await node.arrive("a", "b", "c")
+            try await node.createInOrder("a", "b", "c")
             try await node.until("a has started") { service.calls == ["a"] }
             for (key, queue) in [("b", "a | c"), ("a", "c |")] {
                 await node.host.quarantine(try #require(ActorAddress(path: "lab/\(key)")), "a turn trapped")
@@ -109,7 +109,7 @@ import WorkflowTrials
 
     @Test("A step that crashes every process is quarantined without its slot")
     func aStepThatCrashesEveryProcessIsQuarantinedWithoutItsSlot() async throws {
-        try await live { workflow, log in
+        try await runLive { workflow, log in
             try await workflow.step("call", limit: .concurrency("api", 1)) { log.note("crash") }
         } _: { node in
             node.effects.when("crash") { [weak node] in node?.crash() }
@@ -124,7 +124,7 @@ import WorkflowTrials
 
     @Test("A step that is compensated on failure waits for its limit")
     func aStepThatIsCompensatedOnFailureWaitsForItsLimit() async throws {
-        try await live { workflow, log in
+        try await runLive { workflow, log in
             try await workflow.step("call", limit: .concurrency("api", 1), rollbackOnFailure: true) {
                 log.note("called")
                 return 7
@@ -132,7 +132,7 @@ import WorkflowTrials
             }
         } _: { node in
             try await node.override(#"{"concurrency":0}"#)
-            try await node.arrive("a")
+            try await node.createInOrder("a")
             #expect(node.effects.entries.isEmpty)
             try await node.override("null")
             try await node.expect("a", "completed")
@@ -143,8 +143,8 @@ import WorkflowTrials
 
     @Test("A restart frees slots and keeps queue positions", arguments: [false, true])
     func restartFreesSlotsAndKeepsQueuePositions(isGraceful: Bool) async throws {
-        try await live(oneCall) { node in
-            try await node.arrive("a", "b", "c")
+        try await runLive(oneCallScript) { node in
+            try await node.createInOrder("a", "b", "c")
             try await node.until("a has started") { service.calls == ["a"] }
             if isGraceful { try await node.restart() } else { node.crash() }
             try await node.expectQueue("b | c a")
@@ -163,20 +163,20 @@ import WorkflowTrials
             for key in ["a", "b"] { try await node.create(key) }
             for key in ["a", "b"] { try await node.expect(key, "completed") }
             try await node.expectQueue("|")
-            return "\(try await node.end("a")) \(try await node.end("b")) \(try await node.queue())"
+            return "\(try await node.settledStatus("a")) \(try await node.settledStatus("b")) \(try await node.queue())"
         }
     }
 
     @Test("The loser of a race leaves the queue")
     func theLoserOfARaceLeavesTheQueue() async throws {
-        try await live { workflow, log in
+        try await runLive { workflow, log in
             _ = try await workflow.run("work", until: \.jobs) { work in
                 try await work.step("call", limit: .concurrency("api", 1)) { log.note("called") }
             }
             _ = try await workflow.next("stay", from: \.numbers)
         } _: { node in
             try await node.override(#"{"concurrency":0}"#)
-            try await node.arrive("a", "b")
+            try await node.createInOrder("a", "b")
             try await node.hibernate("a")
             try await node.send("lab", "a", "jobs", #""stop""#)
             try await node.expectQueue("| b")
@@ -187,14 +187,14 @@ import WorkflowTrials
 
     @Test("A timeout frees the slot for the retry delay")
     func aTimeoutFreesTheSlotForTheRetryDelay() async throws {
-        try await live { [service] workflow, _ in
+        try await runLive { [service] workflow, _ in
             let retry = RetryPolicy(initial: .hours(1), cap: .hours(1), retryOnTimeout: true)
             try await workflow.step("call", limit: .concurrency("api", 1), retry: retry, timeout: .seconds(5))
             {
                 try await service.call()
             }
         } _: { node in
-            try await node.arrive("a", "b")
+            try await node.createInOrder("a", "b")
             try await node.until("a has started") { service.calls == ["a"] }
             node.clock.advance(by: .seconds(5))
             try await node.expectQueue("b |")
@@ -205,7 +205,7 @@ import WorkflowTrials
 
     @Test("One RetryAfter error delays all steps")
     func oneRetryAfterHoldsBackAllSteps() async throws {
-        try await live { workflow, log in
+        try await runLive { workflow, log in
             let isFirst = workflow.key.parts == ["a"]
             try await workflow.step("call", limit: .concurrency("api", 5), retry: .never) {
                 if isFirst { throw RetryAfter(.seconds(30)) }
@@ -215,7 +215,7 @@ import WorkflowTrials
             try await node.create("a")
             try await node.expect("a", "failed")
             try await node.expectQueue("|")
-            try await node.arrive("b")
+            try await node.createInOrder("b")
             node.clock.advance(by: .seconds(20))
             try await node.hibernate("b")
             #expect(try await node.queue() == "| b")
@@ -227,7 +227,7 @@ import WorkflowTrials
 
     @Test("A rate limit survives a crash and then forgets its key")
     func aRateLimitSurvivesACrashAndThenForgetsItsKey() async throws {
-        try await live { workflow, log in
+        try await runLive { workflow, log in
             try await workflow.step("call", limit: .rate("api", 10, per: .minutes(1), cost: 6)) {
                 log.note("called")
             }
@@ -235,7 +235,7 @@ import WorkflowTrials
             try await node.create("a")
             try await node.expect("a", "completed")
             node.crash()
-            try await node.arrive("b")
+            try await node.createInOrder("b")
             try await node.expectQueue("| b")
             node.clock.advance(by: .minutes(1))
             try await node.expect("b", "completed")
@@ -247,7 +247,7 @@ import WorkflowTrials
 
     @Test("A compensation waits for the limit of its step")
     func aCompensationWaitsForTheLimitOfItsStep() async throws {
-        try await live { workflow, log in
+        try await runLive { workflow, log in
             try await workflow.step("call", limit: .concurrency("api", 1)) {
             } rollback: {
                 log.note("undone")
@@ -287,7 +287,7 @@ import WorkflowTrials
     func aQueuedRunDoesNotExpireAsIdle() async throws {
         _ = try await WorkflowHarness { _ in ShortLived() }.run(.hibernatedAtEveryWait) { node in
             try await node.override(#"{"concurrency":0}"#)
-            try await node.arrive("a")
+            try await node.createInOrder("a")
             try await node.hibernate("a")
             node.clock.advance(by: .hours(1))
             try await node.create("lab", "idle")
@@ -307,9 +307,9 @@ import WorkflowTrials
 
     @Test("New code that lacks the step frees its slot", arguments: [false, true])
     func newCodeThatLacksTheStepFreesItsSlot(lacksKind: Bool) async throws {
-        try await live(oneCall) { node in
+        try await runLive(oneCallScript) { node in
             try await node.override(#"{"concurrency":0}"#)
-            try await node.arrive("a", "b")
+            try await node.createInOrder("a", "b")
             let waiting = Lab(node.effects) { workflow, _ in _ = try await workflow.next("stay", from: \.jobs)
             }
             if lacksKind { try node.deploy(OtherProgram()) } else { try node.deploy(waiting) }
@@ -317,7 +317,7 @@ import WorkflowTrials
             try await node.expectQueue("|")
             guard lacksKind else { return true }
             service.finish()
-            try node.deploy(Lab(node.effects, oneCall))
+            try node.deploy(Lab(node.effects, oneCallScript))
             for key in ["a", "b"] { try await node.expect(key, "completed") }
             return true
         }
@@ -332,7 +332,7 @@ import WorkflowTrials
             (.rate("api", 5, per: .seconds(1), cost: -1), "cost is -1"),
         ])
     func anInvalidLimitFailsTheStep(limit: StepLimit, reason: String) async throws {
-        try await live { workflow, log in
+        try await runLive { workflow, log in
             try await workflow.step("call", limit: limit) { log.note("called") }
         } _: { node in
             try await node.create("a")
@@ -346,7 +346,7 @@ import WorkflowTrials
     @Test("An older cluster stalls the run until its upgrade")
     func anOlderClusterStallsTheRunUntilItsUpgrade() async throws {
         service.finish()
-        try await live(oneCall) { node in
+        try await runLive(oneCallScript) { node in
             node.store.formatVersion = .v2
             try await node.create("a")
             try await node.expect("a", "stalled")
@@ -368,11 +368,11 @@ import WorkflowTrials
         @Sendable func script(_ limit: StepLimit?) -> LabActor.Script {
             { workflow, _ in try await workflow.step("call", limit: limit) {} }
         }
-        try await live(script(.rate("api", 1, per: .days(300)))) { node in
+        try await runLive(script(.rate("api", 1, per: .days(300)))) { node in
             node.store.formatVersion = version
             try await node.create("a")
             try await node.expect("a", "completed")
-            try await node.arrive("b", "c")
+            try await node.createInOrder("b", "c")
             for key in ["b", "c"] { try await node.hibernate(key) }
             node.store.formatVersion = .current
             try node.deploy(Lab(node.effects, script(limit)))
@@ -387,7 +387,7 @@ import WorkflowTrials
 
     @Test("A full queue does not delay limits")
     func fullQueueDoesNotDelayLimits() async throws {
-        try await live { workflow, _ in
+        try await runLive { workflow, _ in
             guard workflow.key.parts == ["a"] else { return try await workflow.sleep("nap", for: .days(9)) }
             try await workflow.turn("fill") {
                 for _ in 0..<6 { $0.send("job", to: \.jobs, of: \Lab.lab, "e") }
@@ -402,7 +402,7 @@ import WorkflowTrials
 
     @Test("A repeated command with an idempotency key does not undo a later reset")
     func retriedCommandDoesNotUndoReset() async throws {
-        try await live(oneCall) { node in
+        try await runLive(oneCallScript) { node in
             func set(_ count: Int) async throws -> String? {
                 let body = Payload(#"{"concurrency":\#(count)}"#)
                 return try await node.refusal(
@@ -413,7 +413,7 @@ import WorkflowTrials
             node.crash()
             #expect(try await set(0) == nil)
             #expect(try await set(2)?.contains("reused") == true)
-            try await node.arrive("a")
+            try await node.createInOrder("a")
             #expect(try await node.queue() == "a |")
             return true
         }

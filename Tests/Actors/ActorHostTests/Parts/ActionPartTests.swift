@@ -71,7 +71,7 @@ struct ActionPartTests {
         #expect(try !runsFirstTurn(in: next))
         next.parts.actions.finish(next.tasks[0].action, .success(Array("1".utf8)), next)
         next.commit()
-        #expect(next.stored.items(in: .actionTurn).isEmpty)
+        #expect(next.fakeStorage.items(in: .actionTurn).isEmpty)
     }
 
     @Test("Actions time out at their own deadlines")

@@ -10,7 +10,7 @@ import Testing
 
 @Suite("The database without a shard")
 struct DatabasePartTests {
-    private func migrated(_ migrations: [SQL]) throws -> (host: FakeHost, failure: (any Error)?) {
+    private func runMigrations(_ migrations: [SQL]) throws -> (host: FakeHost, failure: (any Error)?) {
         let host = try FakeHost(Workshops(workshop: Workshop(migrations: migrations)))
         var failure: (any Error)? = CancellationError()
         host.parts.database.migrate(isInterrupted: false, host) { failure = $0 }
@@ -20,14 +20,14 @@ struct DatabasePartTests {
     private func query(_ json: String, key: String? = nil, _ host: FakeHost) -> String? {
         let query = DatabaseRequest(.query, Payload(json))
         let request = host.request(.database(query), key: key)
-        if host.lookUp(request) == .new { host.parts.database.perform(query, request.open, host) }
+        if host.lookUp(request) == .new { host.parts.database.perform(query, request.shardRequest, host) }
         host.commit()
         return request.outcome
     }
 
     @Test("A failed migration leaves no change")
     func aFailedMigrationLeavesNoChange() throws {
-        let (host, failure) = try migrated(["CREATE TABLE tools (name TEXT)", "NOT SQL"])
+        let (host, failure) = try runMigrations(["CREATE TABLE tools (name TEXT)", "NOT SQL"])
         #expect(failure is DatabaseError)
         #expect(host.pendingByteCount == 0)
         #expect(query(#"{"sql":"SELECT * FROM tools"}"#, host)?.hasPrefix("database.") == true)
@@ -35,7 +35,7 @@ struct DatabasePartTests {
 
     @Test("An operator's SQL writes only if writing is requested, and only once")
     func anOperatorWritesOnlyOnRequestAndOnlyOnce() throws {
-        let (host, failure) = try migrated(Workshop().migrations)
+        let (host, failure) = try runMigrations(Workshop().migrations)
         #expect(failure == nil)
         #expect(query(#"{"sql":"INSERT INTO tools VALUES ('saw')"}"#, host)?.hasPrefix("database.") == true)
         #expect(host.records.isEmpty)

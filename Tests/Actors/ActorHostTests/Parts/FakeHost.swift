@@ -27,20 +27,20 @@ final class FakeHost: TurnHost {
     var isOutboxFull = false
     var mayFireSchedules = true
     var overflowTarget: ActorAddress?
-    var origin: UInt64 { id.rawValue }
+    var originalID: UInt64 { id.rawValue }
 
-    private(set) var stored: FakeStorage
+    private(set) var fakeStorage: FakeStorage
     private(set) var records: [[TurnOperation]] = []
     private(set) var turnsRecorded: [RecordableTurn] = []
     private(set) var counters = HostCounters()
-    private var pending: [TurnOperation] = []
+    private var stagedOperations: [TurnOperation] = []
     private var committedCount = 0
-    private var gate: [() -> Void] = []
-    private var nextRound: [() -> Void] = []
+    private var commitCallbacks: [() -> Void] = []
+    private var nextRoundCallbacks: [() -> Void] = []
 
     // Properties for the protocol conformances in the extensions below.
     var awaitedQueue: String?
-    private(set) var handedOver: [QueuedMessage] = []
+    private(set) var deliveredMessages: [QueuedMessage] = []
     private(set) var waiters: [(message: UInt64, request: ShardRequest)] = []
     private(set) var tasks: [FakeTask] = []
     private(set) var ownRequests: [(request: ActorRequest, done: (Result<ActorReply, ActorError>) -> Void)] =
@@ -49,14 +49,14 @@ final class FakeHost: TurnHost {
     /// Restores the actor from `stored`, or creates a new actor if `stored` is nil.
     init(_ kind: any ActorKindDefinition, stored: FakeStorage? = nil) throws {
         self.kind = kind
-        self.stored = stored ?? FakeStorage()
+        self.fakeStorage = stored ?? FakeStorage()
         address = ActorAddress(kind: try ActorKind(kind.name), key: try ActorKey(["a"]))
         let pages = StoredPages(MemoryStore(), PartitionID(rawValue: 0))
-        parts = ActorParts(pages, among: OpenDatabases(), isSimulated: true, connections: kind.connections)
+        parts = ActorParts(pages, among: OpenDatabases(), isSimulated: true, connections: kind.connectionRules)
         instance = kind.makeInstance(
             key: address.key, database: parts.database.connection, streams: parts.streams, blobs: parts.blobs,
             queues: parts.queues, connections: parts.connections)
-        try instance.restore(state: self.stored.state)
+        try instance.restore(state: self.fakeStorage.state)
         if stored != nil { try parts.restore(self) }
     }
 
@@ -65,18 +65,18 @@ final class FakeHost: TurnHost {
     }
 
     /// Returns a new host that restores the actor from the records committed so far.
-    func reactivated() throws -> FakeHost { try FakeHost(kind, stored: stored) }
+    func reactivated() throws -> FakeHost { try FakeHost(kind, stored: fakeStorage) }
 
     /// Commits and applies all records, and releases everything that waits for them.
     func commit() {
-        while committedCount < records.count || !gate.isEmpty {
-            for operation in records[committedCount...].joined() { stored.apply(operation) }
+        while committedCount < records.count || !commitCallbacks.isEmpty {
+            for operation in records[committedCount...].joined() { fakeStorage.apply(operation) }
             committedCount = records.count
-            for release in exchange(&gate, with: []) { release() }
+            for release in exchange(&commitCallbacks, with: []) { release() }
         }
     }
 
-    func runRound() { for body in exchange(&nextRound, with: []) { body() } }
+    func runRound() { for body in exchange(&nextRoundCallbacks, with: []) { body() } }
 
     func request(_ operation: ActorRequest.Operation, key: String? = nil) -> FakeRequest {
         FakeRequest(ActorRequest(target: address, operation: operation, identity: key.map { .key($0) }))
@@ -87,13 +87,13 @@ final class FakeHost: TurnHost {
     @discardableResult
     func call(_ action: String, _ input: String = "null", key: String? = nil) -> FakeRequest {
         let call = request(.action(action, input: Payload(input)), key: key)
-        if lookUp(call) == .new { parts.actions.perform(action, Payload(input), call.open, self) }
+        if lookUp(call) == .new { parts.actions.perform(action, Payload(input), call.shardRequest, self) }
         return call
     }
 
     func lookUp(_ call: FakeRequest) -> DeduplicationPart.DuplicateCheck {
-        let running = parts.actions.runningRequest(withKeyOf: call.open.request)
-        return parts.deduplication.replyIfDuplicate(call.open, running: running, self)
+        let running = parts.actions.runningRequest(withKeyOf: call.shardRequest.request)
+        return parts.deduplication.replyIfDuplicate(call.shardRequest, running: running, self)
     }
 
     /// Performs an action, commits it, and returns its output or error code.
@@ -106,15 +106,15 @@ final class FakeHost: TurnHost {
 
     // MARK: TurnHost
 
-    var storage: any ActorStorage { stored }
+    var storage: any ActorStorage { fakeStorage }
     var turns: TurnRunner { TurnRunner(parts, self) }
-    var pendingByteCount: Int { pending.byteCount }
-    var logPosition: LogPosition { LogPosition(rawValue: stored.operationCount + UInt64(records.count)) }
+    var pendingByteCount: Int { stagedOperations.byteCount }
+    var logPosition: LogPosition { LogPosition(rawValue: fakeStorage.operationCount + UInt64(records.count)) }
     var rejectsMessages: Bool { hasRunEnded }
 
     func record(_ operations: [TurnOperation], _ then: @escaping () -> Void) {
-        if !operations.isEmpty || !pending.isEmpty {
-            records.append(exchange(&pending, with: []) + operations)
+        if !operations.isEmpty || !stagedOperations.isEmpty {
+            records.append(exchange(&stagedOperations, with: []) + operations)
         }
         whenCommitted(then)
     }
@@ -132,13 +132,13 @@ final class FakeHost: TurnHost {
         if isOutboxFull { throw .outboxFull(address) }
     }
 
-    func addToCommit(_ operations: [TurnOperation]) { pending += operations }
-    func whenCommitted(_ then: @escaping () -> Void) { gate.append(then) }
+    func addToCommit(_ operations: [TurnOperation]) { stagedOperations += operations }
+    func whenCommitted(_ then: @escaping () -> Void) { commitCallbacks.append(then) }
     func touch() {}
     func deadlinesChanged() { parts.refreshTimes() }
-    func scheduleNextRound(_ body: @escaping () -> Void) { nextRound.append(body) }
-    func count(_ counter: WritableKeyPath<HostCounters, UInt64>) { counters[keyPath: counter] += 1 }
-    func enter<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value { try body() }
+    func scheduleNextRound(_ body: @escaping () -> Void) { nextRoundCallbacks.append(body) }
+    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { counters[keyPath: counter] += 1 }
+    func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value { try body() }
 }
 
 extension FakeHost: QueueHost {
@@ -148,8 +148,8 @@ extension FakeHost: QueueHost {
     func isRunWaiting(on queue: String) -> Bool { queue == awaitedQueue }
     func messagesArrived() {}
 
-    func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) {
-        handedOver.append(message)
+    func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {
+        deliveredMessages.append(message)
         record([], then)
     }
 
@@ -196,7 +196,7 @@ final class FakeTask: ActionTask {
     init(_ action: RunningAction) { self.action = action }
 
     func cancel() { events.append("cancel") }
-    func giveUp() { events.append("give up") }
+    func abandon() { events.append("give up") }
 }
 
 /// A request and its response.
@@ -205,11 +205,11 @@ struct FakeRequest {
         let result = Mutex<Result<ActorReply, ActorError>?>(nil)
     }
 
-    let open: ShardRequest
+    let shardRequest: ShardRequest
     private let response = Response()
 
     init(_ request: ActorRequest) {
-        open = ShardRequest(
+        shardRequest = ShardRequest(
             token: RequestToken(rawValue: 1), request: request, partition: PartitionID(rawValue: 0),
             deadline: nil
         ) { [response] result in response.result.withLock { $0 = result } }
@@ -258,7 +258,7 @@ struct FakeStorage: ActorStorage {
 
     func item(_ id: [UInt8], in space: ItemSpace) -> [UInt8]? { spaces[space]?[id] }
 
-    func requests(from id: [UInt8], limit: Int) -> [StoredItem] {
+    func deduplicationItems(from id: [UInt8], limit: Int) -> [StoredItem] {
         Array(items(in: .deduplication).drop { $0.id.lexicographicallyPrecedes(id) }.prefix(limit))
     }
 }

@@ -18,8 +18,8 @@ struct OutboxAndEventTests {
     func onlyTheDeclaredNumberOfEventsIsRetained() throws {
         for number in 1...3 { host.result(of: "announce", "\(number)") }
         #expect(host.turnsRecorded.last?.broadcasts.map(\.event) == ["finished", "progressed"])
-        #expect(host.stored.items(in: .event).count == 2)
-        let retained = try host.reactivated().parts.events.retained.last("finished", count: 10)
+        #expect(host.fakeStorage.items(in: .event).count == 2)
+        let retained = try host.reactivated().parts.events.retainedEvents.last("finished", count: 10)
         #expect(retained.map { Payload($0.payload).text } == ["2", "3"])
     }
 
@@ -30,8 +30,8 @@ struct OutboxAndEventTests {
         #expect(host.counters.messagesUndelivered == 2)
         let next = try host.reactivated()
         let message = UndeliveredMessage(time: 1, target: host.address, queue: "jobs", body: [], error: [])
-        next.parts.outbox.requeue(message, .wake(at: 0), next)
+        next.parts.outbox.recordRejected(message, .wake(at: 0), next)
         next.commit()
-        #expect(next.stored.items(in: .undelivered).count == 3)
+        #expect(next.fakeStorage.items(in: .undelivered).count == 3)
     }
 }

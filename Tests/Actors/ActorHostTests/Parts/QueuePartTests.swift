@@ -26,7 +26,7 @@ struct QueuePartTests {
             : .send(queue: queue, body: body, options: options)
         let request = host.request(operation, key: key)
         if host.lookUp(request) == .new {
-            queues.send(body, to: queue, options, waits: waits, nil, request.open, host)
+            queues.send(body, to: queue, options, waits: waits, nil, request.shardRequest, host)
         }
         host.commit()
         return request
@@ -60,9 +60,9 @@ struct QueuePartTests {
     func aWaitingRunGetsTheMessageWithoutItBeingStored() {
         host.awaitedQueue = "jobs"
         #expect(send("1").outcome == "accepted")
-        #expect(host.handedOver.count == 1)
+        #expect(host.deliveredMessages.count == 1)
         #expect(queues.mailbox.count == 0)
-        #expect(host.stored.items(in: .message).isEmpty)
+        #expect(host.fakeStorage.items(in: .message).isEmpty)
     }
 
     @Test("A deduplication key applies within a turn and across senders")
@@ -88,7 +88,7 @@ struct QueuePartTests {
         host.commit()
         #expect(request.outcome == "queue.message_expired")
         #expect(send("1", to: "quotes", waits: true, key: "k").outcome == "queue.message_expired")
-        #expect(host.stored.items(in: .message).isEmpty)
+        #expect(host.fakeStorage.items(in: .message).isEmpty)
     }
 
     @Test("A failed message moves to the dead-letter queue")
@@ -106,7 +106,7 @@ struct QueuePartTests {
         #expect(try queues.receive(Array("1".utf8), to: "quotes", delivery, position: { .wake(at: 0) }, host))
         let counts = [100, 70, 20].map { seconds in
             host.now = host.now + .seconds(seconds)
-            queues.reveal(in: "quotes", at: host.now.rawValue)
+            queues.promoteDue(in: "quotes", at: host.now.rawValue)
             queues.expire(in: ["quotes"], host)
             return queues.mailbox.count
         }

@@ -24,10 +24,10 @@ struct SchedulePartTests {
     func aFiringWaitsInMemoryWhileTheActorExceedsTheOutbox() throws {
         host.result(of: "plan", "5")
         host.overflowTarget = host.address
-        #expect(schedules.timer(host) == host.now + .seconds(60) && !schedules.isBusy(at: host.now))
+        #expect(schedules.nextFiringTime(host) == host.now + .seconds(60) && !schedules.isBusy(at: host.now))
         fire(after: 60)
         #expect(host.records.count == 1)
-        #expect(schedules.timer(host) == host.now + .seconds(1) && schedules.isBusy(at: host.now))
+        #expect(schedules.nextFiringTime(host) == host.now + .seconds(1) && schedules.isBusy(at: host.now))
         host.overflowTarget = nil
         fire(after: 1)
         #expect(host.records.count == 2)
@@ -51,7 +51,7 @@ struct SchedulePartTests {
         host.result(of: "plan", "-1")
         fire(after: 60)
         #expect(host.result(of: "count") == "0")
-        #expect(schedules.timer(host) == host.now + .seconds(60))
+        #expect(schedules.nextFiringTime(host) == host.now + .seconds(60))
     }
 
     @Test("Nothing fires while the host forbids it")
@@ -60,7 +60,7 @@ struct SchedulePartTests {
         host.mayFireSchedules = false
         fire(after: 60)
         #expect(host.counters.firings == 0)
-        #expect(schedules.timer(host) == nil)
+        #expect(schedules.nextFiringTime(host) == nil)
         #expect(schedules.wakeTime == host.now, "the next owner must still fire it")
     }
 

@@ -47,7 +47,7 @@ extension FakeHost: StreamHost {
     init() throws { host = try FakeHost(Desk()) }
 
     /// The number of events that readers may receive.
-    private var visibleCount: UInt64? { host.parts.streams.stream(named: notes.name)?.committed.index }
+    private var visibleCount: UInt64? { host.parts.streams.stream(named: notes.name)?.committedOffset.index }
 
     private func emit(_ json: String, resume: @escaping () -> Void = {}) throws {
         try host.parts.streams.emit(Array(json.utf8), to: notes.settings, by: writer, host, resume: resume)
@@ -115,7 +115,7 @@ extension FakeHost: StreamHost {
     @Test("A commit turn sees its attempt as completed")
     func aCommitTurnSeesItsAttemptAsCompleted() throws {
         try emit("1")
-        #expect(host.parts.streams.committing(writer) { host.result(of: "close") } == "[1]")
+        #expect(host.parts.streams.withCommitTurn(writer) { host.result(of: "close") } == "[1]")
     }
 
     @Test("Any other turn that finishes the stream abandons the attempt")

@@ -39,7 +39,7 @@ struct StreamingPartTests {
         var request = ActorRequest(target: host.address, operation: operation, identity: key.map { .key($0) })
         request.stream = channel
         let call = FakeRequest(request)
-        host.parts.streaming.start("onRequest", .null, call.open, host)
+        host.parts.streaming.start("onRequest", .null, call.shardRequest, host)
         host.runRound()
         host.commit()
         return (call, channel)
@@ -129,11 +129,11 @@ struct StreamingPartTests {
         host.parts.actions.runTurn(nil, of: action, body, host) { _ in }
         host.parts.streaming.finish(action, .success(Payload.null.bytes), host)
         _ = start()
-        #expect(host.stored.items(in: .actionTurn).count == 1)
+        #expect(host.fakeStorage.items(in: .actionTurn).count == 1)
         host.now = host.now + .hours(25)
         _ = start()
         host.record([]) {}
         host.commit()
-        #expect(host.stored.items(in: .actionTurn).isEmpty)
+        #expect(host.fakeStorage.items(in: .actionTurn).isEmpty)
     }
 }

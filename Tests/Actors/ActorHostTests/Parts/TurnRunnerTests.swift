@@ -29,7 +29,7 @@ struct TurnRunnerTests {
         let next = try host.reactivated()
         #expect(next.result(of: "count") == "1")
         #expect(next.parts.queues.mailbox.count == 1)
-        #expect(next.parts.events.retained.last("finished", count: 2).count == 1)
+        #expect(next.parts.events.retainedEvents.last("finished", count: 2).count == 1)
         #expect(next.parts.wakeTime == host.now + .seconds(60))
     }
 
@@ -43,7 +43,7 @@ struct TurnRunnerTests {
         #expect(host.result(of: "count") == "0")
         #expect(host.result(of: "tools") == "0")
         #expect(host.parts.queues.mailbox.count == 0)
-        #expect(host.parts.events.retained.last("finished", count: 2).isEmpty)
+        #expect(host.parts.events.retainedEvents.last("finished", count: 2).isEmpty)
         #expect(host.parts.schedules.table.isEmpty)
     }
 

@@ -21,12 +21,12 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     let options = ActorOptions()
     var commit: ActorCommit
     var calls = OpenSet<OpenCall>()
-    var holdsSteps = false
+    var defersSteps = false
     private(set) var events: [String] = []
-    private(set) var posted: [ActorMessage] = []
+    private(set) var postedMessages: [ActorMessage] = []
     private let state: RunState
     private var committedRun: RunRecord
-    private var uncommitted = 0
+    private var uncommittedCount = 0
 
     convenience init(_ script: @escaping LabActor.Script) throws {
         let effects = EffectLog()
@@ -64,14 +64,14 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     func runTasks() { while executor.step() {} }
 
     func commitOnce() {
-        (uncommitted, committedRun) = (0, run.record)
+        (uncommittedCount, committedRun) = (0, run.record)
         base.commit()
         runTasks()
     }
 
     func settle() {
         runTasks()
-        repeat { commitOnce() } while uncommitted > 0
+        repeat { commitOnce() } while uncommittedCount > 0
     }
 
     func advance(by duration: Duration) {
@@ -113,48 +113,48 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
     var claims: StepClaims? { nil }
     var isInTurn: Bool { false }
     var pausedSince: Timestamp? { nil }
-    var scheduleTimer: Timestamp? { nil }
-    var durability: (wake: WakeTime, isCommitted: Bool) { (.interrupted, uncommitted == 0) }
+    var nextScheduleTime: Timestamp? { nil }
+    var durability: (wake: WakeTime, isCommitted: Bool) { (.interrupted, uncommittedCount == 0) }
     var blamedActor: any UserCode { self }
 
-    func runName(_ lineage: RunLineage) -> [UInt8] { [UInt8(lineage.restarts)] }
+    func runName(_ lineage: RunLineage) -> [UInt8] { [UInt8(lineage.restartCount)] }
     func storedHistory() throws -> [HistoryEntry] {
-        try base.stored.items(in: .history).map { try HistoryEntry.decode($0.body) }
+        try base.fakeStorage.items(in: .history).map { try HistoryEntry.decode($0.body) }
     }
     func random() -> Double { 0 }
-    func whenFree(_ body: @escaping () -> Void) { body() }
-    func arm() { _ = run.nextDeadline() }
+    func whenOutsideTurn(_ body: @escaping () -> Void) { body() }
+    func armTimer() { _ = run.nextDeadline() }
     func recordWake(isLeaving: Bool, _ then: @escaping () -> Void) { record([], then) }
     func recordPendingIfUnsafe() {}
     func enqueue(_ job: consuming ExecutorJob) { executor.enqueue(UnownedJob(job), of: self) }
     func describe(isTurn: Bool) -> String { "the run" }
     func blockingTimeLimit(isTurn: Bool) -> Duration? { nil }
-    func lost(_ loss: ThreadLoss, isTurn: Bool) { events.append("lost") }
+    func didLoseThread(_ loss: ThreadLoss, isTurn: Bool) { events.append("lost") }
 
     func report(_ event: RunEvent) {
         // Ignore this event, which only reports metrics.
         if case .attemptEnded = event { return }
         events.append(String("\(event)".prefix { $0 != "(" }))
-        if case .waitBegan = event { arm() }
+        if case .waitBegan = event { armTimer() }
         if case .catchUpReady = event { fireTimer() }
     }
 
     func record(_ operations: [TurnOperation], noting entry: HistoryEntry?, _ release: Release) {
         let all = commit.operations + operations + (entry.map { [TurnOperation($0)] } ?? [])
         commit.removeAll()
-        uncommitted += 1
+        uncommittedCount += 1
         base.record(all, release.perform)
     }
 
     func post(_ message: ActorMessage) -> (message: SentMessage, operation: TurnOperation) {
-        posted.append(message)
+        postedMessages.append(message)
         return (
-            SentMessage(target: "\(message.target)", partition: 0, number: UInt64(posted.count)),
+            SentMessage(target: "\(message.target)", partition: 0, number: UInt64(postedMessages.count)),
             .wake(at: nil)
         )
     }
 
-    func ask(_ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) {
+    func sendRequest(_ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) {
         done(.failure(.stopping))
     }
 }
@@ -196,11 +196,11 @@ extension FakeRunHost {
     func touch() {}
     func deadlinesChanged() {}
     func scheduleNextRound(_ body: @escaping () -> Void) { base.scheduleNextRound(body) }
-    func count(_ counter: WritableKeyPath<HostCounters, UInt64>) { base.count(counter) }
-    func enter<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value { try body() }
+    func increment(_ counter: WritableKeyPath<HostCounters, UInt64>) { base.increment(counter) }
+    func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value { try body() }
     func checkRoom(for messages: [ActorMessage]) throws(ActorError) { try base.checkRoom(for: messages) }
     func isRunWaiting(on queue: String) -> Bool { run.isWaiting(on: queue) }
-    func handOver(_ message: QueuedMessage, _ then: @escaping () -> Void) { run.handOver(message, then) }
+    func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) { run.deliverDirectly(message, then) }
     func messagesArrived() { run.offerMessages() }
     func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest) {
         base.wait(for: message, timeoutMillis, request)

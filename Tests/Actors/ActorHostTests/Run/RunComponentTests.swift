@@ -41,7 +41,7 @@ struct RunComponentTests {
     }
 
     @Test("W11: a failed attempt is retried at its time, and a held attempt when it is released")
-    func retries() throws {
+    func failedAttemptIsRetriedOnTime() throws {
         let host = try FakeRunHost { workflow, log in
             try await workflow.step("flaky") { attempt in
                 log.note("attempt \(attempt.number)")
@@ -49,10 +49,10 @@ struct RunComponentTests {
             }
         }
         host.advance(by: .seconds(9))
-        host.holdsSteps = true
+        host.defersSteps = true
         host.advance(by: .seconds(1))
         #expect(host.effects.names == ["attempt 1"])
-        host.holdsSteps = false
+        host.defersSteps = false
         host.run.beginHeldSteps()
         host.settle()
         #expect(host.events == ["attemptStarted", "attemptFailed", "waitBegan", "attemptStarted", "ended"])
@@ -84,7 +84,7 @@ struct RunComponentTests {
     }
 
     @Test("A request to delay a handover is capped, and ends with its attempt")
-    func handoverDelay() throws {
+    func handoverDelayIsCapped() throws {
         let effect = Effect()
         let host = try FakeRunHost { workflow, _ in
             try await workflow.step("stream") { try await effect.perform($0) }
@@ -94,7 +94,7 @@ struct RunComponentTests {
         #expect(host.run.handoverDelay == .seconds(120))
         host.advance(by: .seconds(30))
         host.advance(by: .hours(1))
-        #expect(host.run.attempts == 1)
+        #expect(host.run.runningAttemptCount == 1)
         #expect(host.run.handoverDelay == .zero)
     }
 
@@ -134,7 +134,7 @@ struct RunComponentTests {
     }
 
     @Test("W42: the losing branch of a race returns its message to the queue")
-    func race() throws {
+    func losingBranchRequeuesMessage() throws {
         let host = try FakeRunHost { workflow, _ in
             _ = try await workflow.race(
                 "race",
@@ -178,7 +178,7 @@ struct RunComponentTests {
         }
         host.base.isOutboxFull = true
         try host.deliver(#""go""#, to: "jobs")
-        #expect(host.posted.isEmpty)
+        #expect(host.postedMessages.isEmpty)
         host.base.isOutboxFull = false
         host.advance(by: .milliseconds(250))
         let created = ReplyRecord.encode(.output(Payload("true")))
@@ -187,7 +187,7 @@ struct RunComponentTests {
                 .wake(at: nil)
             })
         host.settle()
-        let actions = host.posted.map { if case .call(let action, _) = $0.content { action } else { "" } }
+        let actions = host.postedMessages.map { if case .call(let action, _) = $0.content { action } else { "" } }
         #expect(actions == [ChildCall.action, ChildCall.action])
     }
 }

@@ -7,7 +7,7 @@ import Testing
 struct LifecycleTests {
     private static let transitions: [@Sendable (inout Lifecycle) -> Void] = [
         { $0.leave() }, { $0.leave(.reload) }, { _ = $0.beginUnloading() }, { $0.finishUnloading() },
-        { $0.lose() }, { $0.blockCode(.stopping) }, { $0.unblockCode() }, { $0.endCommandOnlyMode() },
+        { $0.markLost() }, { $0.blockCode(.stopping) }, { $0.unblockCode() }, { $0.endCommandOnlyMode() },
     ]
 
     private func rank(_ lifecycle: Lifecycle) -> Int {
@@ -50,7 +50,7 @@ struct LifecycleTests {
     }
 
     @Test("A departure is kept until it is explicitly replaced")
-    func departure() {
+    func departureIsKeptUntilReplaced() {
         var lifecycle = Lifecycle.active(.enabled)
         lifecycle.leave(.releaseAndReload)
         lifecycle.leave()
@@ -65,12 +65,12 @@ struct LifecycleTests {
         lifecycle.blockCode(.moved)
         lifecycle.leave()
         #expect(lifecycle.rejection == .moved)
-        lifecycle.lose()
+        lifecycle.markLost()
         #expect(lifecycle == .lost(.blocked(.moved)))
     }
 
     @Test("An actor that was loaded for one command stays command-only until it is explicitly kept")
-    func commandOnly() {
+    func commandOnlyLastsUntilKept() {
         var lifecycle = Lifecycle.active(.commandOnly(.moved))
         lifecycle.unblockCode()
         #expect(lifecycle == .active(.commandOnly(nil)))

@@ -23,7 +23,7 @@ import Testing
     }
 
     @Test("The table agrees with an array under random changes")
-    func model() {
+    func matchesReferenceModel() {
         var random = SplitMix64(seed: 3)
         var (table, model) = (OrderedTable<Int, Int>(), [(key: Int, value: Int)]())
         for value in 0..<2_000 {

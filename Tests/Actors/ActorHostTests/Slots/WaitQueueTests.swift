@@ -56,11 +56,11 @@ final class WaitQueueTests: @unchecked Sendable {
     }
 
     @Test("A cancelled request leaves the queue without a response", arguments: Reason.allCases)
-    func cancel(reason: Reason) throws {
+    func cancelledRequestLeavesQueue(reason: Reason) throws {
         let requests = try [1, 2, 3].map { try request($0) }
         for request in requests { add(request, for: reason) }
         queue.cancel(requests[1])
-        #expect(requests.map(\.isAnswered) == [false, true, false])
+        #expect(requests.map(\.isFinished) == [false, true, false])
         #expect(responses.isEmpty)
         #expect(drain(queue) == [1, 3])
     }
@@ -69,12 +69,12 @@ final class WaitQueueTests: @unchecked Sendable {
     func cancellationSkipsRunningRequest() throws {
         let running = try request(1)
         queue.cancel(running)
-        #expect(!running.isAnswered)
+        #expect(!running.isFinished)
     }
 
     @Test(
         "A deadline fails every request except a sender whose message is stored", arguments: Reason.allCases)
-    func deadline(reason: Reason) throws {
+    func deadlineFailsWaitingRequests(reason: Reason) throws {
         add(try request(1, deadline: 100), for: reason)
         add(try request(2, deadline: 101), for: reason)
         add(try request(3), for: reason)

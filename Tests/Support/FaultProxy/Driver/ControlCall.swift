@@ -60,7 +60,7 @@ private final class Call: TCPSocketOwner {
     }
 
     func socketConnected() {
-        socket?.read(true)
+        socket?.setReading(true)
         let bytes = Array(commands.map { $0 + "\n" }.joined().utf8)
         _ = bytes.withUnsafeBytes { socket?.write($0) }
     }

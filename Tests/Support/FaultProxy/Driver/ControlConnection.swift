@@ -27,9 +27,9 @@ final class ControlConnection: TCPSocketOwner {
 
     func accept(from stream: UnsafeMutablePointer<uv_stream_t>) -> Bool {
         guard let socket, socket.accept(from: stream) else { return false }
-        socket.tune()
+        socket.setSocketOptions()
         timer?.start(after: Self.idleMax)
-        socket.read(true)
+        socket.setReading(true)
         return true
     }
 

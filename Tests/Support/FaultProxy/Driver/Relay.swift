@@ -50,7 +50,7 @@ final class Relay {
 
     private func add(_ side: RelaySide) {
         side.relay = self
-        side.socket?.tune()
+        side.socket?.setSocketOptions()
         sockets[side.way.rawValue] = side.socket
         openHandles += 1
     }
@@ -80,7 +80,7 @@ final class Relay {
             guard let socket = end(of: way) else { return }
             if bytes.withUnsafeBytes({ socket.write($0) }) { handle(.wrote(way)) }
         case .shutDown(let way): end(of: way)?.finish()
-        case .read(let way, let isReading): sockets[way.rawValue]?.read(isReading)
+        case .read(let way, let isReading): sockets[way.rawValue]?.setReading(isReading)
         case .close(let resets):
             for way in RelayDirection.allCases {
                 if resets.contains(way) { end(of: way)?.reset() } else { end(of: way)?.close() }

@@ -72,7 +72,7 @@ struct GossipCluster {
 
     static func node(_ index: Int) -> NodeID { NodeID(rawValue: UInt64(index + 1)) }
     private var now: Duration { .microseconds(Int64(micros)) }
-    private var tickMicros: UInt64 { UInt64(settings.tick.wholeMicroseconds) }
+    private var tickMicros: UInt64 { UInt64(settings.tickInterval.wholeMicroseconds) }
 
     // MARK: Time
 
@@ -131,9 +131,9 @@ struct GossipCluster {
         )
     }
 
-    private var listed: [Swim.Listed] {
+    private var listed: [Swim.ListedNode] {
         processes.enumerated().map {
-            Swim.Listed(Self.node($0), Incarnation(rawValue: $1.incarnation), isUp: true)
+            Swim.ListedNode(Self.node($0), Incarnation(rawValue: $1.incarnation), isUp: true)
         }
     }
 

@@ -133,7 +133,7 @@ final class SimulatedCarrier: PartitionCarrier, @unchecked Sendable {
 
     init(process: Int) { nextID = UInt64(process) << 32 }
 
-    func carry(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
+    func sendBatch(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
         if !isDead { outgoing.append((batch, done)) }
     }
 
@@ -159,7 +159,7 @@ final class SimulatedClock: HostClock, @unchecked Sendable {
     var now: UInt64 = 0
     /// The wall-clock offset that the `clockJump` fault has injected.
     var jump: Int64 = 0
-    var isReal: Bool { false }
+    var isRealTime: Bool { false }
 
     init(start: UInt64) { self.start = start }
 

@@ -47,12 +47,12 @@ extension Simulation {
             case .submit(let attempt, let request):
                 let replies = node.replies
                 let token = node.host.submit(request) { replies.add(.own(attempt, request, $0)) }
-                route(at: index) { $0.started(attempt, as: .host(token), &$1) }
+                route(at: index) { $0.attemptStarted(attempt, as: .host(token), &$1) }
             case .forward(let attempt, let request, let owner):
-                let id = node.peers.takeID()
-                node.peers.sent(id, to: owner, for: attempt)
+                let id = node.peers.allocateID()
+                node.peers.addOutgoing(id, to: owner, for: attempt)
                 send(.ask(id: id, request), from: index, to: Self.machine(owner), isControl: false)
-                route(at: index) { $0.started(attempt, as: .peer(id), &$1) }
+                route(at: index) { $0.attemptStarted(attempt, as: .peer(id), &$1) }
             case .abandon(.host(let token)): node.host.abandon(token)
             case .abandon(.peer(let id)):
                 guard let owner = node.peers.abandon(id) else { break }
@@ -62,17 +62,17 @@ extension Simulation {
     }
 
     func forwardEnded(_ id: UInt64, _ outcome: CallOutcome, by other: Int, at index: Int) {
-        guard let attempt = machines[index].process?.node?.peers.answered(id, by: Self.node(other)) else {
+        guard let attempt = machines[index].process?.node?.peers.completeOutgoing(id, from: Self.node(other)) else {
             return
         }
-        route(at: index) { $0.ended(attempt, outcome, now: routerTime, &$1) }
+        route(at: index) { $0.attemptEnded(attempt, outcome, now: routerTime, &$1) }
     }
 
     /// Fails the calls to and from a machine that has disconnected or is no longer up in the map.
     func failPeerCalls(_ other: Int, at index: Int, isConnected: Bool) {
         guard let node = machines[index].process?.node else { return }
-        let loss = node.peers.lose(Self.node(other))
-        for attempt in loss.outgoing { route(at: index) { $0.ended(attempt, .lost, now: routerTime, &$1) } }
+        let loss = node.peers.dropPeer(Self.node(other))
+        for attempt in loss.outgoing { route(at: index) { $0.attemptEnded(attempt, .lost, now: routerTime, &$1) } }
         for (id, token) in loss.incoming {
             node.host.abandon(token)
             if isConnected {
@@ -83,9 +83,9 @@ extension Simulation {
 
     func noteFailovers(_ map: ClusterMap) {
         guard map.partitions.allSatisfy({ $0.owner != nil }) else { return }
-        for node in map.nodes where node.liveness == .down && node.disk.persisted.rawValue > 0 {
+        for node in map.nodes where node.liveness == .down && node.disk.persistedIncarnation.rawValue > 0 {
             guard report.failoverEnds[Self.machine(node.id)] == nil,
-                !map.partitions.contains(where: { $0.inSync.holds(node.id) })
+                !map.partitions.contains(where: { $0.inSync.includes(node.id) })
             else { continue }
             report.failoverEnds[Self.machine(node.id)] = now
         }
@@ -117,7 +117,7 @@ extension Simulation {
                 take(process.client.handle(.readyToHandOver(partition, epoch)), at: index)
             case .own(let attempt, let request, let result):
                 checkReply(result, to: request, at: index)
-                route(at: index) { $0.ended(attempt, .answered(result), now: routerTime, &$1) }
+                route(at: index) { $0.attemptEnded(attempt, .answered(result), now: routerTime, &$1) }
             case .served(let id, let sender, let request, let result):
                 checkReply(result, to: request, at: index)
                 guard node.peers.endServing(id, for: Self.node(sender)) != nil else { break }

@@ -30,7 +30,7 @@ extension Simulation {
         }
         let logs = (0..<settings.partitions).map { store.recoveredLog(of: PartitionID($0)) }
         verifyRecoveredLogs(logs, at: index, files)
-        files.applied = logs.map(\.applied)
+        files.applied = logs.map(\.appliedPosition)
         files.received = MachineFiles.Received()
         let received = files.received
         store.start(onCommit: { received.batch = max(received.batch, $0.batch) }, onFailure: { _ in })
@@ -57,8 +57,8 @@ extension Simulation {
                 return "p\(number) ends with \(log.tail.end), not with \(stored.end)"
             }
             let promised = max(stored.promised, stored.end.epoch)
-            if log.promised != promised {
-                return "p\(number) has promised \(log.promised), not \(promised)"
+            if log.promisedEpoch != promised {
+                return "p\(number) has promised \(log.promisedEpoch), not \(promised)"
             }
         }
         return nil
@@ -71,7 +71,7 @@ extension Simulation {
         if happens(50) {
             files.disk.die(after: Int(draw(0...20)))
             _ = store.stepJournal()
-            _ = store.stepTables(isRound: true)
+            _ = store.stepApplier(isRound: true)
         }
         store.abandon()
         files.store = nil
@@ -98,7 +98,7 @@ extension Simulation {
         // A follower may not know yet that the end of its log is committed.
         let end = machines[index].disk.partitions[number].end.position
         store.commit([DurableMark(partition: partition, position: end)])
-        while store.stepTables(isRound: true) {}
+        while store.stepApplier(isRound: true) {}
         let actors = try store.actors(in: partition, kind: nil, limit: 10_000, after: nil)
         guard actors.count == wanted.rows.count else {
             throw Violation(

@@ -47,7 +47,7 @@ extension Simulation {
         _ frame: ClientFrame, _ link: ClientLinkID, _ line: SimulatedNetwork.Line, _ process: SimulatedProcess
     ) {
         let end = ClientEnd(client: line.from - machines.count, link: link)
-        guard let directive = process.gateway.sessions[end]?.received(frame) else {
+        guard let directive = process.gateway.sessions[end]?.receive(frame) else {
             // The frame belongs to a connection to an earlier process.
             return events.plan(.clientLinked(end.client, link, isOpen: false), at: now + draw(100...700))
         }
@@ -80,7 +80,7 @@ extension Simulation {
             return reply(.failure(redirection), to: id, of: end, index, process)
         }
         let name = take(request, id, of: end, index, process)
-        process.gateway.sessions[end]?.submitted(id: id, token: RequestToken(rawValue: name))
+        process.gateway.sessions[end]?.recordSubmission(id: id, token: RequestToken(rawValue: name))
     }
 
     /// Returns the redirect that `ClusterService` would send, if any.
@@ -100,7 +100,7 @@ extension Simulation {
         _ result: Result<ActorReply, ActorError>, to id: UInt64, of end: ClientEnd, _ index: Int,
         _ process: SimulatedProcess
     ) {
-        guard process.gateway.sessions[end]?.replied(id: id) ?? false else { return }
+        guard process.gateway.sessions[end]?.completeRequest(id: id) ?? false else { return }
         switch result {
         case .success(let reply): sendFrame(.reply(id: id, reply), end, index)
         case .failure(let error): sendFrame(.error(id: id, error), end, index)
@@ -135,9 +135,9 @@ extension Simulation {
         guard !process.gateway.mapPolls.isEmpty else { return }
         let all = process.gateway.mapPolls
         let routeIndex = process.gateway.routeIndex
-        process.gateway.mapPolls = all.filter { !routeIndex.hasNews(after: $0.after) && $0.until > now }
-        for mapPoll in all where routeIndex.hasNews(after: mapPoll.after) || mapPoll.until <= now {
-            guard process.gateway.sessions[mapPoll.end]?.mapReplied(id: mapPoll.id) ?? false else {
+        process.gateway.mapPolls = all.filter { !routeIndex.hasChanges(after: $0.after) && $0.until > now }
+        for mapPoll in all where routeIndex.hasChanges(after: mapPoll.after) || mapPoll.until <= now {
+            guard process.gateway.sessions[mapPoll.end]?.completeMapRequest(id: mapPoll.id) ?? false else {
                 continue
             }
             if let map = routeIndex.routes(after: mapPoll.after, sourceNode: Self.node(index)) {

@@ -29,9 +29,9 @@ extension Simulation {
         let stream =
             [batch.flow.rawValue] + withUnsafeBytes(of: batch.destination.rawValue.bigEndian) { Array($0) }
         let posted = whole?.committed[batch.source].posted[stream] ?? 0
-        if batch.last > posted {
+        if batch.lastNumber > posted {
             checker.fail(
-                "I17: m\(index) sends message \(batch.last) of p\(batch.source.rawValue) to "
+                "I17: m\(index) sends message \(batch.lastNumber) of p\(batch.source.rawValue) to "
                     + "p\(batch.destination.rawValue), \(posted) are committed")
         }
     }

@@ -11,9 +11,9 @@ extension Simulation {
             .compactMap { NodeAddress(clientAddress($0)) }
         var routing = RoutingCore.Settings()
         // Retry without limit: connections break often, and the checks need each call's outcome.
-        routing.lossesMax = .max
+        routing.connectionLossesMax = .max
         // Some clients rarely refresh the map, and so depend on redirects.
-        if index % 3 == 2 { (routing.mapWait, routing.mapPause) = (.zero, .seconds(10)) }
+        if index % 3 == 2 { (routing.mapPollTimeout, routing.mapRetryDelay) = (.zero, .seconds(10)) }
         var router = RoutingCore(
             session: SessionID(high: 77, low: UInt64(index)), seeds: seeds, settings: routing,
             seed: settings.seed ^ UInt64(index) << 40)
@@ -86,11 +86,11 @@ extension Simulation {
         guard let machine = whole?.callers[client].links[link] else { return }
         guard isOpen else {
             whole?.callers[client].links[link] = nil
-            return decide(client) { core, elapsed, effects in core.closed(link, now: elapsed, &effects) }
+            return decide(client) { core, elapsed, effects in core.linkClosed(link, now: elapsed, &effects) }
         }
         var isWanted = false
         decide(client) { core, elapsed, effects in
-            isWanted = core.opened(link, now: elapsed, &effects)
+            isWanted = core.linkOpened(link, now: elapsed, &effects)
         }
         guard !isWanted else { return }
         whole?.callers[client].links[link] = nil
@@ -113,7 +113,7 @@ extension Simulation {
             whole?.callers[client].call?.redirectedAt = now
         }
         let before = entries(client)
-        decide(client) { core, elapsed, effects in core.received(frame, from: link, now: elapsed, &effects) }
+        decide(client) { core, elapsed, effects in core.receive(frame, from: link, now: elapsed, &effects) }
         for (old, new) in zip(before, entries(client)) where old.isNewer(than: new) {
             checker.fail("A60: client \(client) goes back from \(old) to \(new)")
         }

@@ -49,7 +49,7 @@ extension Simulation {
         node.carrier.end()
         node.port.close()
         whole?.world.drop(machine: index, process: process.number)
-        node.host.dissolve()
+        node.host.crashAndTearDown()
     }
 
     // MARK: Replicas and host
@@ -61,7 +61,7 @@ extension Simulation {
         guard let replica = process.replication?.replicas[partition] else { return }
         report.commits += 1
         let stored = machines[index].disk.partitions[Int(partition.rawValue)]
-        let safe = min(position, replica.durable)
+        let safe = min(position, replica.durablePosition)
         if let hash = stored.hash(at: safe) { checker.committed(partition, safe, hash, by: index) }
         while let next = whole?.committed[partition].position.next, next <= safe,
             let record = stored.record(at: next)
@@ -93,12 +93,12 @@ extension Simulation {
         guard let process = running(index, number, event), let node = process.node else { return }
         node.isApplyScheduled = false
         node.store.wantsApply = false
-        if let store = machines[index].files?.store { while store.stepTables(isRound: true) {} }
+        if let store = machines[index].files?.store { while store.stepApplier(isRound: true) {} }
         var marks: [DurableMark] = []
         for number in 0..<settings.partitions {
             let partition = PartitionID(number)
             guard let replica = process.replication?.replicas[partition] else { continue }
-            let safe = min(replica.committed, replica.durable)
+            let safe = min(replica.commitPosition, replica.durablePosition)
             let before = machines[index].disk.partitions[number].applied
             guard safe > before else { continue }
             machines[index].disk.partitions[number].apply(through: safe)
@@ -142,7 +142,7 @@ extension Simulation {
             if happens(plan.laggingPercent) { isLeftOut = true } else { node.host.step([shard]) }
             guard survivesTraps(index, process, node) else { return }
         }
-        node.dueAt = node.host.nextDue()
+        node.dueAt = node.host.nextMonotonicDeadline()
         // After a clock jump, work may look due before its partition's time reaches it. Avoid polling every
         // microsecond.
         if !isLeftOut, let due = node.dueAt, due <= now { node.dueAt = now + 1_000 }

@@ -45,7 +45,7 @@ package struct ActorMessage: Hashable, Sendable {
     }
 
     /// Whether this is a response or a returned message.
-    package var isAnswer: Bool {
+    package var isResponse: Bool {
         switch content {
         case .send, .call: false
         case .answer, .returned: true
@@ -64,7 +64,7 @@ package struct ActorMessage: Hashable, Sendable {
 
     package var flow: MessageFlow {
         if case .call(LimitMessage.flowAction, _) = content, target.isLimit { return .limit }
-        return isAnswer ? .answer : .request
+        return isResponse ? .answer : .request
     }
 
     /// The approximate size in storage.

@@ -4,7 +4,7 @@ import ApusBase
 /// exactly once (W60). It has no I/O, and `Inbox` drives it on the partition's shard.
 package struct InboxCore: Sendable {
     /// The decision on an incoming batch.
-    package enum Verdict: Hashable, Sendable {
+    package enum BatchDecision: Hashable, Sendable {
         /// Apply the messages from this index on.
         case perform(from: Int)
         /// Skip the batch, because it is a duplicate or follows a gap.
@@ -18,7 +18,7 @@ package struct InboxCore: Sendable {
         var flow: MessageFlow
     }
 
-    private var performed: [Stream: UInt64] = [:]
+    private var lastApplied: [Stream: UInt64] = [:]
 
     package init() {}
 
@@ -30,36 +30,36 @@ package struct InboxCore: Sendable {
         guard version == Self.version else {
             throw .version(what: "inbox watermark", found: UInt64(version), newest: UInt64(Self.version))
         }
-        let number = try reader.varint().countable("a message's number")
+        let number = try reader.varint().validatedCounter("a message's number")
         try reader.finish()
-        performed[Stream(source: source, flow: flow)] = number
+        lastApplied[Stream(source: source, flow: flow)] = number
     }
 
     /// Returns the number of the last applied message of a stream.
-    package func performed(from source: PartitionID, _ flow: MessageFlow) -> UInt64 {
-        performed[Stream(source: source, flow: flow)] ?? 0
+    package func lastApplied(from source: PartitionID, _ flow: MessageFlow) -> UInt64 {
+        lastApplied[Stream(source: source, flow: flow)] ?? 0
     }
 
-    package func verdict(on batch: MessageBatch) -> Verdict {
+    package func decision(for batch: MessageBatch) -> BatchDecision {
         // The acknowledged number is ahead only if a forced promotion lost committed records here. The source
         // has deleted those messages, so skip them.
-        let done = max(performed(from: batch.source, batch.flow), batch.acknowledged)
-        guard batch.first <= done + 1, batch.last > done else { return .nothing }
-        return .perform(from: Int(done + 1 - batch.first))
+        let done = max(lastApplied(from: batch.source, batch.flow), batch.lastAcknowledged)
+        guard batch.firstNumber <= done + 1, batch.lastNumber > done else { return .nothing }
+        return .perform(from: Int(done + 1 - batch.firstNumber))
     }
 
     /// Returns the number of messages that this partition acknowledged and then lost.
-    package func lost(before batch: MessageBatch) -> UInt64 {
-        let done = performed(from: batch.source, batch.flow)
-        return batch.acknowledged > done ? batch.acknowledged - done : 0
+    package func lostCount(before batch: MessageBatch) -> UInt64 {
+        let done = lastApplied(from: batch.source, batch.flow)
+        return batch.lastAcknowledged > done ? batch.lastAcknowledged - done : 0
     }
 
     /// Marks a message as applied.
     /// - Returns: the operation to store in the same record as the message's effect.
-    package mutating func note(
+    package mutating func markApplied(
         _ number: UInt64, from source: PartitionID, _ flow: MessageFlow
     ) -> TurnOperation {
-        performed[Stream(source: source, flow: flow)] = number
+        lastApplied[Stream(source: source, flow: flow)] = number
         var writer = ByteWriter(capacity: 12)
         writer.byte(Self.version)
         writer.varint(number)

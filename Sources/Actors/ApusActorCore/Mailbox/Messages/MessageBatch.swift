@@ -25,9 +25,9 @@ package struct MessageBatch: Hashable, Sendable {
     package var destination: PartitionID
     package var flow: MessageFlow
     /// The highest message number that the destination has acknowledged.
-    package var acknowledged: UInt64
+    package var lastAcknowledged: UInt64
     /// The number of the first message.
-    package var first: UInt64
+    package var firstNumber: UInt64
     package var messages: [ActorMessage]
 
     package init(
@@ -37,13 +37,13 @@ package struct MessageBatch: Hashable, Sendable {
         self.source = source
         self.destination = destination
         self.flow = flow
-        self.acknowledged = acknowledged
-        self.first = first
+        self.lastAcknowledged = acknowledged
+        self.firstNumber = first
         self.messages = messages
     }
 
     /// The number of the last message.
-    package var last: UInt64 { first + UInt64(messages.count) - 1 }
+    package var lastNumber: UInt64 { firstNumber + UInt64(messages.count) - 1 }
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: messages.reduce(64) { $0 + $1.byteCount })
@@ -51,8 +51,8 @@ package struct MessageBatch: Hashable, Sendable {
         writer.fixed(source.rawValue)
         writer.fixed(destination.rawValue)
         writer.byte(flow.rawValue)
-        writer.varint(acknowledged)
-        writer.varint(first)
+        writer.varint(lastAcknowledged)
+        writer.varint(firstNumber)
         writer.varint(messages.count)
         for message in messages { writer.blob(message.encoded()) }
         return writer.bytes
@@ -67,8 +67,8 @@ package struct MessageBatch: Hashable, Sendable {
         let source = PartitionID(rawValue: try reader.fixed())
         let destination = PartitionID(rawValue: try reader.fixed())
         let flow = try MessageFlow.read(&reader)
-        let acknowledged = try reader.varint().countable("a message's number")
-        let first = try reader.varint().countable("a message's number")
+        let acknowledged = try reader.varint().validatedCounter("a message's number")
+        let first = try reader.varint().validatedCounter("a message's number")
         let count = try reader.count("messages of a batch", limit: messagesMax)
         guard count > 0, first > acknowledged else {
             throw .invalid("a batch of \(count) messages from \(first), with \(acknowledged) acknowledged")
@@ -130,7 +130,7 @@ package enum BatchResult: Hashable, Sendable {
         let result: BatchResult
         switch try reader.byte() {
         case 1:
-            let number = try reader.varint().countable("a message's number")
+            let number = try reader.varint().validatedCounter("a message's number")
             result = .received(through: number, isHeld: try reader.bool())
         case 2: result = .unavailable
         case let tag: throw .unknown(what: "result of a batch", value: UInt64(tag))

@@ -20,7 +20,7 @@ package struct OutboxCore: Sendable {
     }
 
     /// A batch to send. Report its result with the same attempt number.
-    package struct Shipment: Sendable {
+    package struct OutgoingBatch: Sendable {
         package var batch: MessageBatch
         package var attempt: UInt64
         package var stream: Stream { Stream(destination: batch.destination, flow: batch.flow) }
@@ -32,7 +32,7 @@ package struct OutboxCore: Sendable {
     package static let countMax = 4_096
     package static let bytesMax = 8 << 20
     /// The timeout after which a batch is resent, in microseconds.
-    package static let attemptMicros: UInt64 = 10_000_000
+    package static let resendTimeoutMicros: UInt64 = 10_000_000
     /// The minimum and maximum retry delay. It doubles with each failure.
     package static let retryMicros: ClosedRange<UInt64> = 20_000...5_000_000
 
@@ -44,42 +44,42 @@ package struct OutboxCore: Sendable {
 
     private struct State: Sendable {
         /// The highest message number that the destination has acknowledged.
-        var acknowledged: UInt64 = 0
+        var lastAcknowledged: UInt64 = 0
         /// The highest message number that has been deleted from storage.
-        var trimmed: UInt64 = 0
+        var lastTrimmed: UInt64 = 0
         /// The messages after `acknowledged`, in order.
         var entries: [Entry] = []
         var bytes = 0
         var attempt: (number: UInt64, until: UInt64)?
-        var failures: UInt64 = 0
+        var failureCount: UInt64 = 0
         /// The earliest time of the next attempt, or 0 for no delay.
         var retryAt: UInt64 = 0
 
-        var last: UInt64 { acknowledged + UInt64(entries.count) }
+        var lastNumber: UInt64 { lastAcknowledged + UInt64(entries.count) }
 
         mutating func fail(at now: UInt64) {
             attempt = nil
-            failures = min(failures + 1, 16)
-            retryAt = now + min(retryMicros.lowerBound << (failures - 1), retryMicros.upperBound)
+            failureCount = min(failureCount + 1, 16)
+            retryAt = now + min(retryMicros.lowerBound << (failureCount - 1), retryMicros.upperBound)
         }
     }
 
     private var streams: [Stream: State] = [:]
     /// The streams with pending messages.
-    private var busy: Set<Stream> = []
+    private var pendingStreams: Set<Stream> = []
     private var nextAttempt: UInt64 = 1
     /// The number of acknowledged messages that are still stored.
-    package private(set) var untrimmed: UInt64 = 0
+    package private(set) var untrimmedCount: UInt64 = 0
     /// The streams whose acknowledged messages are still stored.
     private var untrimmedStreams: Set<Stream> = []
 
     package init() {}
 
     /// Whether all messages are acknowledged.
-    package var isEmpty: Bool { busy.isEmpty }
+    package var isEmpty: Bool { pendingStreams.isEmpty }
 
     /// The number of unacknowledged messages.
-    package var count: Int { busy.reduce(0) { $0 + (streams[$1]?.entries.count ?? 0) } }
+    package var count: Int { pendingStreams.reduce(0) { $0 + (streams[$1]?.entries.count ?? 0) } }
 
     /// Loads a stored item. Items must be loaded in identifier order.
     package mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
@@ -92,13 +92,13 @@ package struct OutboxCore: Sendable {
                 throw .version(
                     what: "outbox watermark", found: UInt64(version), newest: UInt64(Self.version))
             }
-            state.acknowledged = try reader.varint().countable("a message's number")
+            state.lastAcknowledged = try reader.varint().validatedCounter("a message's number")
             try reader.finish()
             guard state.entries.isEmpty else { throw .invalid("a stream's watermark follows its messages") }
-            state.trimmed = state.acknowledged
+            state.lastTrimmed = state.lastAcknowledged
         } else {
-            guard number == state.last + 1 else {
-                throw .invalid("message \(number) of a stream follows message \(state.last)")
+            guard number == state.lastNumber + 1 else {
+                throw .invalid("message \(number) of a stream follows message \(state.lastNumber)")
             }
             let message = try ActorMessage.decode(value)
             guard message.flow == stream.flow else {
@@ -106,7 +106,7 @@ package struct OutboxCore: Sendable {
             }
             state.entries.append(Entry(message: message, position: .zero))
             state.bytes += message.byteCount
-            busy.insert(stream)
+            pendingStreams.insert(stream)
         }
         streams[stream] = state
     }
@@ -129,30 +129,30 @@ package struct OutboxCore: Sendable {
         var state = streams.removeValue(forKey: stream) ?? State()
         state.entries.append(Entry(message: message, position: position))
         state.bytes += message.byteCount
-        let number = state.last
+        let number = state.lastNumber
         streams[stream] = state
-        busy.insert(stream)
+        pendingStreams.insert(stream)
         return (number, .ofPartition(.put(.outbox, id: Self.id(stream, number), message.encoded())))
     }
 
     /// Removes the messages that were posted for the record at `position`, when that record is discarded.
     package mutating func withdraw(at position: LogPosition) {
-        for stream in busy {
+        for stream in pendingStreams {
             guard var state = streams.removeValue(forKey: stream) else { continue }
             while state.entries.last?.position == position {
                 state.bytes -= state.entries.removeLast().message.byteCount
             }
-            if state.entries.isEmpty { busy.remove(stream) }
+            if state.entries.isEmpty { pendingStreams.remove(stream) }
             streams[stream] = state
         }
     }
 
     /// Returns the batches to send now: the committed messages of each stream that has no batch in flight.
-    package mutating func ship(
+    package mutating func takeBatches(
         from source: PartitionID, committed: LogPosition, now: UInt64
-    ) -> [Shipment] {
-        var shipments: [Shipment] = []
-        for stream in busy.sorted() {
+    ) -> [OutgoingBatch] {
+        var shipments: [OutgoingBatch] = []
+        for stream in pendingStreams.sorted() {
             guard var state = streams[stream] else { continue }
             if let attempt = state.attempt {
                 guard attempt.until <= now else { continue }
@@ -172,11 +172,11 @@ package struct OutboxCore: Sendable {
                 bytes += entry.message.byteCount
             }
             if !messages.isEmpty {
-                state.attempt = (nextAttempt, now + Self.attemptMicros)
+                state.attempt = (nextAttempt, now + Self.resendTimeoutMicros)
                 let batch = MessageBatch(
                     source: source, destination: stream.destination, flow: stream.flow,
-                    acknowledged: state.acknowledged, first: state.acknowledged + 1, messages: messages)
-                shipments.append(Shipment(batch: batch, attempt: nextAttempt))
+                    acknowledged: state.lastAcknowledged, first: state.lastAcknowledged + 1, messages: messages)
+                shipments.append(OutgoingBatch(batch: batch, attempt: nextAttempt))
                 nextAttempt += 1
             }
             streams[stream] = state
@@ -187,29 +187,29 @@ package struct OutboxCore: Sendable {
     /// Handles the result of a batch.
     /// - Returns: the number of messages that the destination received but this partition has no record of.
     ///   It is nonzero only if a forced promotion lost committed records.
-    package mutating func noteResult(
+    package mutating func handleResult(
         _ result: BatchResult, of stream: Stream, attempt: UInt64, now: UInt64
     ) -> UInt64 {
         guard var state = streams[stream] else { return 0 }
         defer {
             streams[stream] = state
-            if state.entries.isEmpty { busy.remove(stream) }
+            if state.entries.isEmpty { pendingStreams.remove(stream) }
         }
         let isCurrent = state.attempt?.number == attempt
         guard case .received(let through, let isHeld) = result else {
             if isCurrent { state.fail(at: now) }
             return 0
         }
-        let lost = through > state.last ? through - state.last : 0
+        let lost = through > state.lastNumber ? through - state.lastNumber : 0
         // A late acknowledgement is still valid.
-        if through > state.acknowledged {
-            let arrived = Int(min(UInt64(state.entries.count), through - state.acknowledged))
+        if through > state.lastAcknowledged {
+            let arrived = Int(min(UInt64(state.entries.count), through - state.lastAcknowledged))
             for entry in state.entries.prefix(arrived) { state.bytes -= entry.message.byteCount }
             state.entries.removeFirst(arrived)
-            untrimmed += through - state.acknowledged
+            untrimmedCount += through - state.lastAcknowledged
             untrimmedStreams.insert(stream)
-            state.acknowledged = through
-            state.failures = 0
+            state.lastAcknowledged = through
+            state.failureCount = 0
         }
         if isCurrent {
             state.attempt = nil
@@ -224,35 +224,35 @@ package struct OutboxCore: Sendable {
         for flow in MessageFlow.allCases {
             let stream = Stream(destination: destination, flow: flow)
             guard var state = streams[stream] else { continue }
-            (state.attempt, state.failures, state.retryAt) = (nil, 0, 0)
+            (state.attempt, state.failureCount, state.retryAt) = (nil, 0, 0)
             streams[stream] = state
         }
     }
 
-    /// The next timeout or retry time, at which `ship` must be called.
+    /// The next timeout or retry time, at which `takeBatches` must be called.
     package var nextDue: UInt64? {
-        busy.lazy.compactMap { [streams] stream in
+        pendingStreams.lazy.compactMap { [streams] stream in
             streams[stream].flatMap { $0.attempt?.until ?? ($0.retryAt > 0 ? $0.retryAt : nil) }
         }.min()
     }
 
     /// Returns the operations that delete acknowledged messages. Add them to the next record.
     package mutating func trim() -> [TurnOperation] {
-        guard untrimmed > 0 else { return [] }
-        untrimmed = 0
+        guard untrimmedCount > 0 else { return [] }
+        untrimmedCount = 0
         var operations: [TurnOperation] = []
         for stream in untrimmedStreams.sorted() {
             guard let state = streams[stream] else { continue }
             var line = ByteWriter(capacity: 12)
             line.byte(Self.version)
-            line.varint(state.acknowledged)
+            line.varint(state.lastAcknowledged)
             operations.append(
                 .ofPartition(
                     .deleteRange(
-                        .outbox, from: Self.id(stream, state.trimmed + 1),
-                        through: Self.id(stream, state.acknowledged))))
+                        .outbox, from: Self.id(stream, state.lastTrimmed + 1),
+                        through: Self.id(stream, state.lastAcknowledged))))
             operations.append(.ofPartition(.put(.outbox, id: Self.id(stream, 0), line.bytes)))
-            streams[stream]?.trimmed = state.acknowledged
+            streams[stream]?.lastTrimmed = state.lastAcknowledged
         }
         untrimmedStreams.removeAll()
         return operations
@@ -266,7 +266,7 @@ package struct OutboxCore: Sendable {
     private static func readID(_ id: [UInt8]) throws(WireError) -> (Stream, number: UInt64) {
         guard id.count == 13 else { throw .invalid("a message position must be 13 bytes, not \(id.count)") }
         let (flow, destination) = try MessageFlow.readID(Array(id[..<5]))
-        let number = try TurnOperation.itemNumber(Array(id[5...])).countable("a message's number")
+        let number = try TurnOperation.itemNumber(Array(id[5...])).validatedCounter("a message's number")
         return (Stream(destination: destination, flow: flow), number)
     }
 }

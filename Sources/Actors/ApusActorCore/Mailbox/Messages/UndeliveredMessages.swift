@@ -17,7 +17,7 @@ package struct UndeliveredMessage: Hashable, Sendable {
     }
 
     /// When the failure was reported, in microseconds since 1970.
-    package var time: UInt64
+    package var failedAt: UInt64
     package var target: ActorAddress
     package var queue: String
     package var body: [UInt8]
@@ -25,7 +25,7 @@ package struct UndeliveredMessage: Hashable, Sendable {
     package var error: [UInt8]
 
     package init(time: UInt64, target: ActorAddress, queue: String, body: [UInt8], error: [UInt8]) {
-        self.time = time
+        self.failedAt = time
         self.target = target
         self.queue = queue
         self.body = body
@@ -35,7 +35,7 @@ package struct UndeliveredMessage: Hashable, Sendable {
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: body.count + error.count + 128)
         writer.byte(Self.version)
-        writer.varint(time)
+        writer.varint(failedAt)
         writer.address(target)
         writer.string(queue)
         writer.blob(body)
@@ -62,29 +62,29 @@ package struct UndeliveredMessage: Hashable, Sendable {
 /// An actor's most recent undeliverable messages, and their total count.
 package struct UndeliveredMessages: Sendable {
     /// The maximum number of retained messages.
-    package static let keptMax = 100
+    package static let retainedCountMax = 100
     /// The maximum total size of the retained bodies. The newest message is kept even if it is larger.
     package static let bytesMax = 4 << 20
 
     /// The total count, including messages that are no longer retained.
-    package private(set) var count: UInt64 = 0
+    package private(set) var totalCount: UInt64 = 0
     /// The retained messages, oldest first.
-    package private(set) var kept: [UndeliveredMessage] = []
+    package private(set) var retainedMessages: [UndeliveredMessage] = []
 
     package init() {}
 
     /// Adds a message, and evicts the oldest messages that exceed the limits.
     /// - Returns: the operations to store.
     package mutating func add(_ message: UndeliveredMessage) -> [TurnOperation] {
-        count += 1
-        kept.append(message)
-        var bytes = kept.reduce(0) { $0 + $1.body.count }
+        totalCount += 1
+        retainedMessages.append(message)
+        var bytes = retainedMessages.reduce(0) { $0 + $1.body.count }
         var operations = [
-            TurnOperation.put(.undelivered, id: TurnOperation.itemID(count), message.encoded())
+            TurnOperation.put(.undelivered, id: TurnOperation.itemID(totalCount), message.encoded())
         ]
-        while kept.count > Self.keptMax || (kept.count > 1 && bytes > Self.bytesMax) {
-            let number = count - UInt64(kept.count) + 1
-            bytes -= kept.removeFirst().body.count
+        while retainedMessages.count > Self.retainedCountMax || (retainedMessages.count > 1 && bytes > Self.bytesMax) {
+            let number = totalCount - UInt64(retainedMessages.count) + 1
+            bytes -= retainedMessages.removeFirst().body.count
             operations.append(.delete(.undelivered, id: TurnOperation.itemID(number)))
         }
         return operations
@@ -92,7 +92,7 @@ package struct UndeliveredMessages: Sendable {
 
     /// Loads a stored item. Items must be loaded in identifier order.
     package mutating func restore(id: [UInt8], value: [UInt8]) throws(WireError) {
-        count = try TurnOperation.itemNumber(id).countable("the count of undelivered messages")
-        kept.append(try UndeliveredMessage.decode(value))
+        totalCount = try TurnOperation.itemNumber(id).validatedCounter("the count of undelivered messages")
+        retainedMessages.append(try UndeliveredMessage.decode(value))
     }
 }

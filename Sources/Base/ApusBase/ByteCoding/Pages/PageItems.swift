@@ -8,12 +8,12 @@ package final class PageItems: PageStore {
     private var count: UInt32
     /// The smallest page count since initialization. Stored pages beyond it have been truncated.
     private var lowestPageCount: UInt32
-    private var written: [UInt32: [UInt8]] = [:]
+    private var writtenPages: [UInt32: [UInt8]] = [:]
 
     /// Loads the page count. `read` returns the body of a stored `.page` item, or nil if it does not exist.
     init(read: @escaping (_ id: [UInt8]) throws -> [UInt8]?) throws {
         self.read = read
-        storedCount = try Self.count(read(Self.countID))
+        storedCount = try Self.decodePageCount(read(Self.countID))
         (count, lowestPageCount) = (storedCount, storedCount)
     }
 
@@ -34,7 +34,7 @@ package final class PageItems: PageStore {
     }
 
     /// Decodes the page count from the body of item 0.
-    package static func count(_ body: [UInt8]?) throws(WireError) -> UInt32 {
+    package static func decodePageCount(_ body: [UInt8]?) throws(WireError) -> UInt32 {
         guard let body else { return 0 }
         guard let count = UInt32(exactly: try TurnOperation.itemNumber(body)) else {
             throw .invalid("a database has at most 2^32 pages")
@@ -45,7 +45,7 @@ package final class PageItems: PageStore {
     package func pageCount() -> UInt32 { count }
 
     package func readPage(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) throws -> Bool {
-        if let body = written[page] { return try Self.copy(body, ofPage: page, into: bytes) }
+        if let body = writtenPages[page] { return try Self.copy(body, ofPage: page, into: bytes) }
         guard page <= lowestPageCount, let body = try read(Self.id(of: page)) else { return false }
         return try Self.copy(body, ofPage: page, into: bytes)
     }
@@ -61,10 +61,10 @@ package final class PageItems: PageStore {
         return true
     }
 
-    package func writePage(_ page: UInt32, _ bytes: [UInt8]) { written[page] = bytes }
+    package func writePage(_ page: UInt32, _ bytes: [UInt8]) { writtenPages[page] = bytes }
 
     package func setPageCount(_ count: UInt32) {
-        if count < self.count { written = written.filter { $0.key <= count } }
+        if count < self.count { writtenPages = writtenPages.filter { $0.key <= count } }
         self.count = count
         lowestPageCount = min(lowestPageCount, count)
     }
@@ -89,7 +89,7 @@ package final class PageItems: PageStore {
                 .deleteRange(.page, from: Self.id(of: lowestPageCount + 1), through: Self.id(of: storedCount))
             )
         }
-        for (page, bytes) in written.sorted(by: { $0.key < $1.key }) {
+        for (page, bytes) in writtenPages.sorted(by: { $0.key < $1.key }) {
             operations.append(.put(.page, id: Self.id(of: page), bytes))
         }
         if count != storedCount {

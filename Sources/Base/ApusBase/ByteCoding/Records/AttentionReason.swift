@@ -9,7 +9,7 @@ package enum AttentionReason: String, CaseIterable, Sendable {
     /// A dead-letter queue contains a message.
     case deadLetters
 
-    package static let stored: [Self] = [.failedAnswer, .approval]
+    package static let storedReasons: [Self] = [.failedAnswer, .approval]
     /// The value of each item, which consists only of an encoding version.
     package static let itemValue: [UInt8] = [1]
 

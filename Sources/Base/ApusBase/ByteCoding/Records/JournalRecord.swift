@@ -52,14 +52,14 @@ package struct JournalRecord: Hashable, Sendable {
         var writer = ByteWriter(capacity: Self.headerBytes + body.count)
         writer.raw(repeatElement(0, count: Self.headerBytes))
         writer.raw(body)
-        let hash = Self.complete(
+        let hash = Self.writeHeader(
             &writer, kind: kind, partition: partition, epoch: epoch, position: position, time: time,
             previousHash: previousHash)
         return (writer.bytes, hash)
     }
 
     /// Writes the header into the space reserved before the body, and returns the record's hash.
-    static func complete(
+    static func writeHeader(
         _ writer: inout ByteWriter, kind: Kind, partition: PartitionID, epoch: Epoch, position: LogPosition,
         time: UInt64, previousHash: UInt64
     ) -> UInt64 {

@@ -139,7 +139,7 @@ package struct TurnBody: Sendable {
     package consuming func sealed(
         partition: PartitionID, epoch: Epoch, position: LogPosition, time: UInt64, previousHash: UInt64
     ) -> (bytes: [UInt8], hash: UInt64) {
-        let hash = JournalRecord.complete(
+        let hash = JournalRecord.writeHeader(
             &writer, kind: .turn, partition: partition, epoch: epoch, position: position, time: time,
             previousHash: previousHash)
         return (writer.bytes, hash)

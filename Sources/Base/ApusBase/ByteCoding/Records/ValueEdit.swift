@@ -69,8 +69,8 @@ package struct ValueEdit: Hashable, Sendable {
 extension ValueEdit {
     /// A byte range that occurs in both values.
     private struct Match {
-        var old: Int
-        var new: Int
+        var oldOffset: Int
+        var newOffset: Int
         var count: Int
     }
 
@@ -79,14 +79,14 @@ extension ValueEdit {
         to writer: inout ByteWriter, limit: Int
     ) -> Bool {
         var (oldEnd, newEnd) = (0, 0)
-        for match in matches + [Match(old: old.count, new: new.count, count: 0)] {
-            if match.count == 0, match.new == newEnd { break }
-            let own = UnsafeRawBufferPointer(rebasing: new[newEnd..<match.new])
+        for match in matches + [Match(oldOffset: old.count, newOffset: new.count, count: 0)] {
+            if match.count == 0, match.newOffset == newEnd { break }
+            let own = UnsafeRawBufferPointer(rebasing: new[newEnd..<match.newOffset])
             guard writer.count + own.count <= limit else { return false }
             writer.blob(own)
-            writer.varint(match.old - oldEnd)
+            writer.varint(match.oldOffset - oldEnd)
             writer.varint(match.count)
-            (oldEnd, newEnd) = (match.old + match.count, match.new + match.count)
+            (oldEnd, newEnd) = (match.oldOffset + match.count, match.newOffset + match.count)
         }
         return writer.count <= limit
     }
@@ -101,9 +101,9 @@ extension ValueEdit {
         while end + 8 <= endMax, word(old, old.count - 8 - end) == word(new, new.count - 8 - end) { end += 8 }
         while end < endMax, old[old.count - 1 - end] == new[new.count - 1 - end] { end += 1 }
         var matches: [Match] = []
-        if start > 0 { matches.append(Match(old: 0, new: 0, count: start)) }
-        matches += blocks(old, start..<old.count - end, new, start..<new.count - end)
-        if end > 0 { matches.append(Match(old: old.count - end, new: new.count - end, count: end)) }
+        if start > 0 { matches.append(Match(oldOffset: 0, newOffset: 0, count: start)) }
+        matches += matchingBlocks(old, start..<old.count - end, new, start..<new.count - end)
+        if end > 0 { matches.append(Match(oldOffset: old.count - end, newOffset: new.count - end, count: end)) }
         return matches
     }
 
@@ -123,7 +123,7 @@ extension ValueEdit {
     }
 
     /// Finds blocks of the old value at any offset in the new value.
-    private static func blocks(
+    private static func matchingBlocks(
         _ old: UnsafeRawBufferPointer, _ oldRange: Range<Int>, _ new: UnsafeRawBufferPointer,
         _ newRange: Range<Int>
     ) -> [Match] {
@@ -143,7 +143,7 @@ extension ValueEdit {
             if distance > overwrittenBytesMax || found + blockBytes > oldRange.upperBound
                 || count(found, place) < blockBytes
             {
-                found = blockOffsets.place(of: new, place) ?? -1
+                found = blockOffsets.candidateOffset(of: new, place) ?? -1
             }
             guard found >= oldEnd, case let count = count(found, place), count >= blockBytes else {
                 place += 1
@@ -158,7 +158,7 @@ extension ValueEdit {
                 place += 1
                 continue
             }
-            matches.append(Match(old: found - before, new: place - before, count: count + before))
+            matches.append(Match(oldOffset: found - before, newOffset: place - before, count: count + before))
             (oldEnd, newEnd) = (found + count, place + count)
             place = newEnd
         }
@@ -187,7 +187,7 @@ private struct BlockIndex {
     }
 
     /// Returns a candidate offset for the block. The caller must verify the match.
-    func place(of bytes: UnsafeRawBufferPointer, _ place: Int) -> Int? {
+    func candidateOffset(of bytes: UnsafeRawBufferPointer, _ place: Int) -> Int? {
         let found = blockOffsets[slot(bytes, place)]
         return found < 0 ? nil : Int(found)
     }

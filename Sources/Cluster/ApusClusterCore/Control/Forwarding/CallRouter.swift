@@ -12,9 +12,9 @@ import ApusProtocol
 /// either, the partition is unavailable and its requests fail.
 package struct CallRouter<Caller: Sendable>: Sendable {
     package enum Effect: Sendable {
-        /// Submit the request to this node's host, then report `started` and `ended`.
+        /// Submit the request to this node's host, then report `attemptStarted` and `attemptEnded`.
         case submit(CallAttempt, ActorRequest)
-        /// Send the request to another node, then report `started` if it was sent, and `ended`.
+        /// Send the request to another node, then report `attemptStarted` if it was sent, and `attemptEnded`.
         case forward(CallAttempt, ActorRequest, to: NodeID)
         case abandon(CallHandle)
         case reply(Caller, Result<ActorReply, ActorError>)
@@ -29,30 +29,30 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         var silentSince: Duration?
     }
 
-    private let me: NodeID
+    private let localNode: NodeID
     private let timeout: Duration
     private let waitingMax: Int
     private var calls: [UInt64: RoutedCall<Caller>] = [:]
     /// Calls without an owner, in arrival order. May contain abandoned calls until the next `retry`.
-    private var waiting: [UInt64] = []
+    private var waitingCalls: [UInt64] = []
     private var probeStates: [CallRoute: RouteProbeState] = [:]
     /// Attempts that were abandoned before the driver reported their handles.
     private var abandonedAttempts: Set<CallAttempt> = []
-    private var lastNumber: UInt64 = 0
+    private var lastID: UInt64 = 0
     private var nextSweep = Duration.zero
     private var isStopped = false
     /// The number of calls that wait in other routers. All routers share the `waitingMax` limit.
-    package var waitingElsewhere = 0
+    package var otherWaitingCount = 0
 
     /// Creates a router for the node `me`.
     ///
     /// `timeout` is how long a call waits for a partition that has no owner or does not respond. `waitingMax`
     /// is the maximum number of calls that may wait for an owner.
     package init(me: NodeID, timeout: Duration = .seconds(10), waitingMax: Int = 16_384) {
-        (self.me, self.timeout, self.waitingMax) = (me, timeout, waitingMax)
+        (self.localNode, self.timeout, self.waitingMax) = (me, timeout, waitingMax)
     }
 
-    package var waitingCount: Int { waiting.count }
+    package var waitingCount: Int { waitingCalls.count }
     package var isEmpty: Bool { calls.isEmpty && probeStates.isEmpty && abandonedAttempts.isEmpty }
 
     // MARK: Events
@@ -72,9 +72,9 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     }
 
     /// Records the handle of a started attempt, which may already have ended.
-    package mutating func started(_ attempt: CallAttempt, as handle: CallHandle, _ effects: inout [Effect]) {
-        if calls[attempt.call]?.placement?.attempt == attempt.number {
-            calls[attempt.call]?.placement?.handle = handle
+    package mutating func attemptStarted(_ attempt: CallAttempt, as handle: CallHandle, _ effects: inout [Effect]) {
+        if calls[attempt.call]?.activeAttempt?.attempt == attempt.number {
+            calls[attempt.call]?.activeAttempt?.handle = handle
         } else if !abandonedAttempts.isEmpty, abandonedAttempts.remove(attempt) != nil {
             effects.append(.abandon(handle))
         }
@@ -82,12 +82,12 @@ package struct CallRouter<Caller: Sendable>: Sendable {
 
     /// Replies to the caller or retries after an attempt has ended. `progress` is how much of a streamed
     /// reply all attempts have delivered.
-    package mutating func ended(
+    package mutating func attemptEnded(
         _ attempt: CallAttempt, _ outcome: CallOutcome, progress: StreamProgress = .none, now: Duration,
         _ effects: inout [Effect]
     ) {
         guard let index = calls.index(forKey: attempt.call),
-            calls.values[index].placement?.attempt == attempt.number
+            calls.values[index].activeAttempt?.attempt == attempt.number
         else {
             abandonedAttempts.remove(attempt)
             return
@@ -111,11 +111,11 @@ package struct CallRouter<Caller: Sendable>: Sendable {
             guard call.request.identity != nil || call.isIdempotent || progress == .resumable else {
                 return effects.append(.reply(caller, .failure(error)))
             }
-            call.isAmbiguous = true
+            call.mayHaveExecuted = true
             call.routingDeadline = now + timeout
-        } else if !error.isElsewhere {
+        } else if !error.isOwnedElsewhere {
             // An earlier attempt may have been executed, even though this one was rejected.
-            let isUnknown = call.isAmbiguous && !call.isReadOnly && error.is(.nodeOverloaded)
+            let isUnknown = call.mayHaveExecuted && !call.isReadOnly && error.is(.nodeOverloaded)
             return effects.append(.reply(caller, .failure(isUnknown ? .moved : error)))
         }
         route(call, attempt.call, to: nil, now, &effects)
@@ -123,7 +123,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
 
     /// Cancels a call. The caller gets no reply.
     package mutating func abandon(_ id: UInt64, _ effects: inout [Effect]) {
-        guard let placement = calls.removeValue(forKey: id)?.placement else { return }
+        guard let placement = calls.removeValue(forKey: id)?.activeAttempt else { return }
         if let handle = placement.handle {
             effects.append(.abandon(handle))
         } else {
@@ -136,11 +136,11 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     package mutating func retry(
         now: Duration, owner: (PartitionID) -> NodeID?, _ effects: inout [Effect]
     ) {
-        let ready = waiting
-        waiting = []
+        let ready = waitingCalls
+        waitingCalls = []
         for id in ready {
             guard let call = calls.removeValue(forKey: id) else { continue }
-            route(call, id, to: call.isSearching(at: now) ? owner(call.partition) : nil, now, &effects)
+            route(call, id, to: call.canAwaitOwner(at: now) ? owner(call.partition) : nil, now, &effects)
         }
         guard now >= nextSweep, !isStopped else { return }
         nextSweep = now + timeout / 20
@@ -156,8 +156,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     // MARK: Routing
 
     private mutating func allocateID() -> UInt64 {
-        lastNumber += 1
-        return lastNumber
+        lastID += 1
+        return lastID
     }
 
     /// Sends a call that is not in `calls` to its owner, queues it until there is one, or fails it.
@@ -169,21 +169,21 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         if let owner {
             let attempt = CallAttempt(call: id, number: allocateID())
             let request = call.remainingRequest(at: now)
-            call.placement = .init(attempt: attempt.number, node: owner, since: now)
+            call.activeAttempt = .init(attempt: attempt.number, node: owner, startedAt: now)
             calls[id] = call
             return effects.append(
-                owner == me ? .submit(attempt, request) : .forward(attempt, request, to: owner))
+                owner == localNode ? .submit(attempt, request) : .forward(attempt, request, to: owner))
         }
         guard let caller = call.caller else { return }
-        guard call.isSearching(at: now), !isStopped else {
+        guard call.canAwaitOwner(at: now), !isStopped else {
             return effects.append(.reply(caller, .failure(call.routingTimeoutError(at: now))))
         }
-        guard waiting.count + waitingElsewhere < waitingMax else {
-            return effects.append(.reply(caller, .failure(call.isAmbiguous ? .moved : .overloaded)))
+        guard waitingCalls.count + otherWaitingCount < waitingMax else {
+            return effects.append(.reply(caller, .failure(call.mayHaveExecuted ? .moved : .overloaded)))
         }
-        call.placement = nil
+        call.activeAttempt = nil
         calls[id] = call
-        waiting.append(id)
+        waitingCalls.append(id)
     }
 
     // MARK: Owners that do not respond
@@ -198,7 +198,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         var probed: [CallRoute: (rank: Int, id: UInt64)] = [:]
         var failed: [UInt64] = []
         for (id, call) in calls where call.caller != nil {
-            guard let since = call.placement?.since, now - since >= timeout / 10, let route = call.route
+            guard let since = call.activeAttempt?.startedAt, now - since >= timeout / 10, let route = call.route
             else { continue }
             if now - since >= timeout, let silent = probeStates[route]?.silentSince,
                 now - silent >= timeout * 4 / 5
@@ -212,7 +212,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         for id in failed.sorted() {
             guard let call = calls[id], let caller = call.caller else { continue }
             abandon(id, &effects)
-            effects.append(.reply(caller, .failure(call.isReadOnly ? .unserved : .uncommitted)))
+            effects.append(.reply(caller, .failure(call.isReadOnly ? .ownerUnavailable : .uncommitted)))
         }
         for route in probeStates.keys.filter({ probed[$0] == nil }).sorted() {
             if let probe = probeStates.removeValue(forKey: route)?.probe { abandon(probe, &effects) }

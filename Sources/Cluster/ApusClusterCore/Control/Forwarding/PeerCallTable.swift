@@ -4,7 +4,7 @@ import ApusProtocol
 /// Tracks and limits the calls between this node and its peers, in both directions. It performs no I/O.
 package struct PeerCallTable<Caller> {
     /// The calls that were in progress when a node disconnected or was declared down.
-    package struct Loss {
+    package struct InterruptedCalls {
         /// Calls to the node, in the order in which they were sent. Their outcome is unknown.
         package var outgoing: [Caller]
         /// Calls from the node, to be abandoned at the host.
@@ -40,7 +40,7 @@ package struct PeerCallTable<Caller> {
     package var nodes: Set<NodeID> { Set(outgoing.values.map(\.node)).union(incoming.keys) }
 
     /// Returns a new ID for a call or a subscription.
-    package mutating func takeID() -> UInt64 {
+    package mutating func allocateID() -> UInt64 {
         lastID += 1
         return lastID
     }
@@ -53,7 +53,7 @@ package struct PeerCallTable<Caller> {
             ? connections < connectionsMax : outgoingCounts[node, default: 0] - connections < outgoingMax
     }
 
-    package mutating func sent(_ id: UInt64, to node: NodeID, for caller: Caller, isConnection: Bool = false)
+    package mutating func addOutgoing(_ id: UInt64, to node: NodeID, for caller: Caller, isConnection: Bool = false)
     {
         if isConnection { outgoingConnections[node, default: []].insert(id) }
         outgoing[id] = (node, caller)
@@ -61,7 +61,7 @@ package struct PeerCallTable<Caller> {
     }
 
     /// Removes a completed call and returns its caller, or nil if no such call to `node` is in progress.
-    package mutating func answered(_ id: UInt64, by node: NodeID) -> Caller? {
+    package mutating func completeOutgoing(_ id: UInt64, from node: NodeID) -> Caller? {
         outgoing[id]?.node == node ? take(id)?.caller : nil
     }
 
@@ -100,12 +100,12 @@ package struct PeerCallTable<Caller> {
     // MARK: Failures
 
     /// Removes and returns all calls to and from a node that has disconnected or is not up.
-    package mutating func lose(_ node: NodeID) -> Loss {
+    package mutating func dropPeer(_ node: NodeID) -> InterruptedCalls {
         let ids =
             outgoingCounts[node, default: 0] > 0 ? outgoing.filter { $0.value.node == node }.map(\.key) : []
         let served = incoming.removeValue(forKey: node) ?? [:]
         incomingConnections[node] = nil
-        return Loss(
+        return InterruptedCalls(
             outgoing: ids.sorted().compactMap { take($0)?.caller },
             incoming: served.sorted { $0.key < $1.key }.map { (id: $0.key, token: $0.value) })
     }

@@ -4,10 +4,10 @@ import ApusProtocol
 /// A request on its way to the owner of its actor.
 struct RoutedCall<Caller: Sendable>: Sendable {
     /// The attempt that is in progress.
-    struct Placement {
+    struct ActiveAttempt {
         var attempt: UInt64
         var node: NodeID
-        var since: Duration
+        var startedAt: Duration
         /// The handle for cancelling the attempt, or nil until the driver has reported it.
         var handle: CallHandle?
     }
@@ -21,13 +21,13 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     /// The time at which the call fails if its partition still has no owner.
     var routingDeadline: Duration
     /// Whether an attempt with an unknown outcome may have been executed.
-    var isAmbiguous = false
+    var mayHaveExecuted = false
     /// The current attempt, or nil while the call waits for an owner.
-    var placement: Placement?
+    var activeAttempt: ActiveAttempt?
 
-    var route: CallRoute? { placement.map { CallRoute(partition: partition, node: $0.node) } }
+    var route: CallRoute? { activeAttempt.map { CallRoute(partition: partition, node: $0.node) } }
 
-    func isSearching(at now: Duration) -> Bool { now < routingDeadline && deadline.map { now < $0 } ?? true }
+    func canAwaitOwner(at now: Duration) -> Bool { now < routingDeadline && deadline.map { now < $0 } ?? true }
 
     /// Returns the request with its timeout reduced to the time remaining until the deadline.
     func remainingRequest(at now: Duration) -> ActorRequest {
@@ -40,13 +40,13 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     /// Whether executing the operation twice has the same effect as executing it once.
     var isIdempotent: Bool { request.operation.isIdempotent }
 
-    var isReadOnly: Bool { request.operation.definition.repetition == .readOnly }
+    var isReadOnly: Bool { request.operation.definition.idempotency == .readOnly }
 
     /// The error for a call that found no owner in time.
     func routingTimeoutError(at now: Duration) -> ActorError {
-        if isAmbiguous { return .moved }
+        if mayHaveExecuted { return .moved }
         if let deadline, deadline <= now { return .deadlineExceeded }
-        return .unserved
+        return .ownerUnavailable
     }
 }
 
@@ -81,7 +81,7 @@ package enum CallOutcome: Sendable {
 
 extension ActorError {
     /// The actor's partition has had no responsive owner for some time. The request was not executed.
-    package static let unserved = ActorError(
+    package static let ownerUnavailable = ActorError(
         .nodeUnavailable,
         "the actor's partition is currently unavailable; the request was not executed, try again")
 
@@ -95,7 +95,7 @@ extension ActorError {
         """, metadata: ["reason": "cannot_commit"])
 
     /// Whether the request was not executed because another node owns the actor.
-    package var isElsewhere: Bool { group == "node" && code == "not_owner" }
+    package var isOwnedElsewhere: Bool { group == "node" && code == "not_owner" }
     /// Whether the outcome of the request is unknown.
     package var isMoved: Bool { group == "node" && code == "moved" }
 }

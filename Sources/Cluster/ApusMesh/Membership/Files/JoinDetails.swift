@@ -31,7 +31,7 @@ package struct JoinDetails: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> JoinDetails {
         var reader = ByteReader(bytes)
-        try reader.version(of: "the details of a join request", newest: version)
+        try reader.checkVersion(of: "the details of a join request", newest: version)
         let details = JoinDetails(
             store: StoreID(high: try reader.fixed(), low: try reader.fixed()),
             profile: NodeProfile(
@@ -79,7 +79,7 @@ package struct AdmissionDetails: Hashable, Sendable {
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> AdmissionDetails {
         var reader = ByteReader(bytes)
-        try reader.version(of: "the details of a join response", newest: version)
+        try reader.checkVersion(of: "the details of a join response", newest: version)
         let cluster = ClusterID(high: try reader.fixed(), low: try reader.fixed())
         let partitions = try reader.count("partitions", limit: 65_536)
         guard let ring = HashRing(partitionCount: partitions, seed: (try reader.fixed(), try reader.fixed()))
@@ -101,7 +101,7 @@ package struct AdmissionDetails: Hashable, Sendable {
 
 extension ByteReader {
     /// Reads and checks the leading version byte of a record.
-    mutating func version(of what: String, newest: UInt8) throws(WireError) {
+    mutating func checkVersion(of what: String, newest: UInt8) throws(WireError) {
         let found = try byte()
         guard found == newest else {
             throw .version(what: what, found: UInt64(found), newest: UInt64(newest))

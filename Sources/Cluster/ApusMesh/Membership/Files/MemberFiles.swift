@@ -10,16 +10,16 @@ import Foundation
 /// that. `cluster/draft` is written first and removed last. If it exists without `member`, the other files
 /// are left over from an interrupted attempt and can be deleted.
 struct MemberFiles {
-    let data: String
-    var cluster: String { data + "/cluster" }
-    var control: String { data + "/control" }
-    var mapPath: String { cluster + "/map" }
-    private var memberPath: String { cluster + "/member" }
-    private var peersPath: String { cluster + "/peers" }
-    private var tokensPath: String { cluster + "/tokens" }
-    private var draftPath: String { cluster + "/draft" }
+    let dataPath: String
+    var clusterPath: String { dataPath + "/cluster" }
+    var controlPath: String { dataPath + "/control" }
+    var mapPath: String { clusterPath + "/map" }
+    private var memberPath: String { clusterPath + "/member" }
+    private var peersPath: String { clusterPath + "/peers" }
+    private var tokensPath: String { clusterPath + "/tokens" }
+    private var draftPath: String { clusterPath + "/draft" }
 
-    init(_ data: String) { self.data = data }
+    init(_ data: String) { self.dataPath = data }
 
     // MARK: Membership
 
@@ -27,19 +27,19 @@ struct MemberFiles {
     func membership() throws(MembershipError) -> Membership? {
         guard StoreFile.exists(memberPath) else { return nil }
         let record = try read(memberPath) { (bytes) throws(WireError) in try MembershipFile.decode(bytes) }
-        guard FormatVersions.ofThisProgram.canRead(record.constants.formats) else {
+        guard FormatVersions.newestSupported.canRead(record.constants.formats) else {
             throw .newerFormat(
                 path: memberPath, found: UInt64(record.constants.formats.journal),
-                newest: UInt64(FormatVersions.ofThisProgram.journal))
+                newest: UInt64(FormatVersions.newestSupported.journal))
         }
         let credentials = try mappingCertificateError { () throws(CertificateError) in
-            try NodeCredentials(directory: cluster)
+            try NodeCredentials(directory: clusterPath)
         }
         guard credentials.identity.cluster == record.constants.cluster,
             credentials.identity.node == record.node
         else {
             throw .otherCertificate(
-                path: cluster + "/node.pem", issuedTo: credentials.identity,
+                path: clusterPath + "/node.pem", issuedTo: credentials.identity,
                 directoryOf: CertificateIdentity(cluster: record.constants.cluster, node: record.node))
         }
         let peers = try read(peersPath) { (bytes) throws(WireError) in try PeersFile.decode(bytes) }
@@ -65,7 +65,7 @@ struct MemberFiles {
 
     // MARK: The authority
 
-    private var authorityPath: String { cluster + "/authority.key" }
+    private var authorityPath: String { clusterPath + "/authority.key" }
 
     /// Whether this node holds the authority's key, which is needed to admit nodes.
     var holdsAuthority: Bool { StoreFile.exists(authorityPath) }
@@ -75,7 +75,7 @@ struct MemberFiles {
     /// - Throws: `.invalid` if the authority belongs to another cluster.
     func authority(of membership: Membership) throws(MembershipError) -> ClusterAuthority {
         let authority = try mappingCertificateError { () throws(CertificateError) in
-            try ClusterAuthority(cluster: membership.cluster, directory: cluster)
+            try ClusterAuthority(cluster: membership.cluster, directory: clusterPath)
         }
         // Check the signature instead of equality, because the authority's certificate may have been renewed
         // since the copy was saved.
@@ -94,7 +94,7 @@ struct MemberFiles {
     /// Throws if the directory contains data that a bootstrap or join must not overwrite.
     func checkUnused() throws(MembershipError) {
         let identity = try mappingStoreError { () throws(StoreError) in
-            try PartitionStore.storedIdentity(in: data)
+            try PartitionStore.storedIdentity(in: dataPath)
         }
         if let identity {
             // Accept only the identity of an interrupted attempt: it has incarnation 0 and a draft file.
@@ -108,20 +108,20 @@ struct MemberFiles {
                     the data of node \(identity.node.rawValue) of cluster \(identity.cluster), \
                     but no cluster/member file
                     """
-                throw .inUse(directory: data, what: what)
+                throw .inUse(directory: dataPath, what: what)
             }
         }
         // An interrupted attempt never writes actor records, so any records here are real data and must not
         // be deleted. Records from a staged backup are the exception, because they can be restored again.
         let holdsRecords = try mappingStoreError { () throws(StoreError) in
-            guard try StagedBackup(directory: data).origin() == nil else { return false }
-            return try PartitionStore.holdsRecords(in: data)
+            guard try StagedBackup(directory: dataPath).origin() == nil else { return false }
+            return try PartitionStore.containsRecords(in: dataPath)
         }
         guard !holdsRecords else {
-            throw .inUse(directory: data, what: "actor data, but no membership or identity file")
+            throw .inUse(directory: dataPath, what: "actor data, but no membership or identity file")
         }
-        if StoreFile.exists(control + "/control.db"), !StoreFile.exists(draftPath) {
-            throw .inUse(directory: data, what: "a voter's log, but no cluster/member file")
+        if StoreFile.exists(controlPath + "/control.db"), !StoreFile.exists(draftPath) {
+            throw .inUse(directory: dataPath, what: "a voter's log, but no cluster/member file")
         }
     }
 
@@ -134,11 +134,11 @@ struct MemberFiles {
         var generator = SystemRandomNumberGenerator()
         let store = draftStore() ?? StoreID.random(using: &generator)
         try write(Array("apus-draft 1\nstore \(store)\n".utf8), draftPath, .open)
-        for name in ["control", "lanes", "parts", "identity"] { try removeIfPresent(data + "/" + name) }
+        for name in ["control", "lanes", "parts", "identity"] { try removeIfPresent(dataPath + "/" + name) }
         for name in ["node.pem", "cluster.pem", "authority.key", "authority.pem", "peers", "tokens"] {
-            try removeIfPresent(cluster + "/" + name)
+            try removeIfPresent(clusterPath + "/" + name)
         }
-        try mappingStoreError { () throws(StoreError) in try StoreFile.syncDirectory(data) }
+        try mappingStoreError { () throws(StoreError) in try StoreFile.syncDirectory(dataPath) }
         return store
     }
 

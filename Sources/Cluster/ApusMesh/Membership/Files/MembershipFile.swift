@@ -5,14 +5,14 @@ import ApusClusterCore
 /// CRC-32C of the preceding lines.
 package enum MembershipFile {
     static let version: UInt64 = 1
-    static let what = "the membership file"
-    private static let title = "apus-member "
+    static let fileDescription = "the membership file"
+    private static let headerPrefix = "apus-member "
 
     package static func encode(_ record: MembershipRecord) -> [UInt8] {
         let constants = record.constants
         let seed = StoreID(high: constants.ring.seed.0, low: constants.ring.seed.1)
         let text = """
-            \(title)\(version)
+            \(headerPrefix)\(version)
             origin \(record.origin.rawValue)
             cluster \(constants.cluster)
             node \(record.node.rawValue)
@@ -28,14 +28,14 @@ package enum MembershipFile {
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> MembershipRecord {
         guard let text = String(validating: bytes, as: UTF8.self) else { throw .notUTF8 }
         let lines = text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
-        guard let first = lines.first, first.hasPrefix(title),
-            let found = UInt64(first.dropFirst(title.utf8.count))
+        guard let first = lines.first, first.hasPrefix(headerPrefix),
+            let found = UInt64(first.dropFirst(headerPrefix.utf8.count))
         else { throw .invalid("the first line is missing") }
-        guard found <= version else { throw .version(what: what, found: found, newest: version) }
+        guard found <= version else { throw .version(what: fileDescription, found: found, newest: version) }
         guard lines.count == 10, lines[9].isEmpty else { throw .invalid("it does not have 9 lines") }
         let covered = lines[0..<8].joined(separator: "\n") + "\n"
         guard lines[8] == "crc32c \(CRC32C.checksum(Array(covered.utf8)))" else {
-            throw .checksum(what: what)
+            throw .checksum(what: fileDescription)
         }
         func value(_ line: Int, _ name: String) -> String? {
             lines[line].hasPrefix(name + " ") ? String(lines[line].dropFirst(name.utf8.count + 1)) : nil

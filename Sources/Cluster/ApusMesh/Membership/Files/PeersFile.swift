@@ -6,19 +6,19 @@ import ApusClusterCore
 package enum PeersFile {
     static let version: UInt64 = 1
     static let peersMax = 64
-    private static let title = "apus-peers "
+    private static let headerPrefix = "apus-peers "
 
     package static func encode(_ peers: [Peer]) -> [UInt8] {
         let lines = peers.map { "\($0.node.rawValue) \($0.address)\n" }
-        return Array("\(title)\(version)\n\(lines.joined())".utf8)
+        return Array("\(headerPrefix)\(version)\n\(lines.joined())".utf8)
     }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> [Peer] {
         guard let text = String(validating: bytes, as: UTF8.self) else { throw .notUTF8 }
         var lines = text.split(separator: "\n").map(String.init)
-        guard let first = lines.first, first.hasPrefix(title),
-            let found = UInt64(first.dropFirst(title.utf8.count))
-        else { throw .invalid("the first line is not \"\(title)\(version)\"") }
+        guard let first = lines.first, first.hasPrefix(headerPrefix),
+            let found = UInt64(first.dropFirst(headerPrefix.utf8.count))
+        else { throw .invalid("the first line is not \"\(headerPrefix)\(version)\"") }
         guard found <= version else { throw .version(what: "a list of peers", found: found, newest: version) }
         lines.removeFirst()
         guard lines.count <= peersMax else {

@@ -36,7 +36,7 @@ package struct Certificate: Hashable, Sendable {
     package var pem: [UInt8] {
         get throws(CertificateError) {
             let text = withHandle { handle in MemoryBIO.collect { PEM_write_bio_X509($0, handle) } }
-            guard let text else { throw .last("writing a certificate") }
+            guard let text else { throw .takeOpenSSLError("writing a certificate") }
             return text
         }
     }

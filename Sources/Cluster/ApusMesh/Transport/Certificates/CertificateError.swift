@@ -50,7 +50,7 @@ package enum CertificateError: Error, Hashable, Sendable, CustomStringConvertibl
     }
 
     /// Returns the latest error in this thread's OpenSSL error queue, and clears the queue.
-    static func last(_ operation: String) -> CertificateError {
+    static func takeOpenSSLError(_ operation: String) -> CertificateError {
         let code = ERR_peek_last_error()
         ERR_clear_error()
         let reason = ERR_reason_error_string(code).map { String(cString: $0) } ?? "no reason given"

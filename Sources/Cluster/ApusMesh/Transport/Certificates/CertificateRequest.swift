@@ -8,13 +8,13 @@ package struct CertificateRequest: Hashable, Sendable {
     static let bytesMax = 4096
 
     package init(for key: PrivateKey) throws(CertificateError) {
-        guard let request = X509_REQ_new() else { throw .last("creating a certificate request") }
+        guard let request = X509_REQ_new() else { throw .takeOpenSSLError("creating a certificate request") }
         defer { X509_REQ_free(request) }
         var start: UnsafeMutablePointer<UInt8>?
         guard X509_REQ_set_version(request, 0) == 1, X509_REQ_set_pubkey(request, key.handle) == 1,
             X509_REQ_sign(request, key.handle, nil) > 0, case let count = i2d_X509_REQ(request, &start),
             count > 0
-        else { throw .last("creating a certificate request") }
+        else { throw .takeOpenSSLError("creating a certificate request") }
         defer { CRYPTO_free(start, nil, 0) }
         der = Array(UnsafeBufferPointer(start: start, count: Int(count)))
     }

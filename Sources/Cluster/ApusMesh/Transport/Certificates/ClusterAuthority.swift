@@ -37,9 +37,9 @@ package struct ClusterAuthority: Sendable {
             publicKey: key.handle,
             from: now, validFor: validFor)
         // Forbid intermediate authorities.
-        try draft.extend(NID_basic_constraints, "critical,CA:TRUE,pathlen:0", issuer: draft.handle)
-        try draft.extend(NID_key_usage, "critical,keyCertSign,cRLSign", issuer: draft.handle)
-        try draft.extend(NID_subject_key_identifier, "hash", issuer: draft.handle)
+        try draft.addExtension(NID_basic_constraints, "critical,CA:TRUE,pathlen:0", issuer: draft.handle)
+        try draft.addExtension(NID_key_usage, "critical,keyCertSign,cRLSign", issuer: draft.handle)
+        try draft.addExtension(NID_subject_key_identifier, "hash", issuer: draft.handle)
         certificate = try draft.sign(with: key)
     }
 
@@ -60,11 +60,11 @@ package struct ClusterAuthority: Sendable {
             handle.flatMap { X509_dup($0) }
         }
         defer { X509_free(issuer) }
-        try draft.extend(NID_basic_constraints, "critical,CA:FALSE", issuer: issuer)
-        try draft.extend(NID_key_usage, "critical,digitalSignature", issuer: issuer)
-        try draft.extend(NID_ext_key_usage, "serverAuth,clientAuth", issuer: issuer)
-        try draft.extend(NID_subject_alt_name, "critical,URI:\(identity.uri)", issuer: issuer)
-        try draft.extend(NID_authority_key_identifier, "keyid:always", issuer: issuer)
+        try draft.addExtension(NID_basic_constraints, "critical,CA:FALSE", issuer: issuer)
+        try draft.addExtension(NID_key_usage, "critical,digitalSignature", issuer: issuer)
+        try draft.addExtension(NID_ext_key_usage, "serverAuth,clientAuth", issuer: issuer)
+        try draft.addExtension(NID_subject_alt_name, "critical,URI:\(identity.uri)", issuer: issuer)
+        try draft.addExtension(NID_authority_key_identifier, "keyid:always", issuer: issuer)
         return try draft.sign(with: key)
     }
 
@@ -81,7 +81,7 @@ package struct ClusterAuthority: Sendable {
 
     /// Writes `authority.key` (mode 600) and `authority.pem` into the directory.
     package func save(in directory: String) throws(CertificateError) {
-        guard let secret = key.pem else { throw .last("writing the authority's key") }
+        guard let secret = key.pem else { throw .takeOpenSSLError("writing the authority's key") }
         // The key is written last, because its presence implies that the certificate exists.
         try CredentialFile.replace(directory + "/authority.pem", with: certificate.pem, .open)
         try CredentialFile.replace(directory + "/authority.key", with: secret, .secret)

@@ -13,14 +13,14 @@ package struct JoinRequest: Hashable, Sendable {
         with token: JoinToken, key: PrivateKey, details: [UInt8] = []
     ) throws(CertificateError) {
         tokenID = token.id
-        nonce = try Digest.random(32)
+        nonce = try Digest.randomBytes(32)
         request = try CertificateRequest(for: key)
         self.details = details
         proof = Self.proof(tokenID, nonce, request, details, key: token.memberKey)
     }
 
     /// Throws unless the HMAC proves that the sender knows the token.
-    package func check(memberKey: [UInt8]) throws(CertificateError) {
+    package func verify(memberKey: [UInt8]) throws(CertificateError) {
         guard Digest.isEqual(proof, Self.proof(tokenID, nonce, request, details, key: memberKey)) else {
             throw .badRequest
         }
@@ -91,7 +91,7 @@ package struct JoinResponse: Hashable, Sendable {
         let expected = Self.proof(certificate, authority, details, request.nonce, key: token.memberKey)
         guard Digest.isEqual(proof, expected) else { throw .invalidJoinResponse }
         let authority = try Certificate(der: authority)
-        guard Digest.isEqual(authority.fingerprint, token.authority) else { throw .invalidJoinResponse }
+        guard Digest.isEqual(authority.fingerprint, token.authorityDigest) else { throw .invalidJoinResponse }
         let issued = try Certificate(der: certificate)
         try issued.check(issuedBy: authority, at: issued.notBefore)
         return try NodeCredentials(key: key, certificate: issued, authorities: [authority])

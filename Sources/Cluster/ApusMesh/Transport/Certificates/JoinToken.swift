@@ -8,17 +8,17 @@ import CApusOpenSSL
 package struct JoinToken: Hashable, Sendable, CustomStringConvertible, CustomReflectable {
     static let prefix = "apus-join-1-"
 
-    let authority: [UInt8]
+    let authorityDigest: [UInt8]
     let secret: [UInt8]
 
     /// Creates a random token for the authority's cluster.
     package init(for authority: Certificate) throws(CertificateError) {
-        self.authority = authority.fingerprint
-        secret = try Digest.random(32)
+        self.authorityDigest = authority.fingerprint
+        secret = try Digest.randomBytes(32)
     }
 
     /// The token's text form, for the operator. It contains the secret.
-    package var text: String { Self.prefix + (authority + secret).hex }
+    package var text: String { Self.prefix + (authorityDigest + secret).hex }
 
     package init(text: String) throws(CertificateError) {
         guard text.hasPrefix(Self.prefix) else { throw .badToken }
@@ -27,7 +27,7 @@ package struct JoinToken: Hashable, Sendable, CustomStringConvertible, CustomRef
         }
         guard digits.count == 128, !digits.contains(nil) else { throw .badToken }
         let bytes = stride(from: 0, to: 128, by: 2).map { (digits[$0] ?? 0) << 4 | (digits[$0 + 1] ?? 0) }
-        authority = Array(bytes[..<32])
+        authorityDigest = Array(bytes[..<32])
         secret = Array(bytes[32...])
     }
 

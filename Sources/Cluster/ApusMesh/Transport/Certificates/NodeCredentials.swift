@@ -40,7 +40,7 @@ package struct NodeCredentials: Sendable {
     }
 
     /// Returns an expiry warning for the operator, or nil if renewal is not due yet.
-    package func warning(at now: Timestamp) -> String? {
+    package func expiryWarning(at now: Timestamp) -> String? {
         guard now >= renewAt else { return nil }
         let days = certificate.notAfter.since(now).components.seconds / 86_400
         let state =
@@ -56,7 +56,7 @@ package struct NodeCredentials: Sendable {
 
     /// Writes `node.pem` (key and certificate, mode 600) and `cluster.pem` into the directory.
     package func save(in directory: String) throws(CertificateError) {
-        guard let secret = key.pem else { throw .last("writing the node's key") }
+        guard let secret = key.pem else { throw .takeOpenSSLError("writing the node's key") }
         var bundle: [UInt8] = []
         for authority in authorities { bundle += try authority.pem }
         try CredentialFile.replace(directory + "/cluster.pem", with: bundle, .open)

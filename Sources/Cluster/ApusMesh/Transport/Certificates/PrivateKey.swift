@@ -8,7 +8,7 @@ package final class PrivateKey: @unchecked Sendable, CustomStringConvertible, Cu
 
     /// Generates a key.
     package init() throws(CertificateError) {
-        guard let made = apus_generate_ed25519() else { throw .last("generating a key") }
+        guard let made = apus_generate_ed25519() else { throw .takeOpenSSLError("generating a key") }
         handle = made
     }
 

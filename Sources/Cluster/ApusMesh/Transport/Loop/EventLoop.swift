@@ -17,9 +17,9 @@ package final class EventLoop: SerialExecutor, Sendable {
         thread.start(for: self)
     }
 
-    deinit { thread.end() }
+    deinit { thread.stop() }
 
-    package func enqueue(_ job: consuming ExecutorJob) { thread.accept(UnownedJob(job)) }
+    package func enqueue(_ job: consuming ExecutorJob) { thread.enqueue(UnownedJob(job)) }
 
     /// Runs `body` asynchronously on the loop's thread. Calls from the same thread run in order.
     package func post(_ body: @escaping @Sendable () -> Void) { thread.post(body) }

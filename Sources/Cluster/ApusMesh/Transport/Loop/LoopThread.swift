@@ -27,12 +27,12 @@ package final class LoopThread: @unchecked Sendable {
     private var startedAt: UInt64 = 0
     /// Chooses which address of each host name to dial next. Accessed only on this thread.
     var addressRotation = AddressRotation()
-    private let wakeUp: UnsafeMutablePointer<uv_async_t>
-    private let prepare: UnsafeMutablePointer<uv_prepare_t>
-    private let check: UnsafeMutablePointer<uv_check_t>
-    private let idle: UnsafeMutablePointer<uv_idle_t>
+    private let wakeUpHandle: UnsafeMutablePointer<uv_async_t>
+    private let prepareHandle: UnsafeMutablePointer<uv_prepare_t>
+    private let checkHandle: UnsafeMutablePointer<uv_check_t>
+    private let idleHandle: UnsafeMutablePointer<uv_idle_t>
     private let name: String
-    private let whenEnded: @Sendable (CInt) -> Void
+    private let onExit: @Sendable (CInt) -> Void
     private let workQueue = Mutex(WorkQueue())
     private let threadID = Atomic<UInt>(0)
     private weak var owner: EventLoop?
@@ -45,23 +45,23 @@ package final class LoopThread: @unchecked Sendable {
 
     init(name: String, whenEnded: @escaping @Sendable (CInt) -> Void) {
         self.name = name
-        self.whenEnded = whenEnded
+        self.onExit = whenEnded
         loop = .allocate(capacity: 1)
-        wakeUp = .allocate(capacity: 1)
-        prepare = .allocate(capacity: 1)
-        check = .allocate(capacity: 1)
-        idle = .allocate(capacity: 1)
+        wakeUpHandle = .allocate(capacity: 1)
+        prepareHandle = .allocate(capacity: 1)
+        checkHandle = .allocate(capacity: 1)
+        idleHandle = .allocate(capacity: 1)
     }
 
     /// The milliseconds from the start of the loop to its last poll.
-    var millis: UInt64 { uv_now(loop) - startedAt }
+    var elapsedMillis: UInt64 { uv_now(loop) - startedAt }
 
     deinit {
         loop.deallocate()
-        wakeUp.deallocate()
-        prepare.deallocate()
-        check.deallocate()
-        idle.deallocate()
+        wakeUpHandle.deallocate()
+        prepareHandle.deallocate()
+        checkHandle.deallocate()
+        idleHandle.deallocate()
     }
 
     /// Creates the loop and starts the thread, which retains this object. `owner` is held weakly: once it is
@@ -73,15 +73,15 @@ package final class LoopThread: @unchecked Sendable {
         precondition(result == 0, "cannot create a libuv loop: \(UVError(result))")
         startedAt = uv_now(loop)
         let me = Unmanaged.passUnretained(self).toOpaque()
-        uv_async_init(loop, wakeUp) { LoopThread.of($0)?.collectQueuedWork() }
-        uv_prepare_init(loop, prepare)
-        uv_check_init(loop, check)
-        uv_idle_init(loop, idle)
-        wakeUp.pointee.data = me
-        prepare.pointee.data = me
-        check.pointee.data = me
-        uv_prepare_start(prepare) { LoopThread.of($0)?.drain() }
-        uv_check_start(check) { LoopThread.of($0)?.drain() }
+        uv_async_init(loop, wakeUpHandle) { LoopThread.fromHandle($0)?.collectQueuedWork() }
+        uv_prepare_init(loop, prepareHandle)
+        uv_check_init(loop, checkHandle)
+        uv_idle_init(loop, idleHandle)
+        wakeUpHandle.pointee.data = me
+        prepareHandle.pointee.data = me
+        checkHandle.pointee.data = me
+        uv_prepare_start(prepareHandle) { LoopThread.fromHandle($0)?.drain() }
+        uv_check_start(checkHandle) { LoopThread.fromHandle($0)?.drain() }
         #if os(Linux)
         var thread = uv_thread_t()
         #else
@@ -99,13 +99,13 @@ package final class LoopThread: @unchecked Sendable {
         if let thread = thread as uv_thread_t? { pthread_detach(thread) }
     }
 
-    private static func of(_ handle: UnsafeMutablePointer<uv_async_t>?) -> LoopThread? {
+    private static func fromHandle(_ handle: UnsafeMutablePointer<uv_async_t>?) -> LoopThread? {
         handle?.pointee.data.map { Unmanaged<LoopThread>.fromOpaque($0).takeUnretainedValue() }
     }
-    private static func of(_ handle: UnsafeMutablePointer<uv_prepare_t>?) -> LoopThread? {
+    private static func fromHandle(_ handle: UnsafeMutablePointer<uv_prepare_t>?) -> LoopThread? {
         handle?.pointee.data.map { Unmanaged<LoopThread>.fromOpaque($0).takeUnretainedValue() }
     }
-    private static func of(_ handle: UnsafeMutablePointer<uv_check_t>?) -> LoopThread? {
+    private static func fromHandle(_ handle: UnsafeMutablePointer<uv_check_t>?) -> LoopThread? {
         handle?.pointee.data.map { Unmanaged<LoopThread>.fromOpaque($0).takeUnretainedValue() }
     }
 
@@ -119,7 +119,7 @@ package final class LoopThread: @unchecked Sendable {
         pthread_sigmask(SIG_BLOCK, &signals, nil)
         nameThread()
         uv_run(loop, UV_RUN_DEFAULT)
-        whenEnded(uv_loop_close(loop))
+        onExit(uv_loop_close(loop))
     }
 
     var isCurrent: Bool { threadID.load(ordering: .relaxed) == Self.currentThread }
@@ -134,24 +134,24 @@ package final class LoopThread: @unchecked Sendable {
 
     // MARK: Jobs
 
-    func accept(_ job: UnownedJob) { accept(.job(job)) }
+    func enqueue(_ job: UnownedJob) { enqueue(.job(job)) }
 
     /// Runs `body` on this thread, after the work that is already queued.
-    func post(_ body: @escaping @Sendable () -> Void) { accept(.call(body)) }
+    func post(_ body: @escaping @Sendable () -> Void) { enqueue(.call(body)) }
 
-    private func accept(_ new: Work) {
+    private func enqueue(_ new: Work) {
         if isCurrent { return work.append(new) }
         let mustWake = workQueue.withLock { workQueue in
             workQueue.work.append(new)
             return workQueue.work.count == 1
         }
-        if mustWake { uv_async_send(wakeUp) }
+        if mustWake { uv_async_send(wakeUpHandle) }
     }
 
     /// Stops the loop. Called when its `EventLoop` is deallocated.
-    func end() {
+    func stop() {
         workQueue.withLock { $0.isEnding = true }
-        uv_async_send(wakeUp)
+        uv_async_send(wakeUpHandle)
     }
 
     /// Collects all work that other threads have queued. One call must collect everything, because libuv
@@ -162,8 +162,8 @@ package final class LoopThread: @unchecked Sendable {
             workQueue.work.removeAll(keepingCapacity: true)
             return workQueue.isEnding
         }
-        guard isEnding, uv_is_closing(apus_handle(wakeUp)) == 0 else { return }
-        for handle in [apus_handle(wakeUp), apus_handle(prepare), apus_handle(check), apus_handle(idle)] {
+        guard isEnding, uv_is_closing(apus_handle(wakeUpHandle)) == 0 else { return }
+        for handle in [apus_handle(wakeUpHandle), apus_handle(prepareHandle), apus_handle(checkHandle), apus_handle(idleHandle)] {
             uv_close(handle, nil)
         }
     }
@@ -180,7 +180,7 @@ package final class LoopThread: @unchecked Sendable {
             rounds += 1
         }
         run(take(&endOfRoundWork), on: executor)
-        if work.isEmpty { uv_idle_stop(idle) } else { uv_idle_start(idle) { _ in } }
+        if work.isEmpty { uv_idle_stop(idleHandle) } else { uv_idle_start(idleHandle) { _ in } }
     }
 
     private func take(_ list: inout [Work]) -> [Work] {

@@ -30,10 +30,10 @@ package final class LoopTimer {
         guard uv_is_closing(apus_handle(handle)) == 0 else { return }
         var delay = delay
         if let period {
-            let beyond = (thread.millis + delay) % period
+            let beyond = (thread.elapsedMillis + delay) % period
             if beyond > 0 { delay += period - beyond }
         }
-        uv_timer_start(handle, { LoopTimer.of($0)?.fire() }, delay, 0)
+        uv_timer_start(handle, { LoopTimer.fromHandle($0)?.fire() }, delay, 0)
     }
 
     private func fire() {
@@ -49,7 +49,7 @@ package final class LoopTimer {
         }
     }
 
-    private static func of(_ handle: UnsafeMutablePointer<uv_timer_t>?) -> LoopTimer? {
+    private static func fromHandle(_ handle: UnsafeMutablePointer<uv_timer_t>?) -> LoopTimer? {
         handle?.pointee.data.map { Unmanaged<LoopTimer>.fromOpaque($0).takeUnretainedValue() }
     }
 

@@ -32,7 +32,7 @@ package final class TCPSocket {
     private var isShuttingDown = false
     private var isReading = false
     /// The host name that is being dialled. Nil for a numeric address, and once connected.
-    private var name: String?
+    private var hostName: String?
     package private(set) var isClosing = false
 
     package init(on thread: LoopThread, for owner: any TCPSocketOwner) {
@@ -47,7 +47,7 @@ package final class TCPSocket {
 
     private var stream: UnsafeMutablePointer<uv_stream_t>? { apus_stream(handle) }
 
-    private static func of(_ data: UnsafeMutableRawPointer?) -> TCPSocket? {
+    private static func fromContext(_ data: UnsafeMutableRawPointer?) -> TCPSocket? {
         data.map { Unmanaged<TCPSocket>.fromOpaque($0).takeUnretainedValue() }
     }
 
@@ -61,11 +61,11 @@ package final class TCPSocket {
             guard code == 0 else { return fail("connecting from \(source.address) failed: \(UVError(code))") }
         }
         if let numeric = SocketAddress(numeric: address) { return dial(numeric) }
-        NameLookUp.start(address, on: thread) { [self] result in
+        HostLookup.start(address, on: thread) { [self] result in
             guard !isClosing else { return }
             switch result {
             case .success(let found):
-                name = address.host
+                hostName = address.host
                 if let chosen = thread.addressRotation.choose(found, of: address.host) { dial(chosen) }
             case .failure(let error): fail("cannot resolve \(address.host): \(error)")
             }
@@ -95,7 +95,7 @@ package final class TCPSocket {
         guard status == 0 else {
             return fail(UVError(status).connectFailureMessage)
         }
-        name = nil
+        hostName = nil
         owner?.socketConnected()
     }
 
@@ -109,7 +109,7 @@ package final class TCPSocket {
     }
 
     /// Disables Nagle's algorithm, and enables keepalive and a timeout for unacknowledged data.
-    package func tune() {
+    package func setSocketOptions() {
         uv_tcp_nodelay(handle, 1)
         uv_tcp_keepalive(handle, 1, 10)
         _ = apus_tcp_user_timeout(handle, 15_000)
@@ -118,7 +118,7 @@ package final class TCPSocket {
     // MARK: Reading
 
     /// Starts or stops reading. While reading is stopped, TCP flow control slows the peer.
-    package func read(_ isReading: Bool) {
+    package func setReading(_ isReading: Bool) {
         guard !isClosing, isReading != self.isReading else { return }
         self.isReading = isReading
         guard isReading else {
@@ -128,7 +128,7 @@ package final class TCPSocket {
         uv_read_start(
             stream,
             { handle, _, buffer in
-                guard let buffer, let space = TCPSocket.of(handle?.pointee.data)?.owner?.socketReadBuffer()
+                guard let buffer, let space = TCPSocket.fromContext(handle?.pointee.data)?.owner?.socketReadBuffer()
                 else {
                     return
                 }
@@ -136,7 +136,7 @@ package final class TCPSocket {
                     space.baseAddress?.assumingMemoryBound(to: CChar.self), UInt32(space.count))
             },
             { stream, count, buffer in
-                guard let socket = TCPSocket.of(stream?.pointee.data), let buffer, count != 0 else { return }
+                guard let socket = TCPSocket.fromContext(stream?.pointee.data), let buffer, count != 0 else { return }
                 guard count > 0 else { return socket.handleReadEnd(CInt(count)) }
                 socket.owner?.socketReceived(
                     UnsafeRawBufferPointer(start: buffer.pointee.base, count: count))
@@ -213,7 +213,7 @@ package final class TCPSocket {
         guard !isClosing else { return }
         isClosing = true
         // The dial failed or timed out, so try the host's next address next time.
-        if let name { thread.addressRotation.failed(name) }
+        if let hostName { thread.addressRotation.recordFailure(hostName) }
         uv_close(apus_handle(handle)) { TCPSocket.releaseAfterClose($0?.pointee.data) }
     }
 

@@ -4,7 +4,7 @@ import CApusLibUV
 final class WriteRequest {
     private let request = UnsafeMutablePointer<uv_write_t>.allocate(capacity: 1)
     private let bytes: UnsafeMutableRawBufferPointer
-    private var whenDone: ((CInt) -> Void)?
+    private var completion: ((CInt) -> Void)?
 
     init(_ bytes: UnsafeRawBufferPointer) {
         self.bytes = .allocate(byteCount: bytes.count, alignment: 1)
@@ -17,7 +17,7 @@ final class WriteRequest {
     }
 
     func submit(on stream: UnsafeMutablePointer<uv_stream_t>?, _ whenDone: @escaping (CInt) -> Void) {
-        self.whenDone = whenDone
+        self.completion = whenDone
         request.pointee.data = Unmanaged.passRetained(self).toOpaque()
         var buffer = uv_buf_init(bytes.baseAddress?.assumingMemoryBound(to: CChar.self), UInt32(bytes.count))
         let code = uv_write(request, stream, &buffer, 1) { request, status in
@@ -31,8 +31,8 @@ final class WriteRequest {
     }
 
     private func complete(_ status: CInt) {
-        let callback = whenDone
-        whenDone = nil
+        let callback = completion
+        completion = nil
         callback?(status)
     }
 }

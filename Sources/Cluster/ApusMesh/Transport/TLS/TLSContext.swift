@@ -6,7 +6,7 @@ final class TLSContext {
     let handle: OpaquePointer
 
     init(_ credentials: NodeCredentials) throws(CertificateError) {
-        guard let made = SSL_CTX_new(TLS_method()) else { throw .last("initializing TLS") }
+        guard let made = SSL_CTX_new(TLS_method()) else { throw .takeOpenSSLError("initializing TLS") }
         handle = made
         apus_no_resumption(handle)
         apus_release_buffers(handle)
@@ -18,10 +18,10 @@ final class TLSContext {
                 && SSL_CTX_use_PrivateKey(handle, credentials.key.handle) == 1
                 && SSL_CTX_check_private_key(handle) == 1
         }
-        guard isReady, let store = SSL_CTX_get_cert_store(handle) else { throw .last("initializing TLS") }
+        guard isReady, let store = SSL_CTX_get_cert_store(handle) else { throw .takeOpenSSLError("initializing TLS") }
         for authority in credentials.authorities {
             let isAdded = authority.withHandle { X509_STORE_add_cert(store, $0) == 1 }
-            guard isAdded else { throw .last("initializing TLS") }
+            guard isAdded else { throw .takeOpenSSLError("initializing TLS") }
         }
         SSL_CTX_set_verify(handle, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
         // The cluster has no intermediate authorities.

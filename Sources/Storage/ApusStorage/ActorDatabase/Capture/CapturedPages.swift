@@ -9,7 +9,7 @@ final class CapturedPages {
         var hash: UInt64?
     }
 
-    private struct Committed {
+    private struct CommittedPage {
         var page: Page
         var revision: UInt64
     }
@@ -17,7 +17,7 @@ final class CapturedPages {
     /// The state before the last commit, which `revertCommit` restores.
     private struct Undo {
         var pageCount: UInt32
-        var entries: [UInt32: Committed?] = [:]
+        var entries: [UInt32: CommittedPage?] = [:]
         var truncations: [Truncation]
     }
 
@@ -33,80 +33,80 @@ final class CapturedPages {
     /// The number of commits.
     private(set) var revision: UInt64 = 0
     private var appliedRevision: UInt64 = 0
-    private var committed: [UInt32: Committed] = [:]
+    private var committedPages: [UInt32: CommittedPage] = [:]
     /// A small cache of applied pages. Recently committed pages tend to change again, and each commit
     /// compares a page with its previous version.
-    private var recent: [UInt32: Page] = [:]
-    private static let recentMax = 8
+    private var recentPages: [UInt32: Page] = [:]
+    private static let recentPagesMax = 8
     private var truncations: [Truncation] = []
     private var undo: Undo?
 
-    private var written: [UInt32: [UInt8]] = [:]
-    /// Takes the place of `written` once a bulk transaction has changed `writtenPagesInMemoryMax` pages.
+    private var dirtyPages: [UInt32: [UInt8]] = [:]
+    /// Takes the place of `dirtyPages` once a bulk transaction has changed `dirtyPagesInMemoryMax` pages.
     private var spool: PageSpool?
-    private static let writtenPagesInMemoryMax = 2_048
+    private static let dirtyPagesInMemoryMax = 2_048
     /// The directory for pages that do not fit in memory. Nil outside a bulk transaction.
     var spillDirectory: String?
     /// The earlier versions of the database that exports are still reading.
     var snapshots: [ExportSnapshot] = []
     private lazy var identity = UInt64.random(in: .min ... .max)
     /// The page count, including the current transaction's writes.
-    private(set) var writtenPageCount: UInt32
+    private(set) var pendingPageCount: UInt32
     /// The lowest page count during the current transaction.
     private var lowestPageCount: UInt32
 
     init(_ source: any PageSource) throws {
         self.source = source
         pageCount = try source.pageCount()
-        writtenPageCount = pageCount
+        pendingPageCount = pageCount
         lowestPageCount = pageCount
     }
 
     /// The number of pages that the current transaction has written.
-    var writtenPages: Int { spool?.count ?? written.count }
+    var dirtyPageCount: Int { spool?.count ?? dirtyPages.count }
     /// Identifies the committed content.
     var version: String { "\(identity)-\(revision)" }
     /// Whether the source has yet to apply some commits.
-    var hasUnapplied: Bool { !committed.isEmpty || !truncations.isEmpty }
+    var hasUnappliedCommits: Bool { !committedPages.isEmpty || !truncations.isEmpty }
 
     // MARK: Page I/O for SQLite
 
     func read(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) throws {
-        if let page = written[page] { return bytes.copyBytes(from: page) }
+        if let page = dirtyPages[page] { return bytes.copyBytes(from: page) }
         if let spool, spool.contains(page) { return try spool.read(page, into: bytes) }
         guard page <= lowestPageCount else { return zero(bytes) }
         try readCommitted(page, into: bytes)
     }
 
     func write(_ page: UInt32, _ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
-        if written.count >= Self.writtenPagesInMemoryMax, let spillDirectory { try spill(in: spillDirectory) }
-        if let spool { try spool.write(page, bytes) } else { written[page] = [UInt8](bytes) }
-        writtenPageCount = max(writtenPageCount, page)
+        if dirtyPages.count >= Self.dirtyPagesInMemoryMax, let spillDirectory { try spill(in: spillDirectory) }
+        if let spool { try spool.write(page, bytes) } else { dirtyPages[page] = [UInt8](bytes) }
+        pendingPageCount = max(pendingPageCount, page)
     }
 
     @discardableResult
     private func spill(in directory: String) throws(DatabaseError) -> PageSpool {
         if let spool { return spool }
         let made = PageSpool(try ScratchFile(in: directory))
-        for (page, bytes) in written { try made.write(page, bytes) }
-        (spool, written) = (made, [:])
+        for (page, bytes) in dirtyPages { try made.write(page, bytes) }
+        (spool, dirtyPages) = (made, [:])
         return made
     }
 
     /// Replaces the whole database with consecutive pages, as part of the commit that is being written.
     func replace(with pages: PageSpool) {
-        (spool, written, lowestPageCount, writtenPageCount) = (pages, [:], 0, UInt32(pages.count))
+        (spool, dirtyPages, lowestPageCount, pendingPageCount) = (pages, [:], 0, UInt32(pages.count))
     }
 
     func truncate(to count: UInt32) {
-        for page in written.keys where page > count { written[page] = nil }
+        for page in dirtyPages.keys where page > count { dirtyPages[page] = nil }
         spool?.truncate(after: count)
-        writtenPageCount = count
+        pendingPageCount = count
         lowestPageCount = min(lowestPageCount, count)
     }
 
     private func readCommitted(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) throws {
-        if let page = committed[page]?.page ?? recent[page] { return bytes.copyBytes(from: page.bytes) }
+        if let page = committedPages[page]?.page ?? recentPages[page] { return bytes.copyBytes(from: page.bytes) }
         let isTruncated = truncations.contains { page > $0.pageCount }
         if isTruncated || page > pageCount { return zero(bytes) }
         if try !source.readPage(page, into: bytes) { zero(bytes) }
@@ -128,9 +128,9 @@ final class CapturedPages {
 
     /// Discards the pages written since the last commit.
     func discard() {
-        written = [:]
+        dirtyPages = [:]
         spool = nil
-        writtenPageCount = pageCount
+        pendingPageCount = pageCount
         lowestPageCount = pageCount
     }
 
@@ -141,28 +141,28 @@ final class CapturedPages {
         let pages = try spill(in: directory)
         try pages.file.requireSpace(for: pages.count * PageDelta.pageBytes / 4 * 5)
         return StagedChange(
-            pages, pagesBefore: pageCount, pagesAfter: writtenPageCount, lastKeptPage: lowestPageCount)
+            pages, pagesBefore: pageCount, pagesAfter: pendingPageCount, lastKeptPage: lowestPageCount)
     }
 
     /// Commits the written pages.
     /// - Returns: nil if the content is unchanged.
     func commit() throws -> DatabaseChange? {
-        if let spool { for page in spool.pages { written[page] = try spool.read(page) } }
+        if let spool { for page in spool.pages { dirtyPages[page] = try spool.read(page) } }
         // Snapshots do not save truncated pages, so drop them. Their exports must restart.
-        if writtenPageCount < pageCount { snapshots = [] }
+        if pendingPageCount < pageCount { snapshots = [] }
         var changes: [PageChange] = []
-        for (page, bytes) in written.sorted(by: { $0.key < $1.key }) {
-            let old = try committed[page]?.page ?? recent[page] ?? readCommitted(page)
+        for (page, bytes) in dirtyPages.sorted(by: { $0.key < $1.key }) {
+            let old = try committedPages[page]?.page ?? recentPages[page] ?? readCommitted(page)
             if let change = PageChange(page: page, from: old.bytes, hashed: old.hash, to: bytes) {
                 changes.append(change)
                 if !snapshots.isEmpty { snapshots = snapshots.filter { $0.preserve(page, old.bytes) } }
             }
         }
-        guard !changes.isEmpty || writtenPageCount != pageCount else {
+        guard !changes.isEmpty || pendingPageCount != pageCount else {
             discard()
             return nil
         }
-        let change = DatabaseChange(pagesBefore: pageCount, pagesAfter: writtenPageCount, changes: changes)
+        let change = DatabaseChange(pagesBefore: pageCount, pagesAfter: pendingPageCount, changes: changes)
         recordCommit(change)
         return change
     }
@@ -171,17 +171,17 @@ final class CapturedPages {
         revision += 1
         var undo = Undo(pageCount: pageCount, truncations: truncations)
         for change in change.changes {
-            undo.entries[change.page] = .some(committed[change.page])
-            recent[change.page] = nil
-            committed[change.page] = written[change.page].map {
-                Committed(page: Page(bytes: $0, hash: change.hashAfter), revision: revision)
+            undo.entries[change.page] = .some(committedPages[change.page])
+            recentPages[change.page] = nil
+            committedPages[change.page] = dirtyPages[change.page].map {
+                CommittedPage(page: Page(bytes: $0, hash: change.hashAfter), revision: revision)
             }
         }
         if change.pagesAfter < change.pagesBefore {
-            recent = recent.filter { $0.key <= change.pagesAfter }
-            for (page, entry) in committed where page > change.pagesAfter {
+            recentPages = recentPages.filter { $0.key <= change.pagesAfter }
+            for (page, entry) in committedPages where page > change.pagesAfter {
                 undo.entries[page] = entry
-                committed[page] = nil
+                committedPages[page] = nil
             }
             truncations.append(Truncation(pageCount: change.pagesAfter, revision: revision))
         }
@@ -194,35 +194,35 @@ final class CapturedPages {
     /// - Returns: false if there is no commit to revert, or if the source has already applied it.
     func revertCommit() -> Bool {
         guard let undo else { return false }
-        for (page, entry) in undo.entries { committed[page] = entry }
+        for (page, entry) in undo.entries { committedPages[page] = entry }
         truncations = undo.truncations
         pageCount = undo.pageCount
         // The source may have applied older commits in the meantime.
-        applied(through: appliedRevision)
+        markApplied(through: appliedRevision)
         self.undo = nil
         discard()
         return true
     }
 
     /// Releases the committed pages that the source has applied.
-    func applied(through revision: UInt64) {
+    func markApplied(through revision: UInt64) {
         appliedRevision = revision
         if revision >= self.revision { undo = nil }
-        let known = committed.filter { $0.value.revision <= revision }
+        let known = committedPages.filter { $0.value.revision <= revision }
         for (page, entry) in known {
-            committed[page] = nil
+            committedPages[page] = nil
             cacheAppliedPage(page, entry.page)
         }
         truncations.removeAll { $0.revision <= revision }
     }
 
     private func cacheAppliedPage(_ number: UInt32, _ page: Page) {
-        if recent.count >= Self.recentMax, let other = recent.keys.first(where: { $0 != 1 }) {
-            recent[other] = nil
+        if recentPages.count >= Self.recentPagesMax, let other = recentPages.keys.first(where: { $0 != 1 }) {
+            recentPages[other] = nil
         }
-        recent[number] = page
+        recentPages[number] = page
     }
 
     /// Empties the cache of applied pages.
-    func releaseMemory() { recent = [:] }
+    func releaseMemory() { recentPages = [:] }
 }

@@ -4,7 +4,7 @@ import ApusBase
 final class PageSpool {
     let file: ScratchFile
     private(set) var count = 0
-    private var present: [UInt64] = []
+    private var presenceBitmap: [UInt64] = []
 
     /// - Parameter pageCount: the number of pages that the file already contains, starting with page 1.
     init(_ file: ScratchFile, pageCount: UInt32 = 0) {
@@ -13,10 +13,10 @@ final class PageSpool {
     }
 
     /// The page numbers in ascending order.
-    var pages: some Sequence<UInt32> { (0..<UInt32(present.count * 64)).lazy.filter(contains) }
+    var pages: some Sequence<UInt32> { (0..<UInt32(presenceBitmap.count * 64)).lazy.filter(contains) }
 
     func contains(_ page: UInt32) -> Bool {
-        Int(page / 64) < present.count && present[Int(page / 64)] & (1 << UInt64(page % 64)) != 0
+        Int(page / 64) < presenceBitmap.count && presenceBitmap[Int(page / 64)] & (1 << UInt64(page % 64)) != 0
     }
 
     func read(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) throws(DatabaseError) {
@@ -39,16 +39,16 @@ final class PageSpool {
 
     /// Removes the pages after `last`.
     func truncate(after last: UInt32) {
-        for page in stride(from: last + 1, to: UInt32(present.count * 64), by: 1) where contains(page) {
-            present[Int(page / 64)] &= ~(1 << UInt64(page % 64))
+        for page in stride(from: last + 1, to: UInt32(presenceBitmap.count * 64), by: 1) where contains(page) {
+            presenceBitmap[Int(page / 64)] &= ~(1 << UInt64(page % 64))
             count -= 1
         }
     }
 
     private func insert(_ page: UInt32) {
         guard !contains(page) else { return }
-        while present.count <= Int(page / 64) { present.append(0) }
-        present[Int(page / 64)] |= 1 << UInt64(page % 64)
+        while presenceBitmap.count <= Int(page / 64) { presenceBitmap.append(0) }
+        presenceBitmap[Int(page / 64)] |= 1 << UInt64(page % 64)
         count += 1
     }
 

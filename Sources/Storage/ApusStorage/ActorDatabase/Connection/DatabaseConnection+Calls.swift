@@ -4,7 +4,7 @@ import CApusVFS
 
 /// The C callbacks that SQLite invokes on the connection.
 extension DatabaseConnection {
-    private static func from(_ context: UnsafeMutableRawPointer?) -> DatabaseConnection? {
+    private static func fromContext(_ context: UnsafeMutableRawPointer?) -> DatabaseConnection? {
         context.map { Unmanaged<DatabaseConnection>.fromOpaque($0).takeUnretainedValue() }
     }
 
@@ -12,29 +12,29 @@ extension DatabaseConnection {
         apus_capture_calls(
             context: context,
             size: { context, pages in
-                DatabaseConnection.from(context)?.performPageIO(.size) {
-                    pages?.pointee = $0.writtenPageCount
+                DatabaseConnection.fromContext(context)?.performPageIO(.size) {
+                    pages?.pointee = $0.pendingPageCount
                 }
                     ?? SQLITE_MISUSE
             },
             read: { context, page, bytes in
-                DatabaseConnection.from(context)?.performPageIO(.read) { pages in
+                DatabaseConnection.fromContext(context)?.performPageIO(.read) { pages in
                     let room = UnsafeMutableRawBufferPointer(start: bytes, count: PageDelta.pageBytes)
                     try pages.read(page, into: room)
                 } ?? SQLITE_MISUSE
             },
             write: { context, page, bytes in
-                DatabaseConnection.from(context)?.write(page, bytes) ?? SQLITE_MISUSE
+                DatabaseConnection.fromContext(context)?.write(page, bytes) ?? SQLITE_MISUSE
             },
             truncate: { context, count in
-                DatabaseConnection.from(context)?.performPageIO(.truncate) { $0.truncate(to: count) }
+                DatabaseConnection.fromContext(context)?.performPageIO(.truncate) { $0.truncate(to: count) }
                     ?? SQLITE_MISUSE
             },
             sync: { context in
-                DatabaseConnection.from(context)?.performPageIO(.sync) { _ in } ?? SQLITE_MISUSE
+                DatabaseConnection.fromContext(context)?.performPageIO(.sync) { _ in } ?? SQLITE_MISUSE
             },
             now: { context in
-                Int64(clamping: (DatabaseConnection.from(context)?.moment.microseconds ?? 0) / 1000)
+                Int64(clamping: (DatabaseConnection.fromContext(context)?.transactionContext.nowMicros ?? 0) / 1000)
             })
     }
 
@@ -45,7 +45,7 @@ extension DatabaseConnection {
         let budget = apus_memory_budget_swap(nil)
         defer { apus_memory_budget_swap(budget) }
         do {
-            if faults?(call) == true { throw DatabaseError(.unavailable, "injected failure in \(call)") }
+            if faultInjector?(call) == true { throw DatabaseError(.unavailable, "injected failure in \(call)") }
             try body(pages)
             return SQLITE_OK
         } catch {
@@ -56,7 +56,7 @@ extension DatabaseConnection {
 
     private func write(_ page: UInt32, _ bytes: UnsafeRawPointer?) -> Int32 {
         guard !isClosing else { return SQLITE_IOERR }
-        guard pages.writtenPages < max(1, limits.changedBytesMax / PageDelta.pageBytes) else {
+        guard pages.dirtyPageCount < max(1, limits.changedBytesMax / PageDelta.pageBytes) else {
             failure =
                 failure
                 ?? DatabaseError(
@@ -77,7 +77,7 @@ extension DatabaseConnection {
         sqlite3_set_authorizer(
             handle,
             { context, action, first, second, database, _ in
-                guard let connection = DatabaseConnection.from(context) else { return SQLITE_DENY }
+                guard let connection = DatabaseConnection.fromContext(context) else { return SQLITE_DENY }
                 func text(_ pointer: UnsafePointer<CChar>?) -> String? { pointer.map { String(cString: $0) } }
                 // Reading columns is by far the most frequent action, and always allowed.
                 guard action != SQLITE_READ, !connection.isPrivileged else { return SQLITE_OK }
@@ -90,15 +90,15 @@ extension DatabaseConnection {
                     return intent.isEmulated ? SQLITE_IGNORE : SQLITE_OK
                 }
                 if intent == .foreignKeys(isOn: true) { return SQLITE_IGNORE }
-                let refusal = StatementRules.refusal(of: action, text(first), text(second))
-                if let refusal { connection.refusal = refusal }
+                let refusal = StatementRules.rejectionReason(for: action, text(first), text(second))
+                if let refusal { connection.rejectionReason = refusal }
                 return refusal == nil ? SQLITE_OK : SQLITE_DENY
             }, context)
         // The handler runs every 1,000 instructions, which is every few microseconds.
         sqlite3_progress_handler(
             handle, 1_000,
             { context in
-                guard let connection = DatabaseConnection.from(context) else { return 0 }
+                guard let connection = DatabaseConnection.fromContext(context) else { return 0 }
                 if connection.isCancelled?() == true { return 1 }
                 return connection.deadline.map { ContinuousClock.now >= $0 } == true ? 1 : 0
             }, context)
@@ -113,13 +113,13 @@ extension DatabaseConnection {
         sqlite3_create_function_v2(
             handle, "random", 0, flags, context,
             { call, _, _ in
-                let connection = DatabaseConnection.from(sqlite3_user_data(call))
+                let connection = DatabaseConnection.fromContext(sqlite3_user_data(call))
                 sqlite3_result_int64(call, Int64(bitPattern: connection?.nextRandom() ?? 0))
             }, nil, nil, nil)
         sqlite3_create_function_v2(
             handle, "randomblob", 1, flags, context,
             { call, _, arguments in
-                guard let connection = DatabaseConnection.from(sqlite3_user_data(call)) else { return }
+                guard let connection = DatabaseConnection.fromContext(sqlite3_user_data(call)) else { return }
                 let count = max(1, sqlite3_value_int64(arguments?[0]))
                 guard count <= connection.limits.valueBytesMax else {
                     return sqlite3_result_error_toobig(call)

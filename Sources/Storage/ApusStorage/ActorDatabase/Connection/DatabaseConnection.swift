@@ -6,16 +6,16 @@ import CApusVFS
 final class DatabaseConnection {
     let pages: CapturedPages
     let limits: DatabaseLimits
-    var moment = TransactionContext(microseconds: 0, seed: 0) {
-        didSet { randomState = moment.seed }
+    var transactionContext = TransactionContext(microseconds: 0, seed: 0) {
+        didSet { randomState = transactionContext.seed }
     }
     var randomState: UInt64 = 0
-    var faults: ((CaptureCall) -> Bool)?
+    var faultInjector: ((CaptureCall) -> Bool)?
 
     /// Whether an internal statement is running. Internal statements bypass `StatementRules`.
     var isPrivileged = false
     /// The reason why the authorizer rejected the last statement.
-    var refusal: String?
+    var rejectionReason: String?
     /// The first page I/O failure or fatal error. After it, SQLite's page cache cannot be trusted.
     var failure: DatabaseError?
     /// Whether a statement created a temporary object, which must not outlive the transaction.
@@ -37,7 +37,7 @@ final class DatabaseConnection {
     private(set) var handle: OpaquePointer?
     private var capture: OpaquePointer?
     private var statements: [StatementKey: PreparedStatement] = [:]
-    private var uses: UInt64 = 0
+    private var useCounter: UInt64 = 0
     private static let statementsMax = 64
 
     /// The key of the statement cache. Authorization happens at compile time, so the actor must not reuse a
@@ -60,7 +60,7 @@ final class DatabaseConnection {
     ) throws(DatabaseError) {
         self.pages = pages
         self.limits = limits
-        self.faults = faults
+        self.faultInjector = faults
         self.scratchDirectory = scratchDirectory
         budget.initialize(
             to: apus_memory_budget(used_bytes: 0, limit_bytes: Int64(limits.memoryBytesMax), is_exceeded: 0))
@@ -113,7 +113,7 @@ final class DatabaseConnection {
         let wasPrivileged = isPrivileged
         isPrivileged = true
         defer { isPrivileged = wasPrivileged }
-        let (statement, _) = try take(sql, from: 0)
+        let (statement, _) = try acquireStatement(sql, from: 0)
         guard let statement else { return nil }
         defer { releaseStatement(statement, for: sql) }
         if let parameter, case let code = statement.bind(parameter, at: 1), code != SQLITE_OK {
@@ -134,8 +134,8 @@ final class DatabaseConnection {
     /// use of it until calling `releaseStatement`.
     /// - Returns: the statement and its end offset. The statement is nil if only whitespace and comments
     ///   remain.
-    func take(_ sql: String, from start: Int) throws(DatabaseError) -> (PreparedStatement?, end: Int) {
-        refusal = nil
+    func acquireStatement(_ sql: String, from start: Int) throws(DatabaseError) -> (PreparedStatement?, end: Int) {
+        rejectionReason = nil
         intent = nil
         let key = StatementKey(sql: sql, isPrivileged: isPrivileged)
         // Scripts bypass the cache, because `intent` is set only during compilation.
@@ -163,8 +163,8 @@ final class DatabaseConnection {
     /// several statements.
     func releaseStatement(_ statement: PreparedStatement, for sql: String?) {
         statement.reset()
-        uses += 1
-        statement.lastUse = uses
+        useCounter += 1
+        statement.lastUse = useCounter
         statement.isInUse = false
         guard !statement.isCached else { return }
         guard let key = sql.map({ StatementKey(sql: $0, isPrivileged: isPrivileged) }), statements[key] == nil
@@ -201,9 +201,9 @@ final class DatabaseConnection {
         let offset = handle == nil ? -1 : Int(apus_capture_error_offset(handle))
         var error = DatabaseError(
             .statement, message, statement: sql, offset: offset < 0 ? nil : start + offset, code: code)
-        if let refusal {
+        if let rejectionReason {
             error.reason = .refused
-            error.message = refusal
+            error.message = rejectionReason
             return error
         }
         switch code & 0xFF {
@@ -220,7 +220,7 @@ final class DatabaseConnection {
             error.message = "the statement was cancelled"
         case SQLITE_INTERRUPT:
             error.reason = .limit
-            error.message = "the statement timed out after \(limits.statementTime ?? .zero)"
+            error.message = "the statement timed out after \(limits.statementTimeout ?? .zero)"
         case SQLITE_NOMEM where budget.pointee.is_exceeded != 0,
             SQLITE_IOERR where budget.pointee.is_exceeded != 0:
             error.reason = .limit

@@ -6,7 +6,7 @@ final class PreparedStatement {
     let handle: OpaquePointer
     private var columns: [String] = []
     /// SQLite's recompilation count when `columns` was read. A schema change recompiles the statement.
-    private var columnsCompilation: Int32 = -1
+    private var recompileCount: Int32 = -1
     /// The connection's use counter at the last use, for LRU eviction.
     var lastUse: UInt64 = 0
     var isInUse = true
@@ -49,11 +49,11 @@ final class PreparedStatement {
     /// Returns the column names. Call it after the first step, which may recompile the statement.
     func columnNames() -> [String] {
         let compilation = sqlite3_stmt_status(handle, SQLITE_STMTSTATUS_REPREPARE, 0)
-        if compilation != columnsCompilation {
+        if compilation != recompileCount {
             columns = (0..<sqlite3_column_count(handle)).map { column in
                 sqlite3_column_name(handle, column).map { String(cString: $0) } ?? ""
             }
-            columnsCompilation = compilation
+            recompileCount = compilation
         }
         return columns
     }

@@ -12,7 +12,7 @@ enum StatementRules {
     ]
 
     /// - Returns: an error message, or nil if the action is allowed.
-    static func refusal(of action: Int32, _ first: String?, _ second: String?) -> String? {
+    static func rejectionReason(for action: Int32, _ first: String?, _ second: String?) -> String? {
         switch action {
         case SQLITE_ATTACH, SQLITE_DETACH:
             return "ATTACH, DETACH and VACUUM are not available: an actor has a single database"

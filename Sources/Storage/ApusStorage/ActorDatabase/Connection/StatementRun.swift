@@ -19,9 +19,9 @@ struct StatementRun {
     private let script: ScriptSession?
     private var parameters: ArraySlice<SQLValue>
     private var result = StatementResult()
-    private var statements = 0
-    private var rows = 0
-    private var bytes = 0
+    private var statementCount = 0
+    private var rowCount = 0
+    private var byteCount = 0
 
     init(_ sql: SQL, on connection: DatabaseConnection, access: ActorDatabase.Access, _ mode: Mode) {
         self.sql = sql
@@ -33,9 +33,9 @@ struct StatementRun {
     }
 
     consuming func perform(_ row: (SQLRow) -> Void) throws(DatabaseError) -> StatementResult {
-        if let problem = sql.problem { throw error(.value, problem) }
+        if let problem = sql.bindingError { throw error(.value, problem) }
         let connection = connection
-        connection.deadline = connection.limits.statementTime.map { ContinuousClock.now + $0 }
+        connection.deadline = connection.limits.statementTimeout.map { ContinuousClock.now + $0 }
         connection.budget.pointee.is_exceeded = 0
         let outerBudget = apus_memory_budget_swap(connection.budget)
         defer {
@@ -44,10 +44,10 @@ struct StatementRun {
         }
         var place = 0
         while place < sql.text.utf8.count {
-            do { place = try performStatement(at: place, row) } catch { throw located(error, at: place) }
+            do { place = try performStatement(at: place, row) } catch { throw addingOffset(error, at: place) }
         }
         // Migration tools generate files that contain only a comment.
-        guard statements > 0 || script != nil else { throw error(.statement, "the statement is empty") }
+        guard statementCount > 0 || script != nil else { throw error(.statement, "the statement is empty") }
         guard parameters.isEmpty else { throw parameterError() }
         return result
     }
@@ -56,7 +56,7 @@ struct StatementRun {
     private mutating func performStatement(
         at start: Int, _ row: (SQLRow) -> Void
     ) throws(DatabaseError) -> Int {
-        let (taken, end) = try connection.take(sql.text, from: start)
+        let (taken, end) = try connection.acquireStatement(sql.text, from: start)
         let intent = connection.intent
         // Only single-statement strings are cached.
         let isWhole = start == 0 && isBlank(after: end)
@@ -67,7 +67,7 @@ struct StatementRun {
         }
         if let intent { try script?.prepare(for: intent) }
         guard let statement = taken else { return end > start ? end : sql.text.utf8.count }
-        statements += 1
+        statementCount += 1
         if isQuery, !isWhole { throw error(.statement, "a query must be a single statement") }
         if access == .read, !statement.isReadOnly { throw error(.refused, "the database is read-only here") }
         guard statement.parameterCount <= parameters.count else { throw parameterError() }
@@ -89,21 +89,21 @@ struct StatementRun {
     ) throws(DatabaseError) -> Int64 {
         let handle = connection.handle
         let changesBefore = sqlite3_total_changes64(handle)
-        let (collector, rowsBefore) = (script?.collectsRows == true ? script : nil, rows)
+        let (collector, rowsBefore) = (script?.collectsRows == true ? script : nil, rowCount)
         sqlite3_set_last_insert_rowid(handle, 0)
         while true {
             let code = sqlite3_step(statement.handle)
             if code == SQLITE_DONE { break }
             guard code == SQLITE_ROW else { throw connection.error(code, in: sql.text) }
             if let collector {
-                if rows == rowsBefore { collector.result.beginRows(columns: statement.columnNames()) }
-                let values = try read(statement).values
+                if rowCount == rowsBefore { collector.result.beginRows(columns: statement.columnNames()) }
+                let values = try readRow(statement).values
                 collector.result.rows?.append(values)
             } else if isQuery {
-                row(try read(statement))
+                row(try readRow(statement))
             }
         }
-        if let collector, rows == 0, !statement.columnNames().isEmpty {
+        if let collector, rowCount == 0, !statement.columnNames().isEmpty {
             collector.result.beginRows(columns: statement.columnNames())
         }
         guard !isQuery else { return 0 }
@@ -116,27 +116,27 @@ struct StatementRun {
         return allChanges - changes
     }
 
-    private mutating func read(_ statement: PreparedStatement) throws(DatabaseError) -> SQLRow {
+    private mutating func readRow(_ statement: PreparedStatement) throws(DatabaseError) -> SQLRow {
         let columns = statement.columnNames()
         var values: [SQLValue] = []
         values.reserveCapacity(columns.count)
         connection.budget.pointee.is_exceeded = 0
         for column in columns.indices {
             let value = statement.value(at: Int32(column))
-            bytes += max(1, value.byteCount)
+            byteCount += max(1, value.byteCount)
             values.append(value)
         }
         // SQLite returns an empty value for a column that it cannot allocate.
         guard connection.budget.pointee.is_exceeded == 0 else {
             throw connection.error(SQLITE_NOMEM, in: sql.text)
         }
-        rows += 1
-        guard rows <= connection.limits.resultRowsMax else {
+        rowCount += 1
+        guard rowCount <= connection.limits.resultRowsMax else {
             throw error(
                 .limit, "the result has more than \(connection.limits.resultRowsMax) rows; add a LIMIT clause"
             )
         }
-        guard bytes <= connection.limits.resultBytesMax else {
+        guard byteCount <= connection.limits.resultBytesMax else {
             throw error(
                 .limit,
                 "the result has more than \(connection.limits.resultBytesMax) bytes; add a LIMIT clause")
@@ -151,7 +151,7 @@ struct StatementRun {
     }
 
     /// Sets a missing error offset to the start of the failed statement, unless it is the first statement.
-    private func located(_ error: DatabaseError, at start: Int) -> DatabaseError {
+    private func addingOffset(_ error: DatabaseError, at start: Int) -> DatabaseError {
         guard start > 0, error.offset == nil, error.statement != nil else { return error }
         var (tokens, located) = (SQLTokens(sql.text.utf8.dropFirst(start)), error)
         located.offset = start + (tokens.next()?.startIndex ?? 0)

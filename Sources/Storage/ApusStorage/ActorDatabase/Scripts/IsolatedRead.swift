@@ -11,15 +11,15 @@ import Foundation
 final class IsolatedRead: PageSource, @unchecked Sendable {
     /// The number of reads that may run in the process at once, including abandoned ones.
     private static let threadsMax = 4
-    private static let threads = DispatchSemaphore(value: threadsMax)
+    private static let threadSlots = DispatchSemaphore(value: threadsMax)
     /// The extra time to wait after the timeout, so that an interruptible statement can report its own
     /// timeout error.
-    private static let grace = DispatchTimeInterval.milliseconds(500)
+    private static let gracePeriod = DispatchTimeInterval.milliseconds(500)
 
     private let lock = NSLock()
-    private let finished = DispatchSemaphore(value: 0)
+    private let finishSignal = DispatchSemaphore(value: 0)
     private var pages: CapturedPages?
-    private var thread: Int64?
+    private var threadID: Int64?
     private var outcome: Result<DatabaseDocuments.Result, DatabaseError>?
 
     init(of pages: CapturedPages) { self.pages = pages }
@@ -28,25 +28,25 @@ final class IsolatedRead: PageSource, @unchecked Sendable {
         _ sql: SQL, limits: DatabaseLimits, at moment: TransactionContext
     ) throws(DatabaseError) -> DatabaseDocuments.Result {
         // A simulation has no time limits and no threads.
-        guard let time = limits.statementTime else { return try read(sql, limits, moment).get() }
-        guard Self.threads.wait(timeout: .now() + .seconds(10)) == .success else {
+        guard let time = limits.statementTimeout else { return try read(sql, limits, moment).get() }
+        guard Self.threadSlots.wait(timeout: .now() + .seconds(10)) == .success else {
             throw DatabaseError(
                 .unavailable, "the node is already running \(Self.threadsMax) slow queries; try again later")
         }
         let worker = Thread { [self] in
-            lock.withLock { thread = apus_thread_identifier() }
+            lock.withLock { threadID = apus_thread_identifier() }
             let result = read(sql, limits, moment)
-            lock.withLock { (outcome, thread) = (result, nil) }
-            finished.signal()
-            Self.threads.signal()
+            lock.withLock { (outcome, threadID) = (result, nil) }
+            finishSignal.signal()
+            Self.threadSlots.signal()
         }
         worker.name = "apus-sql-read"
         worker.stackSize = 8 << 20
         worker.start()
-        _ = finished.wait(timeout: .now() + time / .seconds(1) + Self.grace)
+        _ = finishSignal.wait(timeout: .now() + time / .seconds(1) + Self.gracePeriod)
         let result = lock.withLock {
             pages = nil
-            if let thread { apus_thread_lower_priority(thread) }
+            if let threadID { apus_thread_lower_priority(threadID) }
             return outcome
         }
         guard let result else {

@@ -10,7 +10,7 @@ final class ScriptSession {
     /// Whether the script may enforce foreign keys. If not, enforcement is off for the whole script.
     private let allowsForeignKeys: Bool
     private var enforcesForeignKeys: Bool
-    private var hasBegun = false
+    private var hasBegunTransaction = false
     private var hasSettings = false
 
     let collectsRows: Bool
@@ -42,7 +42,7 @@ final class ScriptSession {
             }
         }
         let changes = try StatementRun(sql, on: connection, access: access, .script(self)).perform { _ in }
-        guard !hasBegun else {
+        guard !hasBegunTransaction else {
             throw DatabaseError(.statement, "the script has a BEGIN without a COMMIT; it may be truncated")
         }
         if access == .write {
@@ -54,14 +54,14 @@ final class ScriptSession {
     func prepare(for intent: StatementIntent) throws(DatabaseError) {
         switch intent {
         case .begin:
-            guard !hasBegun else { throw DatabaseError(.statement, "cannot BEGIN within a transaction") }
+            guard !hasBegunTransaction else { throw DatabaseError(.statement, "cannot BEGIN within a transaction") }
             try connection.perform("SAVEPOINT apus_begin")
-            hasBegun = true
+            hasBegunTransaction = true
         case .commit, .rollback:
-            guard hasBegun else { throw DatabaseError(.statement, "COMMIT or ROLLBACK without a BEGIN") }
+            guard hasBegunTransaction else { throw DatabaseError(.statement, "COMMIT or ROLLBACK without a BEGIN") }
             if intent == .rollback { try connection.perform("ROLLBACK TO apus_begin") }
             try connection.perform("RELEASE apus_begin")
-            hasBegun = false
+            hasBegunTransaction = false
         case .foreignKeys(let isOn):
             enforcesForeignKeys = isOn && allowsForeignKeys
             if !isOn { needsForeignKeyCheck = true }

@@ -24,13 +24,13 @@ package final class StagedChange: @unchecked Sendable {
         var operations: [TurnOperation] = []
         if nextPage == 0 {
             // The state store keeps pages only for a database that has a page count.
-            operations = state(pageCount: marker.pagesBefore)
+            operations = stateOperations(pageCount: marker.oldPageCount)
             nextPage = 1
         }
-        while nextPage <= marker.pagesAfter, operations.count < pagesMax {
+        while nextPage <= marker.newPageCount, operations.count < pagesMax {
             let page = nextPage
             nextPage += 1
-            let isReplacement = page <= marker.pagesBefore
+            let isReplacement = page <= marker.oldPageCount
             let id = PageItems.id(of: isReplacement ? StagingMarker.shadowBase + page : page)
             if spool.contains(page) {
                 operations.append(.put(.page, id: id, try spool.read(page)))
@@ -42,12 +42,12 @@ package final class StagedChange: @unchecked Sendable {
     }
 
     /// The operations that make the change take effect. They must be in one record, after all others.
-    package func commit() -> [TurnOperation] {
+    package func commitOperations() -> [TurnOperation] {
         marker.isCommitted = true
-        return state(pageCount: marker.pagesAfter)
+        return stateOperations(pageCount: marker.newPageCount)
     }
 
-    private func state(pageCount: UInt32) -> [TurnOperation] {
+    private func stateOperations(pageCount: UInt32) -> [TurnOperation] {
         [
             .put(.page, id: PageItems.countID, TurnOperation.itemID(UInt64(pageCount))),
             .put(.page, id: StagingMarker.id, marker.encoded()),

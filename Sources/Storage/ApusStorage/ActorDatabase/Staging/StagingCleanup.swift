@@ -4,26 +4,26 @@ import ApusBase
 /// interruption it can start again from the stored marker.
 package struct StagingCleanup: Sendable {
     /// Reads the stored `.page` items between two identifiers, inclusive.
-    package typealias Read = (_ from: [UInt8], _ through: [UInt8]) throws -> [(id: [UInt8], body: [UInt8])]
+    package typealias PageReader = (_ from: [UInt8], _ through: [UInt8]) throws -> [(id: [UInt8], body: [UInt8])]
 
     private let isCommitted: Bool
     /// The pages whose staged replacements, the shadow items, may still be stored.
-    private var shadowed: Range<UInt32>
+    private var shadowedPages: Range<UInt32>
     /// Pages past the end of the database that may still be stored.
-    private var surplus: Range<UInt32>
+    private var surplusPages: Range<UInt32>
     private var isFinished = false
 
     package init(_ marker: StagingMarker) {
         isCommitted = marker.isCommitted
-        shadowed = 1..<min(marker.pagesBefore, marker.pagesAfter) + 1
-        let pageCount = marker.isCommitted ? marker.pagesAfter : marker.pagesBefore
-        surplus = pageCount + 1..<max(marker.pagesBefore, marker.pagesAfter) + 1
+        shadowedPages = 1..<min(marker.oldPageCount, marker.newPageCount) + 1
+        let pageCount = marker.isCommitted ? marker.newPageCount : marker.oldPageCount
+        surplusPages = pageCount + 1..<max(marker.oldPageCount, marker.newPageCount) + 1
     }
 
     /// The operations of the next record, or nil after the record that deletes the marker.
-    package mutating func nextRecord(pagesMax: Int, read: Read) throws -> [TurnOperation]? {
+    package mutating func nextRecord(pagesMax: Int, read: PageReader) throws -> [TurnOperation]? {
         var (operations, pages) = ([TurnOperation](), 0)
-        while pages < pagesMax, let range = Self.take(pagesMax, from: &shadowed) {
+        while pages < pagesMax, let range = Self.take(pagesMax, from: &shadowedPages) {
             let from = PageItems.id(of: StagingMarker.shadowBase + range.lowerBound)
             let through = PageItems.id(of: StagingMarker.shadowBase + range.upperBound)
             let shadows = try read(from, through)
@@ -37,7 +37,7 @@ package struct StagingCleanup: Sendable {
         }
         if !operations.isEmpty { return operations }
         // One large deletion would block the partition's state store for seconds.
-        if let range = Self.take(pagesMax, from: &surplus) {
+        if let range = Self.take(pagesMax, from: &surplusPages) {
             let (from, through) = (PageItems.id(of: range.lowerBound), PageItems.id(of: range.upperBound))
             return [.deleteRange(.page, from: from, through: through)]
         }

@@ -20,11 +20,11 @@ package struct StagingMarker: Hashable, Sendable {
 
     package var isCommitted: Bool
     /// The page counts of the database before and after the change.
-    package let pagesBefore: UInt32
-    package let pagesAfter: UInt32
+    package let oldPageCount: UInt32
+    package let newPageCount: UInt32
 
     package init(isCommitted: Bool, pagesBefore: UInt32, pagesAfter: UInt32) {
-        (self.isCommitted, self.pagesBefore, self.pagesAfter) = (isCommitted, pagesBefore, pagesAfter)
+        (self.isCommitted, self.oldPageCount, self.newPageCount) = (isCommitted, pagesBefore, pagesAfter)
     }
 
     /// Encodes the marker in version 1: the commit flag and both page counts, padded with zeros to the size
@@ -33,8 +33,8 @@ package struct StagingMarker: Hashable, Sendable {
         var writer = ByteWriter()
         writer.byte(1)
         writer.bool(isCommitted)
-        writer.varint(UInt64(pagesBefore))
-        writer.varint(UInt64(pagesAfter))
+        writer.varint(UInt64(oldPageCount))
+        writer.varint(UInt64(newPageCount))
         return writer.bytes + repeatElement(0, count: PageDelta.pageBytes - writer.count)
     }
 

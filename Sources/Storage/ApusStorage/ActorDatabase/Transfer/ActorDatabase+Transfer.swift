@@ -11,7 +11,7 @@ extension ActorDatabase {
     package var isTransferring: Bool { upload != nil || pages?.snapshots.isEmpty == false }
 
     func discardIdleTransfers() {
-        func isIdle(_ lastUse: UInt64) -> Bool { moment.microseconds > lastUse &+ Self.transferIdleMicros }
+        func isIdle(_ lastUse: UInt64) -> Bool { transactionContext.nowMicros > lastUse &+ Self.transferIdleMicros }
         if let upload, isIdle(upload.lastUse) { self.upload = nil }
         pages?.snapshots.removeAll { isIdle($0.lastUse) }
     }
@@ -29,7 +29,7 @@ extension ActorDatabase {
     }
 
     /// Reads one chunk of the database file.
-    package func piece(at place: DatabaseDocuments.Place) throws(DatabaseError) -> DatabaseDocuments.Piece {
+    package func readChunk(at place: DatabaseDocuments.ChunkRequest) throws(DatabaseError) -> DatabaseDocuments.Chunk {
         let pages = try loadedPages()
         let snapshot = pages.snapshots.first { $0.version == place.version }
         let (version, pageCount) = (
@@ -37,12 +37,12 @@ extension ActorDatabase {
         )
         let size = Int(pageCount) * PageDelta.pageBytes
         if let wanted = place.version, wanted != version {
-            return DatabaseDocuments.Piece(offset: place.offset, size: size, version: version, bytes: [])
+            return DatabaseDocuments.Chunk(offset: place.offset, size: size, version: version, bytes: [])
         }
         guard place.offset >= 0, place.offset % PageDelta.pageBytes == 0, place.offset <= size else {
             throw DatabaseError(.value, "offset \(place.offset) is not a valid chunk offset in \(size) bytes")
         }
-        let end = min(size, place.offset + DatabaseDocuments.pieceBytesMax)
+        let end = min(size, place.offset + DatabaseDocuments.chunkBytesMax)
         var bytes: [UInt8] = []
         bytes.reserveCapacity(end - place.offset)
         for offset in stride(from: place.offset, to: end, by: PageDelta.pageBytes) {
@@ -56,21 +56,21 @@ extension ActorDatabase {
         if end == size {
             pages.snapshots.removeAll { $0 === snapshot }
         } else if let snapshot {
-            snapshot.lastUse = moment.microseconds
+            snapshot.lastUse = transactionContext.nowMicros
         } else if place.snapshot == true {
             let made = try ExportSnapshot(
                 version: version, pageCount: pageCount, scratchDirectory: scratchDirectory)
-            made.lastUse = moment.microseconds
+            made.lastUse = transactionContext.nowMicros
             pages.snapshots = pages.snapshots.suffix(Self.snapshotsMax - 1) + [made]
         }
-        return DatabaseDocuments.Piece(offset: place.offset, size: size, version: version, bytes: bytes)
+        return DatabaseDocuments.Chunk(offset: place.offset, size: size, version: version, bytes: bytes)
     }
 
     // MARK: Import
 
     /// Stores one chunk of a file. The database is unchanged until `replaceWithUpload`.
     /// - Returns: whether the file is complete.
-    package func receive(_ piece: DatabaseDocuments.Piece) throws(DatabaseError) -> Bool {
+    package func receive(_ piece: DatabaseDocuments.Chunk) throws(DatabaseError) -> Bool {
         // The client timed out while the file was being checked, and has repeated its last request.
         if piece.offset > 0, let rejectedUpload, rejectedUpload.version == piece.version {
             throw rejectedUpload.error
@@ -81,20 +81,20 @@ extension ActorDatabase {
                 version: piece.version, size: piece.size, limits: limits, scratchDirectory: scratchDirectory)
         }
         guard let upload, upload.version == piece.version, upload.size == piece.size else {
-            throw DatabaseUpload.outOfOrder(piece.offset, expected: 0)
+            throw DatabaseUpload.outOfOrderError(piece.offset, expected: 0)
         }
-        upload.lastUse = moment.microseconds
+        upload.lastUse = transactionContext.nowMicros
         do { try upload.add([UInt8](piece.bytes), at: piece.offset) } catch {
             if piece.offset == 0 { self.upload = nil }
             throw error
         }
-        return upload.received == upload.size
+        return upload.receivedBytes == upload.size
     }
 
     /// Replaces the database with the received file, checks it and migrates it. The open transaction must be
     /// a bulk transaction that has run no statement.
     package func replaceWithUpload(migrations: [SQL]) throws(DatabaseError) {
-        guard let upload, upload.received == upload.size else {
+        guard let upload, upload.receivedBytes == upload.size else {
             throw DatabaseError(.value, "no complete file has been received")
         }
         self.upload = nil

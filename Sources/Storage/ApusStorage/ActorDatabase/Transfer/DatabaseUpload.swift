@@ -7,7 +7,7 @@ final class DatabaseUpload {
     let version: String?
     let size: Int
     let file: ScratchFile
-    private(set) var received = 0
+    private(set) var receivedBytes = 0
     /// The time of the last chunk, in microseconds since 1970.
     var lastUse: UInt64 = 0
 
@@ -26,15 +26,15 @@ final class DatabaseUpload {
 
     /// Stores a chunk. Sending the same chunk again is harmless.
     func add(_ bytes: [UInt8], at offset: Int) throws(DatabaseError) {
-        guard offset >= 0, offset == received || offset == received - bytes.count else {
-            throw Self.outOfOrder(offset, expected: received)
+        guard offset >= 0, offset == receivedBytes || offset == receivedBytes - bytes.count else {
+            throw Self.outOfOrderError(offset, expected: receivedBytes)
         }
         guard offset + bytes.count <= size else {
             throw DatabaseError(.value, "the chunk at offset \(offset) extends past the file size of \(size)")
         }
         try file.write(bytes, at: offset)
         if offset < Self.headerBytes, offset + bytes.count >= Self.headerBytes { try checkHeader() }
-        received = offset + bytes.count
+        receivedBytes = offset + bytes.count
     }
 
     private func checkHeader() throws(DatabaseError) {
@@ -55,7 +55,7 @@ final class DatabaseUpload {
 
     private static let notADatabase = DatabaseError(.value, "the file is not an SQLite database")
 
-    static func outOfOrder(_ offset: Int, expected: Int) -> DatabaseError {
+    static func outOfOrderError(_ offset: Int, expected: Int) -> DatabaseError {
         DatabaseError(.value, "the chunk at offset \(offset) is out of order; expected offset \(expected)")
     }
 }

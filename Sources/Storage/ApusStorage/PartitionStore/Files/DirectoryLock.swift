@@ -14,14 +14,14 @@ package final class DirectoryLock: Sendable {
     package init(directory: String) throws(StoreError) {
         let path = directory + "/identity.lock"
         let opened = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
-        guard opened >= 0 else { throw StoreFile.failure("opening", path) }
+        guard opened >= 0 else { throw StoreFile.errnoError("opening", path) }
         var range = flock()
         range.l_type = Int16(F_WRLCK)
         range.l_whence = Int16(SEEK_SET)
-        guard withUnsafeMutablePointer(to: &range, { fcntl(opened, Self.setLock, $0) }) == 0 else {
+        guard withUnsafeMutablePointer(to: &range, { fcntl(opened, Self.setLockCommand, $0) }) == 0 else {
             let failure: StoreError =
                 errno == EAGAIN || errno == EACCES
-                ? .locked(directory: directory) : StoreFile.failure("locking", path)
+                ? .locked(directory: directory) : StoreFile.errnoError("locking", path)
             close(opened)
             throw failure
         }
@@ -40,6 +40,6 @@ package final class DirectoryLock: Sendable {
     private static let setLock: Int32 = 90
     #else
     /// F_OFD_SETLK of fcntl(2), which the C library's module does not always export.
-    private static let setLock: Int32 = 37
+    private static let setLockCommand: Int32 = 37
     #endif
 }

@@ -22,7 +22,7 @@ final class WitnessFile {
 
     func sync() throws(StoreError) {
         guard isUnsynced else { return }
-        try StoreFile.sync(descriptor, path: path, isWhole: false)
+        try StoreFile.sync(descriptor, path: path, withMetadata: false)
         isUnsynced = false
     }
 }

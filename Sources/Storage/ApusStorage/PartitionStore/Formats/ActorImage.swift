@@ -33,9 +33,9 @@ package struct ActorImage: Hashable, Sendable {
     ]
     /// The ID of the item that exempts the actor from its kind's retention policy. Images include no other
     /// `.retention` item.
-    package static let keptID: [UInt8] = [2]
+    package static let retentionExemptionID: [UInt8] = [2]
     private static let version: UInt8 = 1
-    private static let pieceBytes = 1 << 20
+    private static let chunkBytes = 1 << 20
 
     /// The actor's row, which only the first chunk contains.
     package var head: Head?
@@ -53,7 +53,7 @@ package struct ActorImage: Hashable, Sendable {
             id: actor.id, position: position, state: actor.state ?? [], run: actor.run ?? [],
             input: actor.input ?? [])
         for space in Self.spaces {
-            items += try read(space).filter { space != .retention || $0.id == Self.keptID }
+            items += try read(space).filter { space != .retention || $0.id == Self.retentionExemptionID }
                 .map { Item(space, id: $0.id, body: $0.body) }
         }
     }
@@ -62,18 +62,18 @@ package struct ActorImage: Hashable, Sendable {
     package init(of address: ActorAddress, inTables path: String) throws(StoreError) {
         let file = try StateFile(path: path, what: path, isImmutable: true)
         guard let actor = try file.actor(at: address) else { return }
-        self = try Self(actor, at: file.applied.position) { (space) throws(StoreError) in
+        self = try Self(actor, at: file.appliedEnd.position) { (space) throws(StoreError) in
             try file.items(of: actor.id, space: space)
         }
     }
 
     /// Splits the image into chunks: first the head, then the items in chunks of about 1 MiB.
-    package var pieces: [ActorImage] {
-        var (pieces, bytes) = ([ActorImage()], Self.pieceBytes)
+    package var chunks: [ActorImage] {
+        var (pieces, bytes) = ([ActorImage()], Self.chunkBytes)
         pieces[0].head = head
         for item in items {
             let count = item.id.count + item.body.count
-            if bytes + count >= Self.pieceBytes {
+            if bytes + count >= Self.chunkBytes {
                 pieces[pieces.count - 1].isLast = false
                 pieces.append(ActorImage())
                 bytes = 0

@@ -22,7 +22,7 @@ package struct BackupBlobs {
             space: .blobChunk)
         let bytes = chunks.reduce(into: [UInt8]()) { $0 += $1.body }
         guard bytes.count == min(count, record.size - offset) else {
-            throw .damaged(what: file.what, detail: "a part of blob \(record.id) is missing")
+            throw .damaged(what: file.errorSubject, detail: "a part of blob \(record.id) is missing")
         }
         return bytes
     }

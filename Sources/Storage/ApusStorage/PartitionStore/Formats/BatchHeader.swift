@@ -11,7 +11,7 @@ import ApusBase
 /// covers the rest of the header and all entries. `oldest` is the journal's lowest sequence after this
 /// commit, which reveals rows lost from the front. `previousHash` is the hash of the previous row.
 package struct BatchHeader: Hashable, Sendable {
-    package static let newest: UInt8 = 3
+    package static let newestVersion: UInt8 = 3
     package static let byteCount = 40
 
     package var version: UInt8
@@ -19,7 +19,7 @@ package struct BatchHeader: Hashable, Sendable {
     package var entryBytes: UInt32
     package var crc: UInt32
     package var sequence: UInt64
-    package var oldest: UInt64
+    package var oldestSequence: UInt64
     package var previousHash: UInt64
 
     private var encoded: [UInt8] {
@@ -31,7 +31,7 @@ package struct BatchHeader: Hashable, Sendable {
         writer.fixed(entryBytes)
         writer.fixed(crc)
         writer.fixed(sequence)
-        writer.fixed(oldest)
+        writer.fixed(oldestSequence)
         writer.fixed(previousHash)
         return writer.bytes
     }
@@ -41,13 +41,13 @@ package struct BatchHeader: Hashable, Sendable {
 
     /// Writes the header, including the checksum, into the reserved first bytes of `row`.
     package static func seal(
-        _ row: inout [UInt8], version: UInt8 = newest, entryCount: Int, sequence: UInt64, oldest: UInt64,
+        _ row: inout [UInt8], version: UInt8 = newestVersion, entryCount: Int, sequence: UInt64, oldest: UInt64,
         previousHash: UInt64
     ) -> BatchHeader {
         var header = BatchHeader(
             version: version, entryCount: UInt32(entryCount), entryBytes: UInt32(row.count - byteCount),
             crc: 0,
-            sequence: sequence, oldest: oldest, previousHash: previousHash)
+            sequence: sequence, oldestSequence: oldest, previousHash: previousHash)
         row.replaceSubrange(0..<byteCount, with: header.encoded)
         header.crc = checksum(row)
         for shift in 0..<4 { row[12 + shift] = UInt8(truncatingIfNeeded: header.crc >> UInt32(shift * 8)) }
@@ -58,8 +58,8 @@ package struct BatchHeader: Hashable, Sendable {
     package static func decode(_ row: [UInt8]) throws(WireError) -> BatchHeader {
         var reader = ByteReader(row)
         let version = try reader.byte()
-        guard 1...newest ~= version else {
-            throw .version(what: "journal row", found: UInt64(version), newest: UInt64(newest))
+        guard 1...newestVersion ~= version else {
+            throw .version(what: "journal row", found: UInt64(version), newest: UInt64(newestVersion))
         }
         guard try reader.byte() == 0, try reader.fixed(UInt16.self) == 0 else {
             throw .invalid("a journal row has unknown flags")
@@ -67,8 +67,8 @@ package struct BatchHeader: Hashable, Sendable {
         let header = BatchHeader(
             version: version, entryCount: try reader.fixed(), entryBytes: try reader.fixed(),
             crc: try reader.fixed(),
-            sequence: try reader.fixed(UInt64.self).countable("a row's sequence"),
-            oldest: try reader.fixed(), previousHash: try reader.fixed())
+            sequence: try reader.fixed(UInt64.self).validatedCounter("a row's sequence"),
+            oldestSequence: try reader.fixed(), previousHash: try reader.fixed())
         guard reader.remaining == Int(header.entryBytes) else { throw .truncated }
         guard checksum(row) == header.crc else { throw .checksum(what: "journal row \(header.sequence)") }
         return header

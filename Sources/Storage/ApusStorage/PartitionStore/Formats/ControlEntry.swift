@@ -65,7 +65,7 @@ package struct ControlEntry: Hashable, Sendable {
         case .epochStart(let start):
             tag += 3
             epoch = start.epoch.rawValue
-            position = start.first.rawValue
+            position = start.firstPosition.rawValue
         case .reset(let reset):
             tag += 4
             count = UInt16(reset.epochs.count)
@@ -81,10 +81,10 @@ package struct ControlEntry: Hashable, Sendable {
         writer.fixed(position)
         guard case .reset(let reset) = kind else { return writer.bytes }
         writer.fixed(reset.mark.hash)
-        writer.fixed(reset.image)
+        writer.fixed(reset.imageID)
         for start in reset.epochs {
             writer.fixed(start.epoch.rawValue)
-            writer.fixed(start.first.rawValue)
+            writer.fixed(start.firstPosition.rawValue)
         }
         return writer.bytes
     }
@@ -95,8 +95,8 @@ package struct ControlEntry: Hashable, Sendable {
             count == 0 || tag == lowestTag + 4
         else { throw .invalid("a control entry has unknown flags") }
         let partition = PartitionID(rawValue: try reader.fixed())
-        let epoch = Epoch(rawValue: try reader.fixed(UInt64.self).countable("an epoch"))
-        let position = LogPosition(rawValue: try reader.fixed(UInt64.self).countable("a position"))
+        let epoch = Epoch(rawValue: try reader.fixed(UInt64.self).validatedCounter("an epoch"))
+        let position = LogPosition(rawValue: try reader.fixed(UInt64.self).validatedCounter("a position"))
         switch tag {
         case lowestTag + 1 where position == .zero:
             return ControlEntry(partition: partition, kind: .adopt(epoch))
@@ -110,8 +110,8 @@ package struct ControlEntry: Hashable, Sendable {
             let image: UInt64 = try reader.fixed()
             var epochs: [EpochStart] = []
             for _ in 0..<count {
-                let epoch = Epoch(rawValue: try reader.fixed(UInt64.self).countable("an epoch"))
-                let first = LogPosition(rawValue: try reader.fixed(UInt64.self).countable("a position"))
+                let epoch = Epoch(rawValue: try reader.fixed(UInt64.self).validatedCounter("an epoch"))
+                let first = LogPosition(rawValue: try reader.fixed(UInt64.self).validatedCounter("a position"))
                 epochs.append(EpochStart(epoch: epoch, first: first))
             }
             return ControlEntry(
@@ -129,12 +129,12 @@ package struct LogReset: Hashable, Sendable {
     /// The epoch starts in ascending order, ending with the epoch of `mark`. At most `LogIndex.epochsMax`.
     package var epochs: [EpochStart]
     /// A random number that identifies the imported snapshot file.
-    package var image: UInt64
+    package var imageID: UInt64
 
     package init(mark: LogMark, epochs: [EpochStart], image: UInt64) {
         self.mark = mark
         self.epochs = epochs
-        self.image = image
+        self.imageID = image
     }
 }
 

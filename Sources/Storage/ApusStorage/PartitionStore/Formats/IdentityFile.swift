@@ -7,8 +7,8 @@ import ApusBase
 /// it would increment the incarnation itself. From version 3, the number is the directory's format version,
 /// and the role has its own line.
 package enum IdentityFile {
-    static let versionNewest = Int(FormatVersion.current.rawValue)
-    static let what = "the identity file"
+    static let newestVersion = Int(FormatVersion.current.rawValue)
+    static let errorSubject = "the identity file"
 
     package static func encode(_ identity: StoreIdentity) -> [UInt8] {
         let seed = StoreID(high: identity.ring.seed.0, low: identity.ring.seed.1)
@@ -46,8 +46,8 @@ package enum IdentityFile {
         guard let first = lines.first, first.hasPrefix("apus-store "),
             let found = Int(first.dropFirst("apus-store ".count))
         else { throw corruptionError("the first line is missing") }
-        guard found <= versionNewest else {
-            throw .newerFormat(what: what, found: found, newest: versionNewest)
+        guard found <= newestVersion else {
+            throw .newerFormat(what: errorSubject, found: found, newest: newestVersion)
         }
         let isMarked = found >= FormatVersion.v3.rawValue
         let count = isMarked ? 9 : 8
@@ -81,6 +81,6 @@ package enum IdentityFile {
     }
 
     private static func corruptionError(_ detail: String) -> StoreError {
-        .damaged(what: what, detail: detail)
+        .damaged(what: errorSubject, detail: detail)
     }
 }

@@ -10,9 +10,9 @@ struct BatchBuilder {
     /// The last position per partition, in the order in which the partitions first appeared.
     private(set) var marks: [DurableMark] = []
     /// The row's truncations and resets, which also invalidate records in earlier rows.
-    private(set) var cuts: [DurableMark] = []
+    private(set) var truncations: [DurableMark] = []
     /// The partitions that have epoch entries in the row.
-    private(set) var others: [PartitionID] = []
+    private(set) var epochPartitions: [PartitionID] = []
     private var markIndexByPartition: [Int32]
 
     init(partitionCount: Int, bytesMax: Int, entriesMax: Int) {
@@ -36,12 +36,12 @@ struct BatchBuilder {
         switch entry {
         case .record(let record):
             row.append(contentsOf: record.bytes)
-            mark(record.partition, record.position)
+            updateMark(record.partition, record.position)
         case .control(let control):
             row.append(contentsOf: control.encoded())
-            guard let position = control.end else { return others.append(control.partition) }
-            cuts.append(DurableMark(partition: control.partition, position: position))
-            mark(control.partition, position)
+            guard let position = control.end else { return epochPartitions.append(control.partition) }
+            truncations.append(DurableMark(partition: control.partition, position: position))
+            updateMark(control.partition, position)
         }
     }
 
@@ -53,7 +53,7 @@ struct BatchBuilder {
         return entryCount == 0 || (size <= bytesMax && entryCount < entriesMax)
     }
 
-    private mutating func mark(_ partition: PartitionID, _ position: LogPosition) {
+    private mutating func updateMark(_ partition: PartitionID, _ position: LogPosition) {
         let index = Int(partition.rawValue)
         if markIndexByPartition[index] < 0 {
             markIndexByPartition[index] = Int32(marks.count)
@@ -72,8 +72,8 @@ struct BatchBuilder {
     mutating func removeAll() {
         for mark in marks { markIndexByPartition[Int(mark.partition.rawValue)] = -1 }
         marks.removeAll(keepingCapacity: true)
-        cuts.removeAll(keepingCapacity: true)
-        others.removeAll(keepingCapacity: true)
+        truncations.removeAll(keepingCapacity: true)
+        epochPartitions.removeAll(keepingCapacity: true)
         row.removeLast(row.count - BatchHeader.byteCount)
         // Release the excess capacity that a very large record left.
         if row.capacity > 4 * (bytesMax + BatchHeader.byteCount) { row = Array(row) }

@@ -5,7 +5,7 @@ import ApusReplicationCore
 /// one across truncations, and the records must match the position that the state store has applied.
 struct ChainVerifier {
     private struct Chain {
-        var applied: LogEnd
+        var appliedEnd: LogEnd
         /// The partition's journaled records in order, excluding truncated ones.
         var records: [LogEnd] = []
         /// The hash that precedes the first record.
@@ -21,21 +21,21 @@ struct ChainVerifier {
     private var firstSequence: UInt64?
 
     /// - Parameter applied: the end of each partition's applied log, by partition number.
-    init(applied: [LogEnd]) { chains = applied.map { Chain(applied: $0) } }
+    init(applied: [LogEnd]) { chains = applied.map { Chain(appliedEnd: $0) } }
 
     var lastSequence: UInt64 { lastRow?.sequence ?? 0 }
     var lastHash: UInt64 { lastRow?.hash ?? 0 }
     var oldestSequence: UInt64 { firstSequence ?? 1 }
 
     /// The end of a partition's log.
-    func end(of partition: Int) -> LogEnd { chains[partition].records.last ?? chains[partition].applied }
+    func end(of partition: Int) -> LogEnd { chains[partition].records.last ?? chains[partition].appliedEnd }
 
     /// Returns a partition's retained records and the hash that precedes them.
     func records(of partition: Int) -> (records: [LogEnd], previousHash: UInt64) {
         (chains[partition].records, chains[partition].previousHash)
     }
 
-    mutating func row(_ header: BatchHeader, key: UInt64) throws(StoreError) {
+    mutating func verifyRow(_ header: BatchHeader, key: UInt64) throws(StoreError) {
         guard header.sequence == key else {
             throw corruptionError("row \(key) has the sequence number \(header.sequence)")
         }
@@ -53,7 +53,7 @@ struct ChainVerifier {
     }
 
     /// - Returns: whether the record is still to be applied.
-    mutating func record(_ record: JournalRecord.Header, hash: UInt64) throws(StoreError) -> Bool {
+    mutating func verifyRecord(_ record: JournalRecord.Header, hash: UInt64) throws(StoreError) -> Bool {
         let index = try validatedIndex(record.partition)
         var place: String { "record \(record.position.rawValue) of partition \(index)" }
         guard record.position.rawValue >= 1 else { throw corruptionError("\(place) has no position") }
@@ -71,7 +71,7 @@ struct ChainVerifier {
         chains[index].hash = hash
         chains[index].records.append(
             LogEnd(epoch: record.epoch, position: record.position, hash: hash, time: record.time))
-        return record.position > chains[index].applied.position
+        return record.position > chains[index].appliedEnd.position
     }
 
     /// Removes the records after `position`.
@@ -116,8 +116,8 @@ struct ChainVerifier {
 
     /// Checks that nothing is missing at either end of the journal. Call it after the last row.
     func finish(witness: Witness, skipping skipped: Set<Int> = []) throws(StoreError) {
-        if let lastRow, lastRow.oldest != oldestSequence {
-            throw corruptionError("it starts at row \(oldestSequence) instead of \(lastRow.oldest)")
+        if let lastRow, lastRow.oldestSequence != oldestSequence {
+            throw corruptionError("it starts at row \(oldestSequence) instead of \(lastRow.oldestSequence)")
         }
         guard lastSequence >= witness.sequence else {
             throw corruptionError(
@@ -131,7 +131,7 @@ struct ChainVerifier {
 
     private func finish(_ index: Int, _ chain: Chain) throws(StoreError) {
         guard let end = chain.end else { return }
-        let applied = chain.applied.position
+        let applied = chain.appliedEnd.position
         guard end >= applied else {
             throw corruptionError(
                 """
@@ -141,14 +141,14 @@ struct ChainVerifier {
         }
         guard let first = chain.records.first, first.position <= applied.next else {
             // No record connects to the applied position. That is valid only after a snapshot or truncation.
-            if chain.records.isEmpty, end == applied, chain.hash ?? chain.applied.hash == chain.applied.hash {
+            if chain.records.isEmpty, end == applied, chain.hash ?? chain.appliedEnd.hash == chain.appliedEnd.hash {
                 return
             }
             throw corruptionError(
                 "partition \(index) is missing records after the last applied record, \(applied.rawValue)")
         }
         if first.position == applied.next {
-            guard chain.previousHash == chain.applied.hash else {
+            guard chain.previousHash == chain.appliedEnd.hash else {
                 throw corruptionError(
                     """
                     record \(first.position.rawValue) of partition \(index) does not follow the last \
@@ -156,7 +156,7 @@ struct ChainVerifier {
                     """)
             }
         } else {
-            guard chain.records[Int(applied.rawValue - first.position.rawValue)].hash == chain.applied.hash
+            guard chain.records[Int(applied.rawValue - first.position.rawValue)].hash == chain.appliedEnd.hash
             else {
                 throw corruptionError(
                     "record \(applied.rawValue) of partition \(index) differs from the applied record")

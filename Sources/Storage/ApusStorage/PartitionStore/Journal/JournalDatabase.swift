@@ -9,8 +9,8 @@ final class JournalDatabase {
     private let delete: Statement
     private let begin: Statement
     private let commit: Statement
-    private var log: WALPreallocator
-    private static let what = "the journal"
+    private var preallocator: WALPreallocator
+    private static let errorSubject = "the journal"
 
     /// Creates an empty journal. The caller must sync the directory.
     static func create(path: String) throws(StoreError) {
@@ -22,14 +22,14 @@ final class JournalDatabase {
             try connection.pragma("user_version=1")
             // Closing the connection checkpoints the write-ahead log and syncs the file.
         } catch {
-            throw StoreError(error, what: what, path: path)
+            throw StoreError(error, what: errorSubject, path: path)
         }
     }
 
-    /// - Parameter logStep: see `StoreConfiguration.journalLogStep`.
+    /// - Parameter logStep: see `StoreConfiguration.walPreallocationBytes`.
     init(path: String, pagesMax: Int?, logStep: Int) throws(StoreError) {
         self.path = path
-        log = try WALPreallocator(path: path + "-wal", step: logStep)
+        preallocator = try WALPreallocator(path: path + "-wal", step: logStep)
         do {
             connection = try Connection(durable: path)
             guard try connection.pragma("journal_mode=WAL") == "wal" else {
@@ -42,8 +42,8 @@ final class JournalDatabase {
             if let pagesMax { try connection.pragma("max_page_count=\(pagesMax)") }
             let version = Int(try connection.pragma("user_version") ?? "") ?? 0
             guard version == 1 else {
-                if version > 1 { throw StoreError.newerFormat(what: Self.what, found: version, newest: 1) }
-                throw StoreError.damaged(what: Self.what, detail: "it has no format version")
+                if version > 1 { throw StoreError.newerFormat(what: Self.errorSubject, found: version, newest: 1) }
+                throw StoreError.damaged(what: Self.errorSubject, detail: "it has no format version")
             }
             insert = try connection.statement("INSERT INTO log(seq, body) VALUES(?1, ?2)")
             select = try connection.statement("SELECT body FROM log WHERE seq = ?1")
@@ -51,25 +51,25 @@ final class JournalDatabase {
             begin = try connection.statement("BEGIN IMMEDIATE")
             commit = try connection.statement("COMMIT")
         } catch let error as SQLiteError {
-            throw StoreError(error, what: Self.what, path: path)
+            throw StoreError(error, what: Self.errorSubject, path: path)
         } catch let error as StoreError {
             throw error
         } catch {
-            throw .damaged(what: Self.what, detail: "\(error)")
+            throw .damaged(what: Self.errorSubject, detail: "\(error)")
         }
     }
 
     /// Verifies the file's structure, which the row checksums do not cover: a corrupt freelist would let new
     /// rows overwrite old ones. Takes about 1 ms per MiB.
-    func check() throws(StoreError) {
+    func checkIntegrity() throws(StoreError) {
         let answer: String?
         do {
             answer = try connection.pragma("quick_check(1)")
         } catch {
-            throw StoreError(error, what: Self.what, path: path)
+            throw StoreError(error, what: Self.errorSubject, path: path)
         }
         guard answer == "ok" else {
-            throw .damaged(what: Self.what, detail: answer ?? "SQLite's integrity check returned no result")
+            throw .damaged(what: Self.errorSubject, detail: answer ?? "SQLite's integrity check returned no result")
         }
     }
 
@@ -88,7 +88,7 @@ final class JournalDatabase {
                 try commit.run()
             }
         } catch {
-            throw StoreError(error, what: Self.what, path: path)
+            throw StoreError(error, what: Self.errorSubject, path: path)
         }
     }
 
@@ -99,18 +99,18 @@ final class JournalDatabase {
             try select.bind(Int64(sequence), at: 1)
             return try select.step() ? select.blob(at: 0) : nil
         } catch {
-            throw StoreError(error, what: Self.what, path: path)
+            throw StoreError(error, what: Self.errorSubject, path: path)
         }
     }
 
     /// The bytes in the write-ahead log that may not be checkpointed yet.
-    var logBytes: Int { connection.logPages * 4_096 }
+    var walBytes: Int { connection.logPages * 4_096 }
 
     /// Whether the write-ahead log is running out of preallocated space, which would slow down commits.
-    var needsPreallocation: Bool { log.isShort(used: usedBytes) }
+    var needsPreallocation: Bool { preallocator.isLowOnSpace(used: usedBytes) }
 
     /// Preallocates more space for the write-ahead log.
-    func prepareLog() throws(StoreError) { try log.extend(used: usedBytes) }
+    func preallocateWAL() throws(StoreError) { try preallocator.extend(used: usedBytes) }
 
     /// The used length of the write-ahead log: its header, plus a frame header and a page for each frame.
     private var usedBytes: Int {
@@ -119,15 +119,15 @@ final class JournalDatabase {
 
     /// Checkpoints and truncates the write-ahead log. Otherwise, SQLite would reuse a log whose first commit
     /// was torn, and a second torn commit would look like a lost commit.
-    func emptyLog() throws(StoreError) {
+    func truncateWAL() throws(StoreError) {
         do { try connection.checkpoint(emptying: true) } catch {
-            throw StoreError(error, what: Self.what, path: path)
+            throw StoreError(error, what: Self.errorSubject, path: path)
         }
-        try log.measure()
+        try preallocator.refreshSize()
     }
 
     func checkpoint() throws(StoreError) {
-        do { try connection.checkpoint() } catch { throw StoreError(error, what: Self.what, path: path) }
+        do { try connection.checkpoint() } catch { throw StoreError(error, what: Self.errorSubject, path: path) }
     }
 
     /// Calls `visit` with every row in order.
@@ -136,14 +136,14 @@ final class JournalDatabase {
         do {
             rows = try connection.statement("SELECT seq, body FROM log ORDER BY seq")
         } catch {
-            throw StoreError(error, what: Self.what, path: path)
+            throw StoreError(error, what: Self.errorSubject, path: path)
         }
         defer { rows.reset() }
         while true {
             do {
                 guard try rows.step() else { return }
             } catch {
-                throw StoreError(error, what: Self.what, path: path)
+                throw StoreError(error, what: Self.errorSubject, path: path)
             }
             try visit(UInt64(bitPattern: rows.integer(at: 0)), rows.blob(at: 1))
         }

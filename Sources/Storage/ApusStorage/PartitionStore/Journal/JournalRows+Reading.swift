@@ -25,14 +25,14 @@ extension JournalRows {
     private func records(
         of partition: PartitionID, in span: LogIndex.Span
     ) throws(StoreError) -> [LogRecord] {
-        let row = try rows.row(span.sequence, now: now) { () throws(StoreError) in
+        let row = try rowCache.row(span.sequence, now: now) { () throws(StoreError) in
             guard let row = try journal.row(span.sequence) else {
                 throw .damaged(what: "the journal", detail: "row \(span.sequence) is missing")
             }
             return row
         }
         var found: [LogRecord] = []
-        for piece in row.pieces[partition] ?? [] {
+        for piece in row.entries[partition] ?? [] {
             switch piece {
             case .record(let mark, let previousHash, let bytes):
                 guard mark.position <= span.last else { continue }

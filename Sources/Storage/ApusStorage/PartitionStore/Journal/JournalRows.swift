@@ -5,7 +5,7 @@ import ApusBase
 struct JournalRows {
     /// The size limit of the row cache. It equals the number of bytes that can be in flight to one node.
     private static let rowCacheBytesMax = 48 << 20
-    private static let rowCacheIdle = Duration.seconds(1)
+    private static let rowCacheIdleTimeout = Duration.seconds(1)
 
     let journal: JournalDatabase
     private let witness: WitnessFile
@@ -15,11 +15,11 @@ struct JournalRows {
     private var builder: BatchBuilder
     private var retention: Retention
     private(set) var index: LogIndex
-    let rows = RowCache(bytesMax: Self.rowCacheBytesMax)
+    let rowCache = RowCache(bytesMax: Self.rowCacheBytesMax)
     var now: Duration { configuration.clock() }
     private var sequence: UInt64
     private var hash: UInt64
-    private var oldest: UInt64
+    private var oldestSequence: UInt64
     private var isTrimming = false
     private var nextWitnessSync: Duration
     private var nextSyncRequest = Duration.zero
@@ -33,13 +33,13 @@ struct JournalRows {
         index = recovered.index
         sequence = recovered.sequence
         hash = recovered.hash
-        oldest = recovered.oldest
+        oldestSequence = recovered.oldestSequence
         self.witness = witness
         self.applier = applier
         self.pins = pins
         self.configuration = configuration
         builder = BatchBuilder(
-            partitionCount: applier.tables.count, bytesMax: configuration.batchBytesMax,
+            partitionCount: applier.storeSet.count, bytesMax: configuration.batchBytesMax,
             entriesMax: configuration.batchRecordsMax)
         nextWitnessSync = configuration.clock() + configuration.witnessInterval
     }
@@ -57,15 +57,15 @@ struct JournalRows {
         }
         let marks = builder.marks
         let old = try trim()
-        if let old { oldest = old + 1 }
-        let header = builder.seal(sequence: sequence + 1, oldest: oldest, previousHash: hash)
+        if let old { oldestSequence = old + 1 }
+        let header = builder.seal(sequence: sequence + 1, oldest: oldestSequence, previousHash: hash)
         try journal.append(builder.row, sequence: header.sequence, deletingThrough: old)
         sequence = header.sequence
         hash = header.hash
         try witness.write(Witness(sequence: sequence, hash: hash))
         retention.add(
-            sequence: sequence, bytes: builder.row.count, marks: builder.marks, cuts: builder.cuts,
-            others: builder.others)
+            sequence: sequence, bytes: builder.row.count, marks: builder.marks, cuts: builder.truncations,
+            others: builder.epochPartitions)
         return (end, marks)
     }
 
@@ -73,22 +73,22 @@ struct JournalRows {
     /// - Returns: whether any work was done.
     @discardableResult
     mutating func performMaintenance() throws(StoreError) -> Bool {
-        let mustCheckpoint = journal.logBytes > configuration.journalLogBytesMax
+        let mustCheckpoint = journal.walBytes > configuration.journalLogBytesMax
         if mustCheckpoint { try journal.checkpoint() }
         let mustPrepare = journal.needsPreallocation
-        if mustPrepare { try journal.prepareLog() }
+        if mustPrepare { try journal.preallocateWAL() }
         let mustSync = witness.isUnsynced && configuration.clock() >= nextWitnessSync
         if mustSync { try syncWitness() }
-        rows.performMaintenance(after: Self.rowCacheIdle, now: now)
+        rowCache.performMaintenance(after: Self.rowCacheIdleTimeout, now: now)
         // An incomplete checkpoint is retried after the next commit, not immediately.
-        let isCopied = mustCheckpoint && journal.logBytes <= configuration.journalLogBytesMax
+        let isCopied = mustCheckpoint && journal.walBytes <= configuration.journalLogBytesMax
         return isCopied || mustPrepare || mustSync
     }
 
     /// The delay after which an idle thread should call `performMaintenance()`.
     var maintenanceInterval: Duration? {
         if witness.isUnsynced { return configuration.witnessInterval }
-        return rows.isEmpty ? nil : Self.rowCacheIdle
+        return rowCache.isEmpty ? nil : Self.rowCacheIdleTimeout
     }
 
     mutating func syncWitness() throws(StoreError) {
@@ -106,7 +106,7 @@ struct JournalRows {
         let targetBytes = max(target, retention.bytes - 2 * builder.row.count - 1)
         breakPins()
         let oldestPinned = pins.oldestPinned
-        let gone = applier.withSynced { synced in
+        let gone = applier.withSyncedPositions { synced in
             Self.trim(&retention, to: targetBytes) { min(synced($0), oldestPinned[$0] ?? synced($0)) }
         }
         if retention.bytes <= target { isTrimming = false }
@@ -114,12 +114,12 @@ struct JournalRows {
             let now = configuration.clock()
             if now >= nextSyncRequest {
                 nextSyncRequest = now + .milliseconds(100)
-                applier.sync(applier.withSynced { retention.pinning(target: target, synced: $0) })
+                applier.requestCheckpoint(applier.withSyncedPositions { retention.partitionsToCheckpoint(target: target, synced: $0) })
                 try rewriteUncommittedRecords()
             }
             return nil
         }
-        let partitions = Set(gone.flatMap { $0.ends.keys }).sorted()
+        let partitions = Set(gone.flatMap { $0.endPositions.keys }).sorted()
         for control in index.trim(through: last, of: partitions, carryingTo: sequence + 1) {
             builder.addIgnoringLimit(.control(control))
         }
@@ -133,11 +133,11 @@ struct JournalRows {
     /// same records again, so the log is the same before and after the commit.
     private mutating func rewriteUncommittedRecords() throws(StoreError) {
         // Rewriting a large part of the journal would free little space.
-        guard configuration.isReplicated, let oldest = retention.runs.first,
+        guard configuration.isReplicated, let oldest = retention.groups.first,
             applier.backlogBytes <= retention.bytes / 4
         else { return }
-        for (partition, end) in oldest.ends.sorted(by: { $0.key < $1.key }) {
-            let committed = applier.committed(partition)
+        for (partition, end) in oldest.endPositions.sorted(by: { $0.key < $1.key }) {
+            let committed = applier.committedPosition(partition)
             guard committed < end, !builder.hasPosition(of: partition),
                 let records = try records(of: partition, after: committed, bytesMax: .max)
             else { continue }
@@ -154,14 +154,14 @@ struct JournalRows {
     /// Breaks the pins on the oldest rows if the journal exceeds its limit for pinned records.
     private func breakPins() {
         let limit = configuration.journalBytesMax + configuration.pinnedJournalBytesMax
-        guard retention.bytes > limit, let oldest = retention.runs.first else { return }
-        pins.breakPins(keeping: oldest.ends)
+        guard retention.bytes > limit, let oldest = retention.groups.first else { return }
+        pins.breakPins(keeping: oldest.endPositions)
     }
 
     private static func trim(
         _ retention: inout Retention, to targetBytes: Int, _ synced: (PartitionID) -> LogPosition
-    ) -> [Retention.Run] {
-        var gone: [Retention.Run] = []
+    ) -> [Retention.RowGroup] {
+        var gone: [Retention.RowGroup] = []
         while retention.bytes > targetBytes, let run = retention.trim(synced: synced) { gone.append(run) }
         return gone
     }

@@ -12,16 +12,16 @@ final class JournalWriter: Sendable {
         /// The number of each batch, and the index in `entries` at which the batch ends.
         var batches: [(batch: UInt64, end: Int)] = []
         /// The last position appended, by partition.
-        var ends: [LogPosition]
-        var reads: [Read] = []
+        var endPositions: [LogPosition]
+        var reads: [ReadRequest] = []
         /// Whether the writer has stopped and serves no more reads.
-        var isEnded = false
+        var isStopped = false
         var isAsleep = false
         var isClosing = false
     }
 
     /// A read request. It is queued because only the journal thread may access the journal.
-    struct Read: Sendable {
+    struct ReadRequest: Sendable {
         var partition: PartitionID
         var position: LogPosition
         var bytesMax: Int
@@ -30,30 +30,30 @@ final class JournalWriter: Sendable {
 
     private let workQueue: Mutex<WorkQueue>
     /// State that only the journal thread, or the caller of `step()`, accesses.
-    private struct Work {
+    private struct ThreadState {
         var writer: JournalRows
         /// Entries taken from the work queue. Those before `next` are committed.
-        var taken: [JournalEntry] = []
-        var next = 0
-        /// The number of each batch, and the index in `taken` at which the batch ends.
+        var dequeuedEntries: [JournalEntry] = []
+        var nextIndex = 0
+        /// The number of each batch, and the index in `dequeuedEntries` at which the batch ends.
         var batches: [(batch: UInt64, end: Int)] = []
-        var durable: UInt64 = 0
+        var lastDurableBatch: UInt64 = 0
         var onCommit: (@Sendable (GroupCommit) -> Void)?
     }
-    private let work: Mutex<Work?>
+    private let threadState: Mutex<ThreadState?>
     private let applier: Applier
     private let failureLatch: FailureLatch
-    private let polls: Bool
+    private let isPollingEnabled: Bool
     private let wakeSignal = WakeSignal()
-    private let ended = DispatchSemaphore(value: 0)
+    private let exitSemaphore = DispatchSemaphore(value: 0)
 
     init(
         writer: sending JournalRows, ends: [LogPosition], applier: Applier,
         failureLatch: FailureLatch, polls: Bool
     ) {
-        self.polls = polls
-        work = Mutex(Work(writer: writer))
-        workQueue = Mutex(WorkQueue(ends: ends))
+        self.isPollingEnabled = polls
+        threadState = Mutex(ThreadState(writer: writer))
+        workQueue = Mutex(WorkQueue(endPositions: ends))
         self.applier = applier
         self.failureLatch = failureLatch
     }
@@ -66,7 +66,7 @@ final class JournalWriter: Sendable {
             defer { workQueue.isAsleep = false }
             return workQueue.isAsleep
         }
-        if mustWake { wakeSignal.ring() }
+        if mustWake { wakeSignal.signal() }
     }
 
     /// Queues one batch of replica writes.
@@ -95,39 +95,39 @@ final class JournalWriter: Sendable {
             defer { workQueue.isAsleep = false }
             return workQueue.isAsleep
         }
-        if mustWake { wakeSignal.ring() }
+        if mustWake { wakeSignal.signal() }
     }
 
     /// Queues a reset of a partition's log, after all entries appended so far.
     /// - Returns: false if the writer has stopped.
     func append(_ reset: ControlEntry) -> Bool {
         let (mustWake, isEnded) = workQueue.withLock { workQueue in
-            if workQueue.isEnded { return (false, true) }
+            if workQueue.isStopped { return (false, true) }
             workQueue.add(reset)
             defer { workQueue.isAsleep = false }
             return (workQueue.isAsleep, false)
         }
-        if mustWake { wakeSignal.ring() }
+        if mustWake { wakeSignal.signal() }
         return !isEnded
     }
 
     /// Queues a read. The journal thread performs it between two commits and calls its `reply`.
-    func read(_ read: Read) {
+    func read(_ read: ReadRequest) {
         let (mustWake, isEnded) = workQueue.withLock { workQueue in
-            if workQueue.isEnded { return (false, true) }
+            if workQueue.isStopped { return (false, true) }
             workQueue.reads.append(read)
             defer { workQueue.isAsleep = false }
             return (workQueue.isAsleep, false)
         }
-        if mustWake { wakeSignal.ring() }
+        if mustWake { wakeSignal.signal() }
         if isEnded { read.reply(nil) }
     }
 
     /// Completes all pending reads with nil.
-    private func endReads() {
+    private func cancelReads() {
         let reads = workQueue.withLock { workQueue in
             defer { workQueue.reads = [] }
-            workQueue.isEnded = true
+            workQueue.isStopped = true
             return workQueue.reads
         }
         for read in reads { read.reply(nil) }
@@ -141,8 +141,8 @@ final class JournalWriter: Sendable {
     let committedBytes = Atomic<UInt64>(0)
 
     /// Sets the callback for group commits.
-    func listen(_ onCommit: @escaping @Sendable (GroupCommit) -> Void) {
-        work.withLock { $0?.onCommit = onCommit }
+    func setOnCommit(_ onCommit: @escaping @Sendable (GroupCommit) -> Void) {
+        threadState.withLock { $0?.onCommit = onCommit }
     }
 
     func start() { Thread.detach(named: "apus.journal") { [self] in run() } }
@@ -150,15 +150,15 @@ final class JournalWriter: Sendable {
     /// Stops the thread once all appended entries are committed.
     func requestStop() {
         workQueue.withLock { $0.isClosing = true }
-        wakeSignal.ring()
+        wakeSignal.signal()
     }
 
-    func waitForEnd() { ended.wait() }
+    func waitForExit() { exitSemaphore.wait() }
 
-    /// The thread's main loop. `waitForEnd` returns when it exits.
+    /// The thread's main loop. `waitForExit` returns when it exits.
     func run() {
-        defer { ended.signal() }
-        var polling = polls ? Polling(limit: .microseconds(100)) : nil
+        defer { exitSemaphore.signal() }
+        var polling = isPollingEnabled ? SpinWaiter(limit: .microseconds(100)) : nil
         while true {
             switch step() {
             case .worked: continue
@@ -170,7 +170,7 @@ final class JournalWriter: Sendable {
         }
     }
 
-    enum Step {
+    enum StepResult {
         case worked
         /// There is no work until an entry is appended or this duration elapses.
         case idle(Duration?)
@@ -178,8 +178,8 @@ final class JournalWriter: Sendable {
     }
 
     /// Performs one unit of work: a read, a group commit, or idle maintenance.
-    func step() -> Step {
-        let step = work.withLock { work -> Step in
+    func step() -> StepResult {
+        let step = threadState.withLock { work -> StepResult in
             guard work != nil, failureLatch.error == nil else { return .ended }
             do throws(StoreError) {
                 return try self.step(&work!)
@@ -188,23 +188,23 @@ final class JournalWriter: Sendable {
                 return .ended
             }
         }
-        if case .ended = step { endReads() }
+        if case .ended = step { cancelReads() }
         return step
     }
 
-    private func step(_ work: inout Work) throws(StoreError) -> Step {
-        if work.next < work.taken.count {
+    private func step(_ work: inout ThreadState) throws(StoreError) -> StepResult {
+        if work.nextIndex < work.dequeuedEntries.count {
             try commit(&work)
             return .worked
         }
-        work.taken.removeAll(keepingCapacity: work.taken.capacity < 65_536)
-        work.next = 0
+        work.dequeuedEntries.removeAll(keepingCapacity: work.dequeuedEntries.capacity < 65_536)
+        work.nextIndex = 0
         let (isClosing, read) = workQueue.withLock { workQueue in
-            swap(&workQueue.entries, &work.taken)
+            swap(&workQueue.entries, &work.dequeuedEntries)
             work.batches = workQueue.batches
             workQueue.batches.removeAll()
             let read = workQueue.reads.isEmpty ? nil : workQueue.reads.removeFirst()
-            workQueue.isAsleep = work.taken.isEmpty && read == nil
+            workQueue.isAsleep = work.dequeuedEntries.isEmpty && read == nil
             return (workQueue.isClosing, read)
         }
         // Serve one read at a time, so that a commit never waits for many.
@@ -212,7 +212,7 @@ final class JournalWriter: Sendable {
             try serveRead(read, work.writer)
             return .worked
         }
-        if !work.taken.isEmpty {
+        if !work.dequeuedEntries.isEmpty {
             try commit(&work)
             return .worked
         }
@@ -221,23 +221,23 @@ final class JournalWriter: Sendable {
         return .idle(work.writer.maintenanceInterval)
     }
 
-    private func commit(_ work: inout Work) throws(StoreError) {
-        let start = work.next
+    private func commit(_ work: inout ThreadState) throws(StoreError) {
+        let start = work.nextIndex
         let begun = DispatchTime.now().uptimeNanoseconds
-        let (end, marks) = try work.writer.commit(work.taken, from: start)
-        work.next = end
+        let (end, marks) = try work.writer.commit(work.dequeuedEntries, from: start)
+        work.nextIndex = end
         commits.add(1, ordering: .relaxed)
         var bytes = 0
-        for case .record(let record) in work.taken[start..<end] { bytes += record.bytes.count }
+        for case .record(let record) in work.dequeuedEntries[start..<end] { bytes += record.bytes.count }
         committedBytes.add(UInt64(bytes), ordering: .relaxed)
         commitNanoseconds.add(DispatchTime.now().uptimeNanoseconds - begun, ordering: .relaxed)
-        applier.add(work.taken[start..<end], marks: marks)
-        work.durable = work.batches.last { $0.end <= end }?.batch ?? work.durable
-        work.onCommit?(GroupCommit(marks: marks, batch: work.durable))
+        applier.add(work.dequeuedEntries[start..<end], marks: marks)
+        work.lastDurableBatch = work.batches.last { $0.end <= end }?.batch ?? work.lastDurableBatch
+        work.onCommit?(GroupCommit(marks: marks, batch: work.lastDurableBatch))
         try work.writer.performMaintenance()
     }
 
-    private func serveRead(_ read: Read, _ writer: JournalRows) throws(StoreError) {
+    private func serveRead(_ read: ReadRequest, _ writer: JournalRows) throws(StoreError) {
         do throws(StoreError) {
             read.reply(
                 try writer.records(of: read.partition, after: read.position, bytesMax: read.bytesMax))
@@ -250,7 +250,7 @@ final class JournalWriter: Sendable {
 
     /// Syncs the witness and closes the journal. Call after the thread has ended.
     func close() throws(StoreError) {
-        try work.withLock { (work) throws(StoreError) in
+        try threadState.withLock { (work) throws(StoreError) in
             defer { work = nil }
             try work?.writer.syncWitness()
         }
@@ -258,9 +258,9 @@ final class JournalWriter: Sendable {
 
     /// Simulates a crash: releases the files without invoking any callback.
     func abandon() {
-        work.withLock { $0 = nil }
+        threadState.withLock { $0 = nil }
         workQueue.withLock { workQueue in
-            workQueue.isEnded = true
+            workQueue.isStopped = true
             workQueue.reads = []
             workQueue.entries = []
         }
@@ -272,12 +272,12 @@ extension JournalWriter.WorkQueue {
         let index = Int(record.partition.rawValue)
         // A gap or duplicate would otherwise surface only at the next start, as corruption (D17).
         precondition(
-            record.position == ends[index].next,
+            record.position == endPositions[index].next,
             """
             record \(record.position.rawValue) of partition \(index) appended after record \
-            \(ends[index].rawValue)
+            \(endPositions[index].rawValue)
             """)
-        ends[index] = record.position
+        endPositions[index] = record.position
         entries.append(.record(record))
     }
 
@@ -286,12 +286,12 @@ extension JournalWriter.WorkQueue {
             let index = Int(control.partition.rawValue)
             // Truncating beyond the end of the log would leave a gap at the next start.
             precondition(
-                position <= ends[index],
-                "partition \(index) truncated after record \(position.rawValue) of \(ends[index].rawValue)")
-            ends[index] = position
+                position <= endPositions[index],
+                "partition \(index) truncated after record \(position.rawValue) of \(endPositions[index].rawValue)")
+            endPositions[index] = position
         }
         if case .reset(let reset) = control.kind {
-            ends[Int(control.partition.rawValue)] = reset.mark.position
+            endPositions[Int(control.partition.rawValue)] = reset.mark.position
         }
         entries.append(.control(control))
     }

@@ -13,7 +13,7 @@ struct LogIndex {
         var sequence: UInt64
     }
 
-    fileprivate struct Start {
+    fileprivate struct EpochEntry {
         var start: EpochStart
         /// The last row that records this epoch start.
         var sequence: UInt64
@@ -21,11 +21,11 @@ struct LogIndex {
 
     fileprivate struct Slot {
         var spans: [Span] = []
-        var starts: [Start] = []
+        var epochStarts: [EpochEntry] = []
         var lastEpoch = Epoch(rawValue: 0)
-        var promised = Epoch(rawValue: 0)
-        /// The last row that records `promised`.
-        var promisedAt: UInt64 = 0
+        var promisedEpoch = Epoch(rawValue: 0)
+        /// The last row that records `promisedEpoch`.
+        var promiseSequence: UInt64 = 0
         var end = LogPosition.zero
     }
 
@@ -53,7 +53,7 @@ struct LogIndex {
     ) {
         let index = Int(partition.rawValue)
         slots[index].end = position
-        if keepsSpans { slots[index].span(position, sequence: sequence) }
+        if keepsSpans { slots[index].extendSpans(position, sequence: sequence) }
         guard epoch > slots[index].lastEpoch else { return }
         slots[index].add(EpochStart(epoch: epoch, first: position), sequence: sequence)
         slots[index].promise(epoch, sequence: sequence)
@@ -72,7 +72,7 @@ struct LogIndex {
     /// Completes recovery with the log end and epoch, which the retained rows may no longer contain.
     mutating func finishRecovery(_ partition: Int, end: LogPosition, applied: Epoch) {
         slots[partition].end = end
-        if applied > slots[partition].promised { slots[partition].promised = applied }
+        if applied > slots[partition].promisedEpoch { slots[partition].promisedEpoch = applied }
     }
 
     /// Removes deleted rows from the index.
@@ -89,24 +89,24 @@ struct LogIndex {
             let index = Int(partition.rawValue)
             let gone = slots[index].spans.prefix { $0.sequence <= last }.count
             slots[index].spans.removeFirst(gone)
-            for place in slots[index].starts.indices where slots[index].starts[place].sequence <= last {
-                slots[index].starts[place].sequence = sequence
-                let start = slots[index].starts[place].start
+            for place in slots[index].epochStarts.indices where slots[index].epochStarts[place].sequence <= last {
+                slots[index].epochStarts[place].sequence = sequence
+                let start = slots[index].epochStarts[place].start
                 carried.append(ControlEntry(partition: partition, kind: .epochStart(start)))
             }
-            guard slots[index].promisedAt <= last, slots[index].promised.rawValue > 0 else { continue }
-            slots[index].promisedAt = sequence
-            carried.append(ControlEntry(partition: partition, kind: .adopt(slots[index].promised)))
+            guard slots[index].promiseSequence <= last, slots[index].promisedEpoch.rawValue > 0 else { continue }
+            slots[index].promiseSequence = sequence
+            carried.append(ControlEntry(partition: partition, kind: .adopt(slots[index].promisedEpoch)))
         }
         return carried
     }
 
     /// Returns the highest epoch that was adopted or appears in a record.
-    func promised(_ partition: PartitionID) -> Epoch { slots[Int(partition.rawValue)].promised }
+    func promisedEpoch(_ partition: PartitionID) -> Epoch { slots[Int(partition.rawValue)].promisedEpoch }
 
     /// Returns the epoch starts in ascending order.
     func epochs(_ partition: PartitionID) -> [EpochStart] {
-        slots[Int(partition.rawValue)].starts.map(\.start)
+        slots[Int(partition.rawValue)].epochStarts.map(\.start)
     }
 
     /// Returns the spans that contain the records after `position`, or nil if some have been deleted.
@@ -125,7 +125,7 @@ struct LogIndex {
 }
 
 extension LogIndex.Slot {
-    fileprivate mutating func span(_ position: LogPosition, sequence: UInt64) {
+    fileprivate mutating func extendSpans(_ position: LogPosition, sequence: UInt64) {
         let last = spans.count - 1
         if last >= 0, spans[last].sequence == sequence {
             spans[last].last = position
@@ -135,31 +135,31 @@ extension LogIndex.Slot {
     }
 
     fileprivate mutating func promise(_ epoch: Epoch, sequence: UInt64) {
-        guard epoch >= promised else { return }
-        promised = epoch
-        promisedAt = sequence
+        guard epoch >= promisedEpoch else { return }
+        promisedEpoch = epoch
+        promiseSequence = sequence
     }
 
     fileprivate mutating func add(_ start: EpochStart, sequence: UInt64) {
-        if let known = starts.firstIndex(where: { $0.start.epoch >= start.epoch }) {
-            if starts[known].start == start {
-                starts[known].sequence = sequence
-            } else if starts[known].start.epoch > start.epoch {
-                starts.insert(LogIndex.Start(start: start, sequence: sequence), at: known)
+        if let known = epochStarts.firstIndex(where: { $0.start.epoch >= start.epoch }) {
+            if epochStarts[known].start == start {
+                epochStarts[known].sequence = sequence
+            } else if epochStarts[known].start.epoch > start.epoch {
+                epochStarts.insert(LogIndex.EpochEntry(start: start, sequence: sequence), at: known)
             } else {
                 // The epoch began in a deleted row, so the start inferred from retained records was too late.
-                starts[known] = LogIndex.Start(start: start, sequence: sequence)
+                epochStarts[known] = LogIndex.EpochEntry(start: start, sequence: sequence)
             }
         } else {
-            starts.append(LogIndex.Start(start: start, sequence: sequence))
+            epochStarts.append(LogIndex.EpochEntry(start: start, sequence: sequence))
         }
-        if starts.count > LogIndex.epochsMax { starts.removeFirst() }
+        if epochStarts.count > LogIndex.epochsMax { epochStarts.removeFirst() }
         lastEpoch = max(lastEpoch, start.epoch)
     }
 
     fileprivate mutating func reset(_ reset: LogReset, sequence: UInt64) {
         spans = []
-        starts = reset.epochs.map { LogIndex.Start(start: $0, sequence: sequence) }
+        epochStarts = reset.epochs.map { LogIndex.EpochEntry(start: $0, sequence: sequence) }
         lastEpoch = reset.mark.epoch
         promise(reset.mark.epoch, sequence: sequence)
         end = reset.mark.position
@@ -168,8 +168,8 @@ extension LogIndex.Slot {
     fileprivate mutating func truncate(after position: LogPosition) {
         while let last = spans.last, last.first > position { spans.removeLast() }
         if let last = spans.last, last.last > position { spans[spans.count - 1].last = position }
-        while let last = starts.last, last.start.first > position { starts.removeLast() }
-        lastEpoch = starts.last?.start.epoch ?? Epoch(rawValue: 0)
+        while let last = epochStarts.last, last.start.firstPosition > position { epochStarts.removeLast() }
+        lastEpoch = epochStarts.last?.start.epoch ?? Epoch(rawValue: 0)
         end = position
     }
 }

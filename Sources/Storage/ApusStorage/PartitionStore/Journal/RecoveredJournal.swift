@@ -5,12 +5,12 @@ struct RecoveredJournal {
     let database: JournalDatabase
     let sequence: UInt64
     let hash: UInt64
-    let oldest: UInt64
+    let oldestSequence: UInt64
     let retention: Retention
     /// The end of each partition's log.
-    let ends: [LogEnd]
+    let logEnds: [LogEnd]
     /// Records that the state store has not applied yet, by partition.
-    let unapplied: [[SealedRecord]]
+    let unappliedRecords: [[SealedRecord]]
     let index: LogIndex
     /// The initial log of each partition's replica. Empty unless the store is replicated.
     let logs: [RecoveredLog]
@@ -28,13 +28,13 @@ struct RecoveredJournal {
                 scan.isHeaderBroken
                     ? "the header of \(path)-wal is corrupt"
                     : """
-                    \(path)-wal is corrupt after frame \(scan.validFrames), which precedes \
-                    \(scan.commitsAfter) commits
+                    \(path)-wal is corrupt after frame \(scan.validFrameCount), which precedes \
+                    \(scan.trailingCommitCount) commits
                     """)
         }
         let database = try JournalDatabase(
-            path: path, pagesMax: configuration.journalPagesMax, logStep: configuration.journalLogStep)
-        try database.check()
+            path: path, pagesMax: configuration.journalPagesMax, logStep: configuration.walPreallocationBytes)
+        try database.checkIntegrity()
         return database
     }
 
@@ -66,8 +66,8 @@ struct RecoveredJournal {
         }
         return RecoveredJournal(
             database: database, sequence: verifier.lastSequence, hash: verifier.lastHash,
-            oldest: verifier.oldestSequence, retention: reading.retention,
-            ends: applied.indices.map { verifier.end(of: $0) }, unapplied: reading.unapplied,
+            oldestSequence: verifier.oldestSequence, retention: reading.retention,
+            logEnds: applied.indices.map { verifier.end(of: $0) }, unappliedRecords: reading.unappliedRecords,
             index: reading.index,
             logs: configuration.isReplicated && skipped.isEmpty ? reading.logs(applied: applied) : [])
     }
@@ -76,19 +76,19 @@ struct RecoveredJournal {
     private struct JournalScanState {
         var verifier: ChainVerifier
         var retention: Retention
-        var unapplied: [[SealedRecord]]
+        var unappliedRecords: [[SealedRecord]]
         var index: LogIndex
 
         init(applied: [LogEnd], runBytesMax: Int, keepsSpans: Bool) {
             verifier = ChainVerifier(applied: applied)
             retention = Retention(runBytesMax: runBytesMax)
-            unapplied = [[SealedRecord]](repeating: [], count: applied.count)
+            unappliedRecords = [[SealedRecord]](repeating: [], count: applied.count)
             index = LogIndex(partitionCount: applied.count, keepsSpans: keepsSpans)
         }
 
         mutating func add(_ row: [UInt8], key: UInt64) throws {
             let header = try BatchHeader.decode(row)
-            try verifier.row(header, key: key)
+            try verifier.verifyRow(header, key: key)
             // If a partition has several marks, the last one wins.
             var marks: [DurableMark] = []
             var cuts: [DurableMark] = []
@@ -96,11 +96,11 @@ struct RecoveredJournal {
             try RowEntries.forEach(row, header) { entry in
                 switch entry {
                 case .record(let record, let hash, let bytes):
-                    let isUnapplied = try verifier.record(record, hash: hash)
+                    let isUnapplied = try verifier.verifyRecord(record, hash: hash)
                     marks.append(DurableMark(partition: record.partition, position: record.position))
                     index.add(record.partition, record.position, record.epoch, sequence: key)
                     guard isUnapplied else { return }
-                    unapplied[Int(record.partition.rawValue)].append(
+                    unappliedRecords[Int(record.partition.rawValue)].append(
                         SealedRecord(
                             partition: record.partition, position: record.position, hash: hash,
                             bytes: Array(row[bytes])))
@@ -119,18 +119,18 @@ struct RecoveredJournal {
 
         private mutating func add(_ control: ControlEntry, key: UInt64) throws(StoreError) {
             let number = Int(control.partition.rawValue)
-            guard number < unapplied.count else {
+            guard number < unappliedRecords.count else {
                 throw corruptionError("an entry belongs to unknown partition \(number)")
             }
             switch control.kind {
             case .truncate(let position):
                 try verifier.truncate(control.partition, after: position)
-                while let last = unapplied[number].last, last.position > position {
-                    unapplied[number].removeLast()
+                while let last = unappliedRecords[number].last, last.position > position {
+                    unappliedRecords[number].removeLast()
                 }
             case .reset(let reset):
                 try verifier.reset(control.partition, to: reset.mark)
-                unapplied[number] = []
+                unappliedRecords[number] = []
             case .adopt, .epochStart: break
             }
             index.add(control, sequence: key)
@@ -143,7 +143,7 @@ struct RecoveredJournal {
                 return RecoveredLog(
                     applied: applied[number], records: records, previousHash: previousHash,
                     epochs: index.epochs(partition),
-                    promised: index.promised(partition))
+                    promised: index.promisedEpoch(partition))
             }
         }
     }

@@ -4,7 +4,7 @@ import ApusReplicationCore
 /// A cache of parsed journal rows. A row contains records of many partitions, so a lagging node requests the
 /// same row once per partition. Only the journal thread uses it.
 final class RowCache {
-    enum Piece {
+    enum Entry {
         case record(LogMark, previousHash: UInt64, bytes: Range<Int>)
         case truncate(after: LogPosition)
         case reset
@@ -13,15 +13,15 @@ final class RowCache {
     /// A row with verified checksums.
     struct Row {
         var bytes: [UInt8]
-        var pieces: [PartitionID: [Piece]] = [:]
-        var byteCount: Int { bytes.count + pieces.values.reduce(0) { $0 + $1.count * 64 } }
+        var entries: [PartitionID: [Entry]] = [:]
+        var byteCount: Int { bytes.count + entries.values.reduce(0) { $0 + $1.count * 64 } }
     }
 
     private let bytesMax: Int
     private var rows: [UInt64: Row] = [:]
     /// The eviction order, oldest first. Rows are read sequentially, so the oldest is least likely to be
     /// needed.
-    private var order: [UInt64] = []
+    private var evictionOrder: [UInt64] = []
     private var bytes = 0
     private var lastUse = Duration.zero
 
@@ -39,12 +39,12 @@ final class RowCache {
         do { row = try Self.parseRow(try read()) } catch let error as StoreError { throw error } catch {
             throw .damaged(what: "the journal", detail: "row \(sequence): \(error)")
         }
-        while let oldest = order.first, bytes + row.byteCount > bytesMax {
-            order.removeFirst()
+        while let oldest = evictionOrder.first, bytes + row.byteCount > bytesMax {
+            evictionOrder.removeFirst()
             bytes -= rows.removeValue(forKey: oldest)?.byteCount ?? 0
         }
         rows[sequence] = row
-        order.append(sequence)
+        evictionOrder.append(sequence)
         bytes += row.byteCount
         return row
     }
@@ -53,7 +53,7 @@ final class RowCache {
     func performMaintenance(after idle: Duration, now: Duration) {
         guard !rows.isEmpty, now >= lastUse + idle else { return }
         rows = [:]
-        order = []
+        evictionOrder = []
         bytes = 0
     }
 
@@ -63,13 +63,13 @@ final class RowCache {
             switch entry {
             case .record(let record, let hash, let range):
                 let mark = LogMark(position: record.position, epoch: record.epoch, hash: hash)
-                row.pieces[record.partition, default: []].append(
+                row.entries[record.partition, default: []].append(
                     .record(mark, previousHash: record.previousHash, bytes: range))
             case .control(let control):
                 switch control.kind {
                 case .truncate(let last):
-                    row.pieces[control.partition, default: []].append(.truncate(after: last))
-                case .reset: row.pieces[control.partition, default: []].append(.reset)
+                    row.entries[control.partition, default: []].append(.truncate(after: last))
+                case .reset: row.entries[control.partition, default: []].append(.reset)
                 case .adopt, .epochStart: return
                 }
             }

@@ -6,28 +6,28 @@ import Foundation
 struct WALPreallocator {
     private let path: String
     /// The number of bytes to preallocate at a time. Zero disables preallocation.
-    private let step: Int
+    private let stepBytes: Int
     private var size: Int
 
     /// Creates the log file at `path` if it does not exist.
     init(path: String, step: Int) throws(StoreError) {
         self.path = path
-        self.step = step
+        self.stepBytes = step
         size = try Self.withFile(path) { (_, size) throws(StoreError) in size }
     }
 
     /// Rereads the file size after SQLite has changed it.
-    mutating func measure() throws(StoreError) {
+    mutating func refreshSize() throws(StoreError) {
         size = try Self.withFile(path) { (_, size) throws(StoreError) in size }
     }
 
     /// Returns whether fewer than `step / 2` preallocated bytes remain.
-    func isShort(used: Int) -> Bool { step > 0 && size < used + step / 2 }
+    func isLowOnSpace(used: Int) -> Bool { stepBytes > 0 && size < used + stepBytes / 2 }
 
     /// Extends the file with zeros if little preallocated space remains.
     mutating func extend(used: Int) throws(StoreError) {
-        guard isShort(used: used) else { return }
-        let (path, step) = (path, step)
+        guard isLowOnSpace(used: used) else { return }
+        let (path, step) = (path, stepBytes)
         size = try Self.withFile(path) { (descriptor, size) throws(StoreError) in
             // Write only after the end of the file, never over SQLite's frames.
             let end = max(size, used) + step
@@ -51,7 +51,7 @@ struct WALPreallocator {
         let descriptor = try StoreFile.open(path, O_WRONLY | O_CREAT | O_CLOEXEC)
         defer { StoreFile.close(descriptor) }
         var status = stat()
-        guard fstat(descriptor, &status) == 0 else { throw StoreFile.failure("reading", path) }
+        guard fstat(descriptor, &status) == 0 else { throw StoreFile.errnoError("reading", path) }
         return try body(descriptor, Int(status.st_size))
     }
 }

@@ -5,14 +5,14 @@
 /// torn. File format: https://www.sqlite.org/fileformat2.html#the_write_ahead_log.
 package struct WALScan: Hashable {
     /// The number of frames that SQLite will recover.
-    package private(set) var validFrames = 0
+    package private(set) var validFrameCount = 0
     /// The number of commit frames with the current salt that follow the recoverable frames.
-    package private(set) var commitsAfter = 0
+    package private(set) var trailingCommitCount = 0
     /// Whether the file has contents but an invalid header.
     package private(set) var isHeaderBroken = false
 
     /// Whether a synced transaction would be dropped.
-    package var losesCommits: Bool { isHeaderBroken || commitsAfter > 1 }
+    package var losesCommits: Bool { isHeaderBroken || trailingCommitCount > 1 }
 
     static let headerBytes = 32
     static let frameHeaderBytes = 24
@@ -55,9 +55,9 @@ package struct WALScan: Hashable {
             }
             frames += 1
             if isSound {
-                if isCommit { validFrames = frames }
+                if isCommit { validFrameCount = frames }
             } else if isCurrent && isCommit {
-                commitsAfter += 1
+                trailingCommitCount += 1
             }
         }
     }
@@ -68,11 +68,11 @@ package struct WALScan: Hashable {
 
     /// The running checksum of headers and frames.
     private struct Checksum {
-        let bigEndianWords: Bool
+        let isBigEndian: Bool
         var first: UInt32 = 0
         var second: UInt32 = 0
 
-        init(bigEndianWords: Bool) { self.bigEndianWords = bigEndianWords }
+        init(bigEndianWords: Bool) { self.isBigEndian = bigEndianWords }
 
         mutating func add(_ bytes: UnsafeRawBufferPointer, _ range: Range<Int>) {
             var offset = range.lowerBound
@@ -85,7 +85,7 @@ package struct WALScan: Hashable {
 
         private func word(_ bytes: UnsafeRawBufferPointer, _ offset: Int) -> UInt32 {
             let raw = bytes.loadUnaligned(fromByteOffset: offset, as: UInt32.self)
-            return bigEndianWords ? UInt32(bigEndian: raw) : UInt32(littleEndian: raw)
+            return isBigEndian ? UInt32(bigEndian: raw) : UInt32(littleEndian: raw)
         }
     }
 }

@@ -28,8 +28,8 @@ package struct IndexEntry: Hashable, Sendable {
     /// All terms of the actor, except for `queued` and `attention`.
     package var terms: [[UInt8]] {
         let terms = IndexTerms(kind: address.kind.name, key: KeyCoding.encode(address.key))
-        return [IndexRange.keys(of: terms.kind).prefix + terms.key] + terms.of(run, createdAt: createdAt)
-            + terms.of(attributes)
+        return [IndexRange.keys(of: terms.kind).prefix + terms.key] + terms.runTerms(run, createdAt: createdAt)
+            + terms.attributeTerms(attributes)
     }
 }
 
@@ -38,16 +38,16 @@ struct IndexTerms {
     let kind: String
     let key: [UInt8]
 
-    var queued: [UInt8] { term(.queued(of: kind)) }
+    var queuedTerm: [UInt8] { term(.queued(of: kind)) }
 
-    func attention(_ itemID: [UInt8]) -> [UInt8] { term(.attention(itemID, of: kind)) }
+    func attentionTerm(_ itemID: [UInt8]) -> [UInt8] { term(.attention(itemID, of: kind)) }
 
-    func of(_ run: RunFacts?, createdAt: UInt64) -> [[UInt8]] {
+    func runTerms(_ run: RunFacts?, createdAt: UInt64) -> [[UInt8]] {
         guard let run else { return [] }
         var terms = [
             term(.status(run.status, of: kind)),
-            term(.since(run.status, of: kind), IndexRange.value(ofTime: run.since)),
-            term(.created(of: kind), IndexRange.value(ofTime: createdAt)),
+            term(.statusTimes(run.status, of: kind), IndexRange.value(ofTime: run.statusChangedAt)),
+            term(.creationTimes(of: kind), IndexRange.value(ofTime: createdAt)),
         ]
         if !run.step.isEmpty { terms.append(term(.step(run.step, of: kind))) }
         if run.error != nil { terms.append(term(.errors(of: kind))) }
@@ -56,7 +56,7 @@ struct IndexTerms {
     }
 
     /// Returns the terms of an attribute record. Terms that it shares with `other` may be omitted.
-    func of(_ record: AttributeRecord?, besides other: AttributeRecord? = nil) -> [[UInt8]] {
+    func attributeTerms(_ record: AttributeRecord?, excluding other: AttributeRecord? = nil) -> [[UInt8]] {
         guard let record else { return [] }
         var terms = record.signature == other?.signature ? [] : [term(.signature(record.signature, of: kind))]
         for attribute in record.attributes where attribute.values != other?[attribute.name] {
@@ -83,27 +83,27 @@ extension RunFacts {
 
 /// The number of actors in a partition, by kind.
 package struct IndexCounts: Hashable, Sendable {
-    package private(set) var statuses: [String: [String: Int]] = [:]
+    package private(set) var byStatus: [String: [String: Int]] = [:]
     /// The actor counts by kind and by the signature of their stored attributes.
-    package private(set) var signatures: [String: [UInt64: Int]] = [:]
+    package private(set) var bySignature: [String: [UInt64: Int]] = [:]
 
     package init() {}
 
-    package func total(of kind: String) -> Int { statuses[kind]?.values.reduce(0, +) ?? 0 }
+    package func total(of kind: String) -> Int { byStatus[kind]?.values.reduce(0, +) ?? 0 }
 
     package mutating func add(_ count: Int, status: String?, of kind: String) {
-        if let status { Self.add(count, status, kind, to: &statuses) }
+        if let status { Self.add(count, status, kind, to: &byStatus) }
     }
 
     package mutating func add(_ count: Int, signature: UInt64?, of kind: String) {
-        if let signature { Self.add(count, signature, kind, to: &signatures) }
+        if let signature { Self.add(count, signature, kind, to: &bySignature) }
     }
 
     package mutating func add(_ other: IndexCounts) {
-        for (kind, counts) in other.statuses {
+        for (kind, counts) in other.byStatus {
             for (status, count) in counts { add(count, status: status, of: kind) }
         }
-        for (kind, counts) in other.signatures {
+        for (kind, counts) in other.bySignature {
             for (signature, count) in counts { add(count, signature: signature, of: kind) }
         }
     }

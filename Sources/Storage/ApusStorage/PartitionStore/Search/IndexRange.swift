@@ -63,11 +63,11 @@ package struct IndexRange: Hashable, Sendable {
     package static func attention(_ itemID: [UInt8], of kind: String) -> Self {
         Self(.attention, kind, itemID + [0])
     }
-    package static func created(of kind: String) -> Self { Self(.created, kind, hasValue: true) }
+    package static func creationTimes(of kind: String) -> Self { Self(.created, kind, hasValue: true) }
     package static func status(_ name: String, of kind: String) -> Self {
         Self(.status, kind, name.utf8 + [0])
     }
-    package static func since(_ status: String, of kind: String) -> Self {
+    package static func statusTimes(_ status: String, of kind: String) -> Self {
         Self(.since, kind, status.utf8 + [0], hasValue: true)
     }
     package static func step(_ name: String, of kind: String) -> Self {

@@ -9,26 +9,26 @@ struct IndexUpdate {
         space: ItemSpace.attributes.rawValue, id: AttributeRecord.itemID)
 
     private let table: SearchTable
-    private var deleted: [[UInt8]] = []
-    private var inserted: [(term: [UInt8], actor: ActorID)] = []
+    private var deletedTerms: [[UInt8]] = []
+    private var insertedTerms: [(term: [UInt8], actor: ActorID)] = []
     /// Actors whose queues may have become empty or non-empty.
-    private var queues: [(term: [UInt8], actor: ActorID)] = []
+    private var changedQueues: [(term: [UInt8], actor: ActorID)] = []
     /// Actors whose reasons for attention are indexed after their items have been written.
-    private var attention: [(terms: IndexTerms, actor: ActorID)] = []
+    private var attentionChanges: [(terms: IndexTerms, actor: ActorID)] = []
     /// The change of the partition's counts.
-    private(set) var counts = IndexCounts()
+    private(set) var countDeltas = IndexCounts()
 
     init(_ table: SearchTable) { self.table = table }
 
     /// Adds a change that has not been written to the other tables yet.
     mutating func add(_ change: TurnCoalescer.Change) throws(SQLiteError) {
-        if let (address, time) = change.created {
+        if let (address, time) = change.creation {
             guard !change.isDestroyed else { return }
             let terms = IndexTerms(kind: address.kind.name, key: KeyCoding.encode(address.key))
             let row = SearchTable.Row(
                 terms: terms, createdAt: time, run: change.run,
                 attributes: change.items[Self.attributeItem] ?? nil)
-            if change.touches(.attention) { attention.append((terms, change.id)) }
+            if change.touches(.attention) { attentionChanges.append((terms, change.id)) }
             return insert(row, of: change.id, mayHaveMessages: change.touches(.message))
         }
         let hasRun = change.isDestroyed || change.run != nil
@@ -46,74 +46,74 @@ struct IndexUpdate {
             replace(row.attributes, with: change.items[Self.attributeItem] ?? nil, row, change.id)
         }
         if hasAttention {
-            deleted += try table.attentionItems(of: change.id).map(row.terms.attention)
-            if !change.isDestroyed { attention.append((row.terms, change.id)) }
+            deletedTerms += try table.attentionItems(of: change.id).map(row.terms.attentionTerm)
+            if !change.isDestroyed { attentionChanges.append((row.terms, change.id)) }
         }
-        if hasQueues { queues.append((row.terms.queued, change.id)) }
+        if hasQueues { changedQueues.append((row.terms.queuedTerm, change.id)) }
     }
 
     /// Adds a stored actor that has no terms yet.
     mutating func add(existing actor: ActorID) throws(SQLiteError) {
         guard let row = try table.row(of: actor, withRun: true, withAttributes: true) else { return }
         insert(row, of: actor, mayHaveMessages: true)
-        attention.append((row.terms, actor))
+        attentionChanges.append((row.terms, actor))
     }
 
     /// Writes the collected terms. Call it after writing the changes to the other tables.
     mutating func write() throws(SQLiteError) {
-        for (terms, actor) in attention {
-            inserted += try table.attentionItems(of: actor).map { (terms.attention($0), actor) }
+        for (terms, actor) in attentionChanges {
+            insertedTerms += try table.attentionItems(of: actor).map { (terms.attentionTerm($0), actor) }
         }
-        for queue in queues {
+        for queue in changedQueues {
             if try table.hasMessages(queue.actor) {
-                inserted.append(queue)
+                insertedTerms.append(queue)
             } else {
-                deleted.append(queue.term)
+                deletedTerms.append(queue.term)
             }
         }
-        if !deleted.isEmpty || !inserted.isEmpty { try table.write(deleting: deleted, inserting: inserted) }
+        if !deletedTerms.isEmpty || !insertedTerms.isEmpty { try table.write(deleting: deletedTerms, inserting: insertedTerms) }
     }
 
     private mutating func insert(_ row: SearchTable.Row, of actor: ActorID, mayHaveMessages: Bool) {
         replace(nil, with: RunFacts(stored: row.run, createdAt: row.createdAt), row, actor)
         if row.attributes != nil { replace(nil, with: row.attributes, row, actor) }
-        if mayHaveMessages { queues.append((row.terms.queued, actor)) }
+        if mayHaveMessages { changedQueues.append((row.terms.queuedTerm, actor)) }
     }
 
     private mutating func replace(
         _ old: RunFacts?, with new: RunFacts?, _ row: SearchTable.Row, _ id: ActorID
     ) {
-        let before = row.terms.of(old, createdAt: row.createdAt)
-        replace(terms: before, with: row.terms.of(new, createdAt: row.createdAt), id)
+        let before = row.terms.runTerms(old, createdAt: row.createdAt)
+        replace(terms: before, with: row.terms.runTerms(new, createdAt: row.createdAt), id)
         guard old?.status != new?.status else { return }
-        counts.add(-1, status: old?.status, of: row.terms.kind)
-        counts.add(1, status: new?.status, of: row.terms.kind)
+        countDeltas.add(-1, status: old?.status, of: row.terms.kind)
+        countDeltas.add(1, status: new?.status, of: row.terms.kind)
     }
 
     private mutating func replace(_ old: [UInt8]?, with new: [UInt8]?, _ row: SearchTable.Row, _ id: ActorID)
     {
         let old = old.flatMap { try? AttributeRecord.decode($0) }
         let new = new.flatMap { try? AttributeRecord.decode($0) }
-        replace(terms: row.terms.of(old, besides: new), with: row.terms.of(new, besides: old), id)
+        replace(terms: row.terms.attributeTerms(old, excluding: new), with: row.terms.attributeTerms(new, excluding: old), id)
         guard old?.signature != new?.signature else { return }
-        counts.add(-1, signature: old?.signature, of: row.terms.kind)
-        counts.add(1, signature: new?.signature, of: row.terms.kind)
+        countDeltas.add(-1, signature: old?.signature, of: row.terms.kind)
+        countDeltas.add(1, signature: new?.signature, of: row.terms.kind)
     }
 
     private mutating func replace(terms old: [[UInt8]], with new: [[UInt8]], _ id: ActorID) {
         // Hashing pays off only for long lists of attribute values.
         if old.count * new.count <= 64 {
-            deleted += old.filter { !new.contains($0) }
-            for term in new where !old.contains(term) { inserted.append((term, id)) }
+            deletedTerms += old.filter { !new.contains($0) }
+            for term in new where !old.contains(term) { insertedTerms.append((term, id)) }
         } else {
-            deleted += Set(old).subtracting(new)
-            for term in Set(new).subtracting(old) { inserted.append((term, id)) }
+            deletedTerms += Set(old).subtracting(new)
+            for term in Set(new).subtracting(old) { insertedTerms.append((term, id)) }
         }
     }
 }
 
 extension TurnCoalescer.Change {
     fileprivate func touches(_ space: ItemSpace) -> Bool {
-        ranges.contains { $0.space == space.rawValue } || items.keys.contains { $0.space == space.rawValue }
+        deletedRanges.contains { $0.space == space.rawValue } || items.keys.contains { $0.space == space.rawValue }
     }
 }

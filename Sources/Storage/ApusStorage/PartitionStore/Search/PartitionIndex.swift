@@ -25,12 +25,12 @@ struct StoredIndex: PartitionIndex {
     /// The number of messages to read each time the state store is locked.
     private static let messagesPerRead = 32
 
-    let set: StateStoreSet
-    let tables: StateStore
+    let stateStores: StateStoreSet
+    let stateStore: StateStore
 
     func counts(with actors: [ActorID]) throws(StoreError) -> (counts: IndexCounts, entries: [IndexEntry]) {
-        defer { set.closeIdle() }
-        return try tables.indexCounts(with: actors) ?? (IndexCounts(), [])
+        defer { stateStores.closeIdle() }
+        return try stateStore.indexCounts(with: actors) ?? (IndexCounts(), [])
     }
 
     func postings(in ranges: [IndexRange], isDescending: Bool, limit: Int) throws(StoreError) -> [[Posting]] {
@@ -53,7 +53,7 @@ struct StoredIndex: PartitionIndex {
         for posting in try postings(in: .queued(of: kind)) {
             var first: [UInt8] = []
             while true {
-                let items = try tables.read { (file) throws(StoreError) in
+                let items = try stateStore.read { (file) throws(StoreError) in
                     try file.items(
                         from: first, through: nil, of: posting.actor, space: .message,
                         limit: Self.messagesPerRead)
@@ -68,9 +68,9 @@ struct StoredIndex: PartitionIndex {
     private func read<Element: Sendable>(
         _ body: (SearchTable) throws(SQLiteError) -> [Element]
     ) throws(StoreError) -> [Element] {
-        defer { set.closeIdle() }
-        return try tables.read { (file) throws(StoreError) in
-            try file.attempt { () throws(SQLiteError) in try body(SearchTable(file.connection)) }
+        defer { stateStores.closeIdle() }
+        return try stateStore.read { (file) throws(StoreError) in
+            try file.mappingErrors { () throws(SQLiteError) in try body(SearchTable(file.connection)) }
         } ?? []
     }
 }
@@ -78,9 +78,9 @@ struct StoredIndex: PartitionIndex {
 extension PartitionStore {
     /// The partition's search index; nil if its state store is empty or older than format version 3.
     package func index(of partition: PartitionID) throws(StoreError) -> (any PartitionIndex)? {
-        defer { applier.tables.closeIdle() }
-        let tables = applier.tables[Int(partition.rawValue)]
+        defer { applier.storeSet.closeIdle() }
+        let tables = applier.storeSet[Int(partition.rawValue)]
         return try tables.indexCounts(with: []) == nil
-            ? nil : StoredIndex(set: applier.tables, tables: tables)
+            ? nil : StoredIndex(stateStores: applier.storeSet, stateStore: tables)
     }
 }

@@ -11,23 +11,23 @@ struct SearchTable {
     /// built.
     private static let actorsPerBatch = 20_000
 
-    private static let attributes = """
+    private static let attributesSQL = """
         (SELECT body FROM item WHERE actor = ?1 AND space = \(ItemSpace.attributes.rawValue) AND id = x'00')
         """
     private static let entryWithoutAttributes =
         "SELECT kind, key, created, run, NULL FROM actor WHERE id = ?1"
     private static let entryWithAttributes =
-        "SELECT kind, key, created, run, \(attributes) FROM actor WHERE id = ?1"
+        "SELECT kind, key, created, run, \(attributesSQL) FROM actor WHERE id = ?1"
     private static let entryWithoutRun =
-        "SELECT kind, key, created, NULL, \(attributes) FROM actor WHERE id = ?1"
-    private static let terms = ["", " DESC"].map {
+        "SELECT kind, key, created, NULL, \(attributesSQL) FROM actor WHERE id = ?1"
+    private static let termQueries = ["", " DESC"].map {
         "SELECT term, actor FROM \(name) WHERE term >= ?1 AND term < ?2 ORDER BY term\($0)"
     }
-    private static let keys = ["", " DESC"].map {
+    private static let keyQueries = ["", " DESC"].map {
         "SELECT key, id FROM actor WHERE kind = ?3 AND key >= ?1 AND key < ?2 ORDER BY key\($0)"
     }
-    private static let insertion = "INSERT OR REPLACE INTO \(name) VALUES(?1, ?2)"
-    private static let deletion = "DELETE FROM \(name) WHERE term = ?1"
+    private static let insertSQL = "INSERT OR REPLACE INTO \(name) VALUES(?1, ?2)"
+    private static let deleteSQL = "DELETE FROM \(name) WHERE term = ?1"
 
     /// The columns of an actor from which its terms are derived.
     struct Row {
@@ -53,7 +53,7 @@ struct SearchTable {
         guard !range.isEmpty else { return [] }
         let prefix = range.field == .key ? [] : range.prefix
         let rows = try connection.statement(
-            (range.field == .key ? Self.keys : Self.terms)[isDescending ? 1 : 0])
+            (range.field == .key ? Self.keyQueries : Self.termQueries)[isDescending ? 1 : 0])
         defer { rows.reset() }
         try rows.bind(copying: prefix + range.lower, at: 1)
         try rows.bind(copying: prefix + range.upper, at: 2)
@@ -133,7 +133,7 @@ struct SearchTable {
     private func forEachPrefix(
         of field: IndexRange.Field, _ parse: (String, ArraySlice<UInt8>) -> (IndexRange, (Int) -> Void)
     ) throws(SQLiteError) {
-        let next = try connection.statement(Self.terms[0])
+        let next = try connection.statement(Self.termQueries[0])
         let count = try connection.statement(
             "SELECT count(*) FROM \(Self.name) WHERE term >= ?1 AND term < ?2")
         defer { for statement in [next, count] { statement.reset() } }
@@ -177,7 +177,7 @@ struct SearchTable {
     func write(deleting old: [[UInt8]], inserting new: [(term: [UInt8], actor: ActorID)]) throws(SQLiteError)
     {
         let (delete, insert) = (
-            try connection.statement(Self.deletion), try connection.statement(Self.insertion)
+            try connection.statement(Self.deleteSQL), try connection.statement(Self.insertSQL)
         )
         for term in old.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
             try delete.bind(copying: term, at: 1)

@@ -5,14 +5,14 @@ import Synchronization
 /// The file that receives a snapshot's chunks. Any thread may use it, one at a time.
 final class IncomingFile: Sendable {
     private struct State {
-        var next = 0
+        var nextChunkIndex = 0
         var hash: SnapshotHash
         var descriptor: Int32?
         var unsyncedBytes = 0
     }
 
     /// The number of bytes between two syncs. One large final sync would delay the journal's syncs.
-    private static let syncBytes = 8 << 20
+    private static let bytesPerSync = 8 << 20
 
     private let header: SnapshotHeader
     private let path: String
@@ -30,8 +30,8 @@ final class IncomingFile: Sendable {
     /// - Returns: the number of chunks written so far.
     func append(_ chunk: SnapshotChunk) throws(SnapshotError) -> Int {
         try state.withLock { (state) throws(SnapshotError) in
-            guard chunk.index == state.next, chunk.index < header.chunkCount else {
-                throw .wrongChunk(found: chunk.index, expected: state.next)
+            guard chunk.index == state.nextChunkIndex, chunk.index < header.chunkCount else {
+                throw .wrongChunk(found: chunk.index, expected: state.nextChunkIndex)
             }
             let range = header.range(of: chunk.index)
             guard chunk.bytes.count == range.count else { throw .wrongLength(chunk: chunk.index) }
@@ -44,8 +44,8 @@ final class IncomingFile: Sendable {
                 throw .store(error)
             }
             state.hash = hash
-            state.next += 1
-            return state.next
+            state.nextChunkIndex += 1
+            return state.nextChunkIndex
         }
     }
 
@@ -63,7 +63,7 @@ final class IncomingFile: Sendable {
         try StoreFile.writeAll(descriptor, bytes, at: offset, path: path)
         state.unsyncedBytes += bytes.count
         let isLast = offset + bytes.count == header.byteCount
-        guard isLast || state.unsyncedBytes >= Self.syncBytes else { return }
+        guard isLast || state.unsyncedBytes >= Self.bytesPerSync else { return }
         try StoreFile.sync(descriptor, path: path)
         state.unsyncedBytes = 0
     }

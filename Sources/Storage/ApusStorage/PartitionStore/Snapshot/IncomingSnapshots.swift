@@ -14,7 +14,7 @@ import Synchronization
 /// installation. Recovery deletes all other files in the directory.
 final class IncomingSnapshots: Sendable {
     private let directory: String
-    private let parts: String
+    private let partitionsDirectory: String
     private struct State {
         /// The imports in progress, with their completion handlers.
         var imports: [PartitionID: (@Sendable (Result<Void, SnapshotError>) -> Void)?] = [:]
@@ -24,7 +24,7 @@ final class IncomingSnapshots: Sendable {
 
     init(directory: String, parts: String) {
         self.directory = directory
-        self.parts = parts
+        self.partitionsDirectory = parts
     }
 
     // MARK: Imports in progress
@@ -52,7 +52,7 @@ final class IncomingSnapshots: Sendable {
     }
 
     /// Fails all imports because the store has closed.
-    func endAll() {
+    func failAll() {
         let imports = state.withLock { state in
             defer { state.imports = [:] }
             state.isClosed = true
@@ -73,7 +73,7 @@ final class IncomingSnapshots: Sendable {
 
     // MARK: Files
 
-    func newPath(_ partition: PartitionID) -> String {
+    func temporaryPath(_ partition: PartitionID) -> String {
         directory + "/" + StateStore.name(of: partition) + ".new"
     }
 
@@ -82,23 +82,23 @@ final class IncomingSnapshots: Sendable {
     }
 
     /// Creates the directory if it does not exist.
-    func prepare() throws(StoreError) { try StoreFile.createDirectory(directory) }
+    func createDirectory() throws(StoreError) { try StoreFile.createDirectory(directory) }
 
     /// Renames a complete, synced file to its numbered name.
-    func name(_ partition: PartitionID, image: UInt64) throws(StoreError) {
-        try StoreFile.rename(newPath(partition), to: path(partition, image: image))
+    func renameCompletedFile(_ partition: PartitionID, image: UInt64) throws(StoreError) {
+        try StoreFile.rename(temporaryPath(partition), to: path(partition, image: image))
         try StoreFile.syncDirectory(directory)
     }
 
     /// Deletes an import's files. If that fails, the next start deletes them.
     func remove(_ partition: PartitionID, image: UInt64) {
-        try? StoreFile.remove(newPath(partition))
+        try? StoreFile.remove(temporaryPath(partition))
         try? StoreFile.remove(path(partition, image: image))
     }
 
     /// Replaces the partition's state store, which must be closed. The journal must have committed the reset.
     func moveIntoPlace(_ partition: PartitionID, image: UInt64) throws(StoreError) {
-        let home = parts + "/" + StateStore.name(of: partition)
+        let home = partitionsDirectory + "/" + StateStore.name(of: partition)
         if StoreFile.exists(home) {
             // Durably delete the old write-ahead log before the rename, or SQLite would apply it to the new
             // file.
@@ -108,14 +108,14 @@ final class IncomingSnapshots: Sendable {
             try StoreFile.createDirectory(home, syncName: false)
         }
         try StoreFile.rename(path(partition, image: image), to: home + "/state.db")
-        for changed in [home, parts, directory] { try StoreFile.syncDirectory(changed) }
+        for changed in [home, partitionsDirectory, directory] { try StoreFile.syncDirectory(changed) }
     }
 
     // MARK: Recovery
 
     /// Completes installations that the journal committed before a crash.
     func recover(_ openJournal: () throws(StoreError) -> JournalDatabase) throws(StoreError) {
-        let found = Set(try StoreFile.names(in: directory))
+        let found = Set(try StoreFile.fileNames(in: directory))
         guard found.contains(where: { !$0.hasSuffix(".new") }) else { return }
         var decided: [(PartitionID, LogReset)] = []
         try openJournal().forEachRow { (key, row) throws(StoreError) in
@@ -131,14 +131,14 @@ final class IncomingSnapshots: Sendable {
             }
         }
         for (partition, reset) in decided {
-            let name = path(partition, image: reset.image).split(separator: "/").last.map(String.init)
+            let name = path(partition, image: reset.imageID).split(separator: "/").last.map(String.init)
             guard let name, found.contains(name) else { continue }
-            try moveIntoPlace(partition, image: reset.image)
+            try moveIntoPlace(partition, image: reset.imageID)
         }
     }
 
     /// Deletes all remaining files. Call it after the journal is verified.
     func removeLeftovers() throws(StoreError) {
-        for name in try StoreFile.names(in: directory) { try StoreFile.remove(directory + "/" + name) }
+        for name in try StoreFile.fileNames(in: directory) { try StoreFile.remove(directory + "/" + name) }
     }
 }

@@ -24,7 +24,7 @@ final class JournalPins: Sendable {
         return JournalPin(self, id: id)
     }
 
-    func holds(_ id: UInt64) -> Bool { state.withLock { state in state.pins.contains { $0.id == id } } }
+    func contains(_ id: UInt64) -> Bool { state.withLock { state in state.pins.contains { $0.id == id } } }
 
     func remove(_ id: UInt64) { state.withLock { $0.pins.removeAll { $0.id == id } } }
 
@@ -62,7 +62,7 @@ package final class JournalPin: Sendable {
 
     /// Whether the records are still retained. False after `release`, or if the pin was broken because the
     /// journal exceeded its size limit by more than `StoreConfiguration.pinnedJournalBytesMax`.
-    package var isHeld: Bool { pins.holds(id) }
+    package var isHeld: Bool { pins.contains(id) }
 
     /// Allows the journal to delete the records.
     package func release() { pins.remove(id) }

@@ -30,9 +30,9 @@ extension PartitionStore {
     private func export(
         _ partition: PartitionID, _ epoch: Epoch, _ epochs: [EpochStart]
     ) throws(SnapshotError) -> SnapshotReader {
-        guard partition.rawValue < applier.tables.count else { throw .unknownPartition }
-        let tables = applier.tables[Int(partition.rawValue)]
-        defer { applier.tables.closeIdle() }
+        guard partition.rawValue < applier.storeSet.count else { throw .unknownPartition }
+        let tables = applier.storeSet[Int(partition.rawValue)]
+        defer { applier.storeSet.closeIdle() }
         let held: StateImage?
         do throws(StoreError) {
             held = try tables.holdImage(template: applier.template, pins: snapshots.pins)
@@ -50,17 +50,17 @@ extension PartitionStore {
         }
         let end = image.end
         let header = SnapshotHeader(
-            id: snapshots.number(), partition: partition, epoch: epoch,
+            id: snapshots.makeSnapshotID(), partition: partition, epoch: epoch,
             mark: LogMark(position: end.position, epoch: end.epoch, hash: end.hash), time: end.time,
-            epochs: epochs, tableFormat: tableFormat, byteCount: image.byteCount,
+            epochs: epochs, tableFormat: stateStoreFormat, byteCount: image.byteCount,
             chunkBytes: snapshots.chunkBytes)
         return SnapshotReader(
             header: header, journal: snapshots.pins.pin(partition, after: end.position), image: image,
             tables: tables, queue: snapshots.queue)
     }
 
-    private var tableFormat: UInt32 {
-        applier.tables.markedVersion.map { UInt32($0.rawValue) } ?? UInt32(StateFile.firstVersion)
+    private var stateStoreFormat: UInt32 {
+        applier.storeSet.markedVersion.map { UInt32($0.rawValue) } ?? UInt32(StateFile.firstVersion)
     }
 
     /// Begins a snapshot import, without performing I/O. If `isDamaged` is true, the snapshot replaces the
@@ -71,7 +71,7 @@ extension PartitionStore {
     package func importSnapshot(
         _ header: SnapshotHeader, replacingDamaged isDamaged: Bool = false
     ) throws(SnapshotError) -> SnapshotWriter {
-        guard header.partition.rawValue < applier.tables.count else { throw .unknownPartition }
+        guard header.partition.rawValue < applier.storeSet.count else { throw .unknownPartition }
         guard header.tableFormat <= FormatVersion.current.rawValue else {
             throw .newerFormat(found: header.tableFormat, newest: UInt32(FormatVersion.current.rawValue))
         }
@@ -79,7 +79,7 @@ extension PartitionStore {
         guard header.mark.position > applied || isDamaged else { throw .older(than: applied) }
         try snapshots.incoming.begin(header.partition)
         return SnapshotWriter(
-            header: header, image: snapshots.number(), incoming: snapshots.incoming,
+            header: header, image: snapshots.makeSnapshotID(), incoming: snapshots.incoming,
             journalWriter: journalWriter,
             queue: snapshots.queue)
     }
@@ -92,8 +92,8 @@ extension PartitionStore {
     ) -> Bool {
         let bytes = applier.template
         let header = SnapshotHeader(
-            id: snapshots.number(), partition: partition, epoch: Epoch(rawValue: 0), mark: .origin, time: 0,
-            epochs: [], tableFormat: tableFormat, byteCount: bytes.count, chunkBytes: bytes.count)
+            id: snapshots.makeSnapshotID(), partition: partition, epoch: Epoch(rawValue: 0), mark: .origin, time: 0,
+            epochs: [], tableFormat: stateStoreFormat, byteCount: bytes.count, chunkBytes: bytes.count)
         guard snapshots.pins.oldestPinned[partition] == nil,
             let writer = try? importSnapshot(header, replacingDamaged: true)
         else { return false }

@@ -8,9 +8,9 @@ package final class SnapshotReader: Sendable {
     package let header: SnapshotHeader
     /// Retains the records after the snapshot's mark, even after `end`. Keep it until the replica is catching
     /// up from the log.
-    package let journal: JournalPin
+    package let journalPin: JournalPin
     private let image: StateImage
-    private let tables: StateStore
+    private let stateStore: StateStore
     private let queue: SnapshotQueue
     /// The hashes of the chunks that were read so far.
     private let hashes = Mutex<[UInt64]>([])
@@ -21,9 +21,9 @@ package final class SnapshotReader: Sendable {
         queue: SnapshotQueue
     ) {
         self.header = header
-        self.journal = journal
+        self.journalPin = journal
         self.image = image
-        self.tables = tables
+        self.stateStore = tables
         self.queue = queue
     }
 
@@ -48,17 +48,17 @@ package final class SnapshotReader: Sendable {
     /// Allows the state store to checkpoint again. The records stay pinned until `journal` is released.
     package func end() {
         guard !isEnded.exchange(true, ordering: .acquiringAndReleasing) else { return }
-        image.removeUser()
+        image.removeReader()
     }
 
     private func chunk(_ index: Int) throws(SnapshotError) -> SnapshotChunk {
         guard !isEnded.load(ordering: .acquiring) else { throw .ended }
-        guard journal.isHeld else { throw .outgrown }
+        guard journalPin.isHeld else { throw .outgrown }
         let known = hashes.withLock { $0 }
         guard 0..<header.chunkCount ~= index, index <= known.count else {
             throw .wrongChunk(found: index, expected: known.count)
         }
-        let bytes = try tables.read(header.range(of: index), of: image)
+        let bytes = try stateStore.read(header.range(of: index), of: image)
         var hash = index == 0 ? SnapshotHash(header) : SnapshotHash(after: known[index - 1])
         hash.add(bytes)
         if index == known.count {

@@ -11,7 +11,7 @@ package final class SnapshotWriter: Sendable {
     }
 
     package let header: SnapshotHeader
-    private let image: UInt64
+    private let imageID: UInt64
     private let incoming: IncomingSnapshots
     private let file: IncomingFile
     private let journalWriter: JournalWriter
@@ -27,8 +27,8 @@ package final class SnapshotWriter: Sendable {
         self.incoming = incoming
         self.journalWriter = journalWriter
         self.queue = queue
-        self.image = image
-        file = IncomingFile(header, path: incoming.newPath(header.partition))
+        self.imageID = image
+        file = IncomingFile(header, path: incoming.temporaryPath(header.partition))
     }
 
     deinit { cancel() }
@@ -67,7 +67,7 @@ package final class SnapshotWriter: Sendable {
         incoming.wait(for: header.partition, reply)
         // The journal retains only this many epochs.
         let epochs = Array(header.epochs.suffix(LogIndex.epochsMax))
-        let reset = LogReset(mark: header.mark, epochs: epochs, image: image)
+        let reset = LogReset(mark: header.mark, epochs: epochs, image: imageID)
         if !journalWriter.append(ControlEntry(partition: header.partition, kind: .reset(reset))) {
             incoming.end(header.partition, .failure(.store(.closed)))
         }
@@ -80,10 +80,10 @@ package final class SnapshotWriter: Sendable {
             return phase != .ended
         }
         guard isFirst else { return }
-        queue.async { [header, image, incoming, file] in
+        queue.async { [header, imageID, incoming, file] in
             file.close()
             guard incoming.isInProgress(header.partition) else { return }
-            incoming.remove(header.partition, image: image)
+            incoming.remove(header.partition, image: imageID)
             incoming.end(header.partition, .failure(.ended))
         }
     }
@@ -94,7 +94,7 @@ package final class SnapshotWriter: Sendable {
         }
         let next: Int
         do throws(StoreError) {
-            if chunk.index == 0 { try incoming.prepare() }
+            if chunk.index == 0 { try incoming.createDirectory() }
         } catch {
             throw .store(error)
         }
@@ -114,13 +114,13 @@ package final class SnapshotWriter: Sendable {
     /// Verifies that the file is a valid state store at the header's position. Chunk hashes cannot detect a
     /// file that was already wrong at the sender.
     private func verifyFile() throws(SnapshotError) {
-        let path = incoming.newPath(header.partition)
+        let path = incoming.temporaryPath(header.partition)
         do throws(StoreError) {
             let end = LogEnd(
                 epoch: header.mark.epoch, position: header.mark.position, hash: header.mark.hash,
                 time: header.time)
             try Self.verifyFile(path, endsAt: end)
-            try incoming.name(header.partition, image: image)
+            try incoming.renameCompletedFile(header.partition, image: imageID)
         } catch {
             if case .damaged(_, let detail) = error { throw .headerMismatch(detail) }
             throw .store(error)
@@ -129,10 +129,10 @@ package final class SnapshotWriter: Sendable {
 
     private static func verifyFile(_ path: String, endsAt end: LogEnd) throws(StoreError) {
         let file = try StateFile(path: path, what: "the snapshot \(path)", isImmutable: true)
-        try file.check()
-        guard file.applied == end else {
+        try file.checkIntegrity()
+        guard file.appliedEnd == end else {
             throw .damaged(
-                what: path, detail: "its state store ends at record \(file.applied.position.rawValue)")
+                what: path, detail: "its state store ends at record \(file.appliedEnd.position.rawValue)")
         }
     }
 }

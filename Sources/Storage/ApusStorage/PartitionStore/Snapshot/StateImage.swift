@@ -10,8 +10,8 @@ final class StateImage: Sendable {
     let byteCount: Int
     private let pin: JournalPin
     private struct State {
-        var users = 1
-        var isBroken = false
+        var readerCount = 1
+        var isInvalidated = false
     }
     private let state = Mutex(State())
 
@@ -22,28 +22,28 @@ final class StateImage: Sendable {
     }
 
     /// Whether the file must remain unchanged.
-    var isHeld: Bool { pin.isHeld && state.withLock { $0.users > 0 && !$0.isBroken } }
+    var isHeld: Bool { pin.isHeld && state.withLock { $0.readerCount > 0 && !$0.isInvalidated } }
 
     /// Registers another reader of the image. Returns false if the image is no longer held.
-    func addUser() -> Bool {
+    func addReader() -> Bool {
         guard pin.isHeld else { return false }
         return state.withLock { state in
-            guard state.users > 0, !state.isBroken else { return false }
-            state.users += 1
+            guard state.readerCount > 0, !state.isInvalidated else { return false }
+            state.readerCount += 1
             return true
         }
     }
 
-    func removeUser() {
+    func removeReader() {
         let isLast = state.withLock { state in
-            state.users -= 1
-            return state.users == 0
+            state.readerCount -= 1
+            return state.readerCount == 0
         }
         if isLast { pin.release() }
     }
 
     func invalidate() {
-        state.withLock { $0.isBroken = true }
+        state.withLock { $0.isInvalidated = true }
         pin.release()
     }
 }

@@ -9,32 +9,32 @@ import Synchronization
 /// reclaims disk space. The journal thread supplies durable records, and any thread may report commits.
 final class Applier: Sendable {
     private struct Progress {
-        var applied: [LogPosition]
+        var appliedPositions: [LogPosition]
         /// Each partition's last checkpointed position, which survives a power failure.
-        var synced: [LogPosition]
+        var syncedPositions: [LogPosition]
         /// Partitions whose state store a snapshot is about to replace. Their `synced` positions are invalid.
-        var resetting: Set<Int> = []
-        var notify: (@Sendable ([DurableMark]) -> Void)?
+        var resettingPartitions: Set<Int> = []
+        var onApplied: (@Sendable ([DurableMark]) -> Void)?
     }
 
-    private static let closedPerTrim = 16
+    private static let closesPerHeapTrim = 16
     /// The backlog size above which a round applies all partitions. It bounds memory use and failover time.
     private static let deferredBytesMax = 16 << 20
 
     /// The record limit per transaction when disk space is low. It bounds the write-ahead log.
     static let lowDiskRecordsMax = 64
 
-    let tables: StateStoreSet
+    let storeSet: StateStoreSet
     let disk: DiskGauge
     private let reclaimer: Mutex<SpaceReclaimer>
     private let queue: Mutex<ApplyQueue>
     private let progress: Mutex<Progress>
     private let backlog = Atomic<Int>(0)
     /// The value of `StateStoreUsage.clock` at the end of each recent round.
-    private let uses = Mutex<Deque<UInt64>>([])
+    private let usageClockHistory = Mutex<Deque<UInt64>>([])
     private let clock: @Sendable () -> Duration
     private let wakeSignal = WakeSignal()
-    private let ended = DispatchSemaphore(value: 0)
+    private let exitSemaphore = DispatchSemaphore(value: 0)
     private let failureLatch: FailureLatch
     /// Keeps the directory locked while either thread runs, even if the store is never closed.
     private let lock: DirectoryLock
@@ -54,7 +54,7 @@ final class Applier: Sendable {
         self.disk = disk
         self.reclaimer = Mutex(reclaimer)
         self.lock = lock
-        self.tables = tables
+        self.storeSet = tables
         self.template = template
         self.incoming = incoming
         self.failureLatch = failureLatch
@@ -65,7 +65,7 @@ final class Applier: Sendable {
         heldLogBytesMax = configuration.pinnedStateLogBytesMax
         queue = Mutex(ApplyQueue(applied: applied, urgentBytes: configuration.applyBytesMax))
         let none = [LogPosition](repeating: .zero, count: tables.count)
-        progress = Mutex(Progress(applied: applied, synced: none))
+        progress = Mutex(Progress(appliedPositions: applied, syncedPositions: none))
     }
 
     // MARK: Any thread
@@ -78,15 +78,15 @@ final class Applier: Sendable {
         for case .control(let control) in entries {
             guard case .reset = control.kind else { continue }
             // This must happen before the journal is trimmed again.
-            progress.withLock { _ = $0.resetting.insert(Int(control.partition.rawValue)) }
+            progress.withLock { _ = $0.resettingPartitions.insert(Int(control.partition.rawValue)) }
         }
         let (isUrgent, truncatedBytes) = queue.withLock { $0.add(entries, marks: marks) }
         if truncatedBytes > 0 { backlog.subtract(truncatedBytes, ordering: .relaxed) }
-        if isUrgent { wakeSignal.ring() }
+        if isUrgent { wakeSignal.signal() }
     }
 
     /// Queues recovered records that are durable but not known to be committed.
-    func hold(_ unapplied: [[SealedRecord]]) {
+    func enqueueRecovered(_ unapplied: [[SealedRecord]]) {
         for records in unapplied {
             addBacklog(records.reduce(0) { $0 + $1.bytes.count })
             add(records.map { .record($0) }[...], marks: [])
@@ -98,39 +98,39 @@ final class Applier: Sendable {
     }
 
     func commit(_ marks: [DurableMark]) {
-        if queue.withLock({ $0.commit(marks) }) { wakeSignal.ring() }
+        if queue.withLock({ $0.commit(marks) }) { wakeSignal.signal() }
     }
 
-    func request(_ partitions: [PartitionID]) {
-        if queue.withLock({ $0.request(partitions) }) { wakeSignal.ring() }
+    func requestApply(_ partitions: [PartitionID]) {
+        if queue.withLock({ $0.requestApply(partitions) }) { wakeSignal.signal() }
     }
 
     /// Requests that these partitions be applied and checkpointed soon.
-    func sync(_ partitions: [PartitionID]) {
-        queue.withLock { $0.wantSync(partitions) }
-        wakeSignal.ring()
+    func requestCheckpoint(_ partitions: [PartitionID]) {
+        queue.withLock { $0.requestCheckpoint(partitions) }
+        wakeSignal.signal()
     }
 
-    func applied(_ partition: PartitionID) -> LogPosition {
-        progress.withLock { $0.applied[Int(partition.rawValue)] }
+    func appliedPosition(_ partition: PartitionID) -> LogPosition {
+        progress.withLock { $0.appliedPositions[Int(partition.rawValue)] }
     }
 
-    func committed(_ partition: PartitionID) -> LogPosition {
-        queue.withLock { $0.committed(Int(partition.rawValue)) }
+    func committedPosition(_ partition: PartitionID) -> LogPosition {
+        queue.withLock { $0.committedPosition(Int(partition.rawValue)) }
     }
 
     /// Calls `body` with a function that returns a partition's checkpointed position.
-    func withSynced<Result: Sendable>(_ body: ((PartitionID) -> LogPosition) -> Result) -> Result {
+    func withSyncedPositions<Result: Sendable>(_ body: ((PartitionID) -> LogPosition) -> Result) -> Result {
         progress.withLock { progress in
             body {
                 let index = Int($0.rawValue)
-                return progress.resetting.contains(index) ? .zero : progress.synced[index]
+                return progress.resettingPartitions.contains(index) ? .zero : progress.syncedPositions[index]
             }
         }
     }
 
-    func listen(_ notify: @escaping @Sendable ([DurableMark]) -> Void) {
-        progress.withLock { $0.notify = notify }
+    func setOnApplied(_ notify: @escaping @Sendable ([DurableMark]) -> Void) {
+        progress.withLock { $0.onApplied = notify }
     }
 
     // MARK: Applier thread
@@ -140,23 +140,23 @@ final class Applier: Sendable {
     /// Stops the thread once all committed records are applied.
     func requestStop() {
         queue.withLock { $0.isClosing = true }
-        wakeSignal.ring()
+        wakeSignal.signal()
     }
 
-    func waitForEnd() { ended.wait() }
+    func waitForExit() { exitSemaphore.wait() }
 
     /// How long a round keeps yielding the CPU between partitions, in favor of threads that serve requests.
     /// The limit prevents starvation when the CPUs are busy.
-    private var yieldingMax: Duration { interval / 10 }
+    private var yieldDurationMax: Duration { interval / 10 }
 
     /// Whether a round may skip partitions. When disk space is low, deletions must be applied promptly.
     private var mayDefer: Bool {
         backlogBytes <= Self.deferredBytesMax && !disk.isLow(backlogBytes: backlogBytes)
     }
 
-    /// The thread's main loop. `waitForEnd` returns when it exits.
+    /// The thread's main loop. `waitForExit` returns when it exits.
     func run() {
-        defer { ended.signal() }
+        defer { exitSemaphore.signal() }
         var nextRound = clock() + interval
         var group = 0
         while true {
@@ -167,33 +167,33 @@ final class Applier: Sendable {
                 group = (group + 1) % ApplyQueue.groupCount
                 selection = mayDefer ? .group(group) : .all
             }
-            switch step(selection, yieldsUntil: selection == .none ? nil : now + yieldingMax) {
+            switch step(selection, yieldsUntil: selection == .none ? nil : now + yieldDurationMax) {
             case .worked: continue
             case .idle:
-                let next = min(nextRound, reclaimer.withLock { $0.due } ?? nextRound)
+                let next = min(nextRound, reclaimer.withLock { $0.nextStepTime } ?? nextRound)
                 wakeSignal.wait(atMost: max(.zero, next - clock()))
             case .ended: return
             }
         }
     }
 
-    enum Step {
+    enum StepResult {
         case worked
         case idle
         case ended
     }
 
     /// Applies the committed records of the urgent partitions and, in a round, of the selected ones.
-    func step(_ selection: ApplyQueue.Selection, yieldsUntil: Duration? = nil) -> Step {
+    func step(_ selection: ApplyQueue.Selection, yieldsUntil: Duration? = nil) -> StepResult {
         guard failureLatch.error == nil else { return .ended }
         let isRound = selection != .none
         let (due, isClosing) = queue.withLock { queue in
-            (queue.due(queue.isClosing ? .all : selection), queue.isClosing)
+            (queue.takeDuePartitions(queue.isClosing ? .all : selection), queue.isClosing)
         }
         var apply = due.apply
         if isRound { disk.measure() }
         do {
-            try round(apply: &apply, sync: due.sync, yieldsUntil: yieldsUntil)
+            try runRound(apply: &apply, sync: due.sync, yieldsUntil: yieldsUntil)
             if !isClosing { try reclaim(isRound: isRound) }
         } catch {
             failureLatch.fail(error)
@@ -201,24 +201,24 @@ final class Applier: Sendable {
         }
         if isClosing && apply.isEmpty { return .ended }
         // Closing many state stores frees enough cache memory to be worth returning to the system.
-        if isRound, uses.withLock({ tables.closeUnused(&$0) }) >= Self.closedPerTrim {
+        if isRound, usageClockHistory.withLock({ storeSet.closeUnused(&$0) }) >= Self.closesPerHeapTrim {
             apus_allocator_trim()
         }
         return apply.isEmpty ? .idle : .worked
     }
 
     /// Applies and checkpoints partitions. Postponed partitions are removed from `apply`.
-    private func round(apply: inout [Int], sync: [Int], yieldsUntil: Duration?) throws(StoreError) {
+    private func runRound(apply: inout [Int], sync: [Int], yieldsUntil: Duration?) throws(StoreError) {
         let sync = Set(sync)
         var marks: [DurableMark] = []
         for index in apply {
             var logBytes = 0
-            if let reset = queue.withLock({ $0.reset(index) }) {
+            if let reset = queue.withLock({ $0.pendingReset(index) }) {
                 try replace(index, reset)
                 marks.append(DurableMark(partition: PartitionID(index), position: reset.mark.position))
             }
             // Another program, such as `sqlite3`, may have locked the file. The journal retains the records.
-            guard try tables[index].claim() else {
+            guard try storeSet[index].tryLockFile() else {
                 queue.withLock { $0.postpone(index) }
                 apply.removeAll { $0 == index }
                 continue
@@ -228,38 +228,38 @@ final class Applier: Sendable {
                 let records = queue.withLock { $0.take(index, recordsMax: limit) }
                 guard let last = records.last else { break }
                 if limit < recordsMax, logBytes > logBytesMax {
-                    _ = try tables[index].checkpoint(heldLogBytesMax: heldLogBytesMax)
+                    _ = try storeSet[index].checkpoint(heldLogBytesMax: heldLogBytesMax)
                 }
-                logBytes = try tables[index].apply(Array(records), template: template)
-                progress.withLock { $0.applied[index] = last.position }
+                logBytes = try storeSet[index].apply(Array(records), template: template)
+                progress.withLock { $0.appliedPositions[index] = last.position }
                 backlog.subtract(records.reduce(0) { $0 + $1.bytes.count }, ordering: .relaxed)
                 marks.append(DurableMark(partition: PartitionID(index), position: last.position))
             }
             if logBytes > logBytesMax || sync.contains(index) {
-                let synced = try tables[index].checkpoint(heldLogBytesMax: heldLogBytesMax)
-                progress.withLock { $0.synced[index] = synced }
+                let synced = try storeSet[index].checkpoint(heldLogBytesMax: heldLogBytesMax)
+                progress.withLock { $0.syncedPositions[index] = synced }
                 disk.measure()
             }
-            reclaimer.withLock { $0.noteChange(of: index) }
-            tables.closeIdle()
+            reclaimer.withLock { $0.recordChange(of: index) }
+            storeSet.closeIdle()
             if let yieldsUntil, clock() < yieldsUntil { sched_yield() }
         }
         guard !marks.isEmpty else { return }
-        progress.withLock { $0.notify }?(marks)
+        progress.withLock { $0.onApplied }?(marks)
     }
 
     /// Performs one reclamation step in the next partition with reclaimable space.
     private func reclaim(isRound: Bool) throws(StoreError) {
         try reclaimer.withLock { (reclaimer) throws(StoreError) in
             if isRound { reclaimer.beginRound(isDiskLow: disk.isLow()) }
-            guard let due = reclaimer.due, due <= clock() else { return }
+            guard let due = reclaimer.nextStepTime, due <= clock() else { return }
             while let index = reclaimer.next() {
                 let start = clock()
-                let result = try tables[index].reclaim(disk, logBytesMax: logBytesMax)
-                tables.closeIdle()
+                let result = try storeSet[index].reclaim(disk, logBytesMax: logBytesMax)
+                storeSet.closeIdle()
                 switch result {
                 case .finished: continue
-                case .postponed: reclaimer.noteChange(of: index)
+                case .postponed: reclaimer.recordChange(of: index)
                 case .worked:
                     disk.measure()
                     return reclaimer.didWork(on: index, from: start, to: clock())
@@ -270,11 +270,11 @@ final class Applier: Sendable {
 
     /// Installs a snapshot whose reset the journal has committed.
     private func replace(_ index: Int, _ reset: LogReset) throws(StoreError) {
-        try tables[index].replace(from: incoming, image: reset.image, isEmpty: reset.mark.position == .zero)
+        try storeSet[index].replace(from: incoming, image: reset.imageID, isEmpty: reset.mark.position == .zero)
         progress.withLock { progress in
-            progress.applied[index] = reset.mark.position
-            progress.synced[index] = reset.mark.position
-            progress.resetting.remove(index)
+            progress.appliedPositions[index] = reset.mark.position
+            progress.syncedPositions[index] = reset.mark.position
+            progress.resettingPartitions.remove(index)
         }
         queue.withLock { $0.endReset(index) }
         incoming.end(PartitionID(index), .success(()))

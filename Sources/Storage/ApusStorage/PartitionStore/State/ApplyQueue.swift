@@ -8,21 +8,21 @@ struct ApplyQueue {
         /// The index of the first record that `take` has not returned yet.
         var head = 0
         var bytes = 0
-        var committed: LogPosition
+        var commitPosition: LogPosition
         /// Truncations that were appended and are not durable yet.
         var pendingTruncations: [LogPosition] = []
         /// A snapshot that must be installed before more records are applied.
-        var reset: LogReset?
-        /// Whether the partition is in `ready`.
+        var pendingReset: LogReset?
+        /// Whether the partition is in `readyPartitions`.
         var isReady = false
-        /// Whether the partition is in `urgent`.
+        /// Whether the partition is in `urgentPartitions`.
         var isUrgent = false
 
         /// The last position that may be applied. A commit beyond a pending truncation refers to the
         /// replacement records, not to the queued ones.
-        var limit: LogPosition { min(committed, pendingTruncations.min() ?? committed) }
+        var applyLimit: LogPosition { min(commitPosition, pendingTruncations.min() ?? commitPosition) }
         var canApply: Bool {
-            reset == nil && head < records.count && records[head].position <= limit
+            pendingReset == nil && head < records.count && records[head].position <= applyLimit
         }
     }
 
@@ -40,8 +40,8 @@ struct ApplyQueue {
 
     private let urgentBytes: Int
     private var slots: [Slot]
-    private var ready: Set<Int> = []
-    private var urgent: [Int] = []
+    private var readyPartitions: Set<Int> = []
+    private var urgentPartitions: [Int] = []
     /// Partitions that must be checkpointed so that the journal can shrink.
     private var checkpointRequests: Set<Int> = []
     var isClosing = false
@@ -49,7 +49,7 @@ struct ApplyQueue {
     /// - Parameter applied: each partition's applied position, which is also committed.
     init(applied: [LogPosition], urgentBytes: Int) {
         self.urgentBytes = urgentBytes
-        slots = applied.map { Slot(committed: $0) }
+        slots = applied.map { Slot(commitPosition: $0) }
     }
 
     /// Adds entries that have become durable.
@@ -85,10 +85,10 @@ struct ApplyQueue {
         let index = Int(partition.rawValue)
         // Committed records are final on all replicas, and the state store cannot roll them back (R7).
         precondition(
-            position >= slots[index].committed,
+            position >= slots[index].commitPosition,
             """
             cannot truncate partition \(index) after record \(position.rawValue): record \
-            \(slots[index].committed.rawValue) is committed
+            \(slots[index].commitPosition.rawValue) is committed
             """)
         slots[index].pendingTruncations.append(position)
     }
@@ -113,8 +113,8 @@ struct ApplyQueue {
         slots[index].records = []
         slots[index].head = 0
         slots[index].bytes = 0
-        slots[index].committed = reset.mark.position
-        slots[index].reset = reset
+        slots[index].commitPosition = reset.mark.position
+        slots[index].pendingReset = reset
         return bytes
     }
 
@@ -123,8 +123,8 @@ struct ApplyQueue {
         var isUrgent = false
         for mark in marks {
             let index = Int(mark.partition.rawValue)
-            guard mark.position > slots[index].committed else { continue }
-            slots[index].committed = mark.position
+            guard mark.position > slots[index].commitPosition else { continue }
+            slots[index].commitPosition = mark.position
             if updateReadiness(index) { isUrgent = true }
         }
         return isUrgent
@@ -134,7 +134,7 @@ struct ApplyQueue {
         guard slots[index].canApply else { return false }
         if !slots[index].isReady {
             slots[index].isReady = true
-            ready.insert(index)
+            readyPartitions.insert(index)
         }
         guard slots[index].bytes >= urgentBytes else { return false }
         return markUrgent(index)
@@ -143,49 +143,49 @@ struct ApplyQueue {
     private mutating func markUrgent(_ index: Int) -> Bool {
         guard !slots[index].isUrgent else { return false }
         slots[index].isUrgent = true
-        urgent.append(index)
+        urgentPartitions.append(index)
         return true
     }
 
     /// Marks the partitions as urgent, and returns whether the applier thread must be woken.
-    mutating func request(_ partitions: [PartitionID]) -> Bool {
+    mutating func requestApply(_ partitions: [PartitionID]) -> Bool {
         var isNew = false
         for partition in partitions where markUrgent(Int(partition.rawValue)) { isNew = true }
         return isNew
     }
 
-    mutating func wantSync(_ partitions: [PartitionID]) {
+    mutating func requestCheckpoint(_ partitions: [PartitionID]) {
         for partition in partitions { checkpointRequests.insert(Int(partition.rawValue)) }
     }
 
     /// Returns the partitions to apply now, and those to checkpoint afterwards.
-    mutating func due(_ selection: Selection) -> (apply: [Int], sync: [Int]) {
+    mutating func takeDuePartitions(_ selection: Selection) -> (apply: [Int], sync: [Int]) {
         let sync = checkpointRequests.sorted()
         checkpointRequests.removeAll()
-        var apply = Set(urgent)
+        var apply = Set(urgentPartitions)
         apply.formUnion(sync)
         switch selection {
         case .none: break
-        case .group(let group): apply.formUnion(ready.lazy.filter { $0 % Self.groupCount == group })
-        case .all: apply.formUnion(ready)
+        case .group(let group): apply.formUnion(readyPartitions.lazy.filter { $0 % Self.groupCount == group })
+        case .all: apply.formUnion(readyPartitions)
         }
         for index in apply {
             slots[index].isReady = false
             slots[index].isUrgent = false
-            ready.remove(index)
+            readyPartitions.remove(index)
         }
-        urgent.removeAll()
+        urgentPartitions.removeAll()
         return (apply.sorted(), sync)
     }
 
-    func committed(_ index: Int) -> LogPosition { slots[index].committed }
+    func committedPosition(_ index: Int) -> LogPosition { slots[index].commitPosition }
 
     /// Returns the snapshot that must be installed before more records are applied, if any.
-    func reset(_ index: Int) -> LogReset? { slots[index].reset }
+    func pendingReset(_ index: Int) -> LogReset? { slots[index].pendingReset }
 
     /// Resumes a partition after its snapshot is installed.
     mutating func endReset(_ index: Int) {
-        slots[index].reset = nil
+        slots[index].pendingReset = nil
         _ = updateReadiness(index)
     }
 
@@ -195,8 +195,8 @@ struct ApplyQueue {
     /// Removes and returns a partition's next committed records.
     mutating func take(_ index: Int, recordsMax: Int) -> ArraySlice<SealedRecord> {
         let slot = slots[index]
-        guard slot.reset == nil else { return [] }
-        let limit = slot.limit
+        guard slot.pendingReset == nil else { return [] }
+        let limit = slot.applyLimit
         var end = slot.head
         while end < slot.records.count, end - slot.head < recordsMax,
             slot.records[end].position <= limit

@@ -27,13 +27,13 @@ package struct DiskSpace: Sendable {
 final class DiskGauge: Sendable {
     private static let defaultReserveBytesMax = 1 << 30
 
-    private let space: @Sendable () -> DiskSpace?
+    private let measureSpace: @Sendable () -> DiskSpace?
     private let configuredReserve: Int?
     private let free = Atomic<Int>(.max)
     private let reserve = Atomic<Int>(0)
 
     init(_ configuration: StoreConfiguration) {
-        space = { [measure = configuration.diskSpace, path = configuration.directory] in measure(path) }
+        measureSpace = { [measure = configuration.diskSpace, path = configuration.directory] in measure(path) }
         configuredReserve = configuration.diskReserveBytes
         measure()
     }
@@ -49,7 +49,7 @@ final class DiskGauge: Sendable {
     }
 
     func measure() {
-        guard let space = space() else { return }
+        guard let space = measureSpace() else { return }
         free.store(space.freeBytes, ordering: .relaxed)
         reserve.store(
             configuredReserve ?? min(space.totalBytes / 10, Self.defaultReserveBytesMax), ordering: .relaxed)

@@ -6,7 +6,7 @@ struct SpaceReclaimer {
     private var candidates = Deque<Int>()
     private var isCandidate: [Bool]
     /// Partitions that have changed, or had to wait, since the last round.
-    private var changed: Set<Int> = []
+    private var changedPartitions: Set<Int> = []
     private var wasDiskLow = false
     /// The earliest time of the next step.
     private var pausedUntil = Duration.zero
@@ -14,19 +14,19 @@ struct SpaceReclaimer {
     /// `unfinished` lists the partitions in which the previous process left reclaimable space.
     init(partitionCount: Int, unfinished: [Int]) {
         isCandidate = Array(repeating: false, count: partitionCount)
-        changed = Set(unfinished)
+        changedPartitions = Set(unfinished)
     }
 
     /// When the next step is due; nil if there is no work before the next round.
-    var due: Duration? { candidates.isEmpty ? nil : pausedUntil }
+    var nextStepTime: Duration? { candidates.isEmpty ? nil : pausedUntil }
 
-    mutating func noteChange(of index: Int) { changed.insert(index) }
+    mutating func recordChange(of index: Int) { changedPartitions.insert(index) }
 
     /// Queues the changed partitions, or all partitions when the disk has just become low.
     mutating func beginRound(isDiskLow: Bool) {
-        let indices = isDiskLow && !wasDiskLow ? Array(isCandidate.indices) : changed.sorted()
+        let indices = isDiskLow && !wasDiskLow ? Array(isCandidate.indices) : changedPartitions.sorted()
         for index in indices { enqueue(index) }
-        (changed, wasDiskLow) = ([], isDiskLow)
+        (changedPartitions, wasDiskLow) = ([], isDiskLow)
     }
 
     mutating func next() -> Int? {

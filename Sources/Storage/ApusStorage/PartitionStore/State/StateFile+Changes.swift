@@ -5,11 +5,11 @@ extension StateFile {
     /// their keys. The rest is written in primary key order, which touches each page once.
     func write(_ changes: [TurnCoalescer.Change]) throws(SQLiteError) {
         let sorted = changes.sorted { $0.id < $1.id }
-        for change in sorted where change.isDestroyed && change.created == nil {
+        for change in sorted where change.isDestroyed && change.creation == nil {
             try deleteActor(Int64(bitPattern: change.id.rawValue))
         }
         for change in sorted where !change.isDestroyed {
-            if let created = change.created {
+            if let created = change.creation {
                 try insertActor(change, address: created.address, time: created.time)
             } else {
                 try updateActor(change)
@@ -40,7 +40,7 @@ extension StateFile {
         try insert.bind(text: address.kind.name, at: 2)
         try insert.bind(copying: KeyCoding.encode(address.key), at: 3)
         try insert.bind(Int64(clamping: time), at: 4)
-        if let wake = change.wake ?? nil { try insert.bind(Int64(clamping: wake), at: 5) }
+        if let wake = change.wakeTime ?? nil { try insert.bind(Int64(clamping: wake), at: 5) }
         if let run = change.run { try insert.bind(copying: run, at: 6) }
         if let state = change.state { try insert.bind(copying: state, at: 7) }
         if let input = change.input { try insert.bind(copying: input, at: 8) }
@@ -50,7 +50,7 @@ extension StateFile {
     /// Updates only the changed columns, because assigning `wake` would needlessly rewrite its index.
     private func updateActor(_ change: TurnCoalescer.Change) throws(SQLiteError) {
         var columns: [String] = []
-        if change.wake != nil { columns.append("wake = ?2") }
+        if change.wakeTime != nil { columns.append("wake = ?2") }
         if change.run != nil { columns.append("run = ?3") }
         if change.state != nil { columns.append("state = ?4") }
         if change.input != nil { columns.append("input = ?5") }
@@ -58,7 +58,7 @@ extension StateFile {
         let update = try connection.statement(
             "UPDATE actor SET \(columns.joined(separator: ", ")) WHERE id = ?1")
         try update.bind(Int64(bitPattern: change.id.rawValue), at: 1)
-        if let wake = change.wake ?? nil { try update.bind(Int64(clamping: wake), at: 2) }
+        if let wake = change.wakeTime ?? nil { try update.bind(Int64(clamping: wake), at: 2) }
         if let run = change.run { try update.bind(copying: run, at: 3) }
         if let state = change.state { try update.bind(copying: state, at: 4) }
         if let input = change.input { try update.bind(copying: input, at: 5) }
@@ -67,10 +67,10 @@ extension StateFile {
 
     private func writeItems(_ change: TurnCoalescer.Change) throws(SQLiteError) {
         let actor = Int64(bitPattern: change.id.rawValue)
-        if !change.ranges.isEmpty {
+        if !change.deletedRanges.isEmpty {
             let delete = try connection.statement(
                 "DELETE FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3 AND id <= ?4")
-            for range in change.ranges {
+            for range in change.deletedRanges {
                 guard range.space != ItemSpace.blobChunk.rawValue else {
                     try detachChunks(from: range.from, through: range.through, of: actor)
                     continue

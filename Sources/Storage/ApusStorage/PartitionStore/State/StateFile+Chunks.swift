@@ -5,7 +5,7 @@ import ApusBase
 /// The `item` table has only each chunk's row number, for the reason given in `StateFile+Pages.swift`. A
 /// deletion moves these small items to the actor ID -1, and `deleteDetachedChunks` later frees the content.
 extension StateFile {
-    private static let chunkItems: String = "space = \(ItemSpace.blobChunk.rawValue)"
+    private static let chunkCondition: String = "space = \(ItemSpace.blobChunk.rawValue)"
 
     /// Returns the content to which the body of a `.blobChunk` item refers.
     func chunk(at reference: [UInt8]) throws(SQLiteError) -> [UInt8]? {
@@ -37,7 +37,7 @@ extension StateFile {
         let detach = try connection.statement(
             """
             UPDATE item SET actor = -1, id = body
-            WHERE actor = ?1 AND \(Self.chunkItems) AND id BETWEEN ?2 AND ?3
+            WHERE actor = ?1 AND \(Self.chunkCondition) AND id BETWEEN ?2 AND ?3
             """
         )
         try detach.bind(actor, at: 1)
@@ -47,7 +47,7 @@ extension StateFile {
     }
 
     func hasDetachedChunks() throws(StoreError) -> Bool {
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             let row = try connection.statement("SELECT 1 FROM item WHERE actor = -1 LIMIT 1")
             defer { row.reset() }
             return try row.step()
@@ -56,9 +56,9 @@ extension StateFile {
 
     /// Deletes a few detached chunks, starting with the newest, which tend to be at the end of the file.
     func deleteDetachedChunks() throws(StoreError) {
-        let detached = "FROM item WHERE actor = -1 AND \(Self.chunkItems)"
+        let detached = "FROM item WHERE actor = -1 AND \(Self.chunkCondition)"
         let newest = "\(detached) ORDER BY id DESC LIMIT 32"
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             try connection.transaction { () throws(SQLiteError) in
                 try connection.execute(
                     """

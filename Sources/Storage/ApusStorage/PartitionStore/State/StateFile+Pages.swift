@@ -16,7 +16,7 @@ extension StateFile {
 
     /// Converts an actor's database changes to page items.
     /// - Throws: `.damaged` if a change does not match the stored pages.
-    func withPages(_ change: TurnCoalescer.Change) throws(StoreError) -> TurnCoalescer.Change {
+    func expandingPageOperations(_ change: TurnCoalescer.Change) throws(StoreError) -> TurnCoalescer.Change {
         guard !change.pageOperations.isEmpty else { return change }
         var (whole, pending) = (change, change.pageOperations[...])
         whole.pageOperations = []
@@ -35,7 +35,7 @@ extension StateFile {
                 let operations = try PageItems.operations(for: changes) { [self, whole] id in
                     let key = TurnCoalescer.ItemKey(space: ItemSpace.page.rawValue, id: id)
                     if let written = whole.items[key] { return written }
-                    let isGone = whole.created != nil || whole.ranges.contains { $0.contains(key) }
+                    let isGone = whole.creation != nil || whole.deletedRanges.contains { $0.contains(key) }
                     return isGone ? nil : try item(id, of: whole.id, space: .page)
                 }
                 for operation in operations { whole.add(operation) }
@@ -43,7 +43,7 @@ extension StateFile {
         } catch let error as StoreError {
             throw error
         } catch {
-            throw .damaged(what: what, detail: "the database of actor \(change.id.rawValue): \(error)")
+            throw .damaged(what: errorSubject, detail: "the database of actor \(change.id.rawValue): \(error)")
         }
         return whole
     }

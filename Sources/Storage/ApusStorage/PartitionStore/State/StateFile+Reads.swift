@@ -6,20 +6,20 @@ extension StateFile {
     /// row.
     private static let headColumns = "id, kind, key, created, wake, run, NULL, NULL"
 
-    private static let actorAtAddress = "SELECT \(columns) FROM actor WHERE kind = ?1 AND key = ?2"
-    private static let itemsFrom =
+    private static let selectActorSQL = "SELECT \(columns) FROM actor WHERE kind = ?1 AND key = ?2"
+    private static let selectItemsSQL =
         "SELECT id, body FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3 ORDER BY id"
 
     /// Precompiles the two statements that load an actor, so that no request waits for their compilation.
     func prepareLoadStatements() throws(StoreError) {
-        try attempt { () throws(SQLiteError) in
-            for text in [Self.actorAtAddress, Self.itemsFrom] { _ = try connection.statement(text) }
+        try mappingErrors { () throws(SQLiteError) in
+            for text in [Self.selectActorSQL, Self.selectItemsSQL] { _ = try connection.statement(text) }
         }
     }
 
     func actor(at address: ActorAddress) throws(StoreError) -> StoredActor? {
-        let row = try attempt { () throws(SQLiteError) in
-            let row = try connection.statement(Self.actorAtAddress)
+        let row = try mappingErrors { () throws(SQLiteError) in
+            let row = try connection.statement(Self.selectActorSQL)
             try row.bind(text: address.kind.name, at: 1)
             try row.bind(copying: KeyCoding.encode(address.key), at: 2)
             return row
@@ -28,7 +28,7 @@ extension StateFile {
     }
 
     func actor(_ id: ActorID) throws(StoreError) -> StoredActor? {
-        let row = try attempt { () throws(SQLiteError) in
+        let row = try mappingErrors { () throws(SQLiteError) in
             let row = try connection.statement("SELECT \(Self.columns) FROM actor WHERE id = ?1")
             try row.bind(Int64(bitPattern: id.rawValue), at: 1)
             return row
@@ -38,9 +38,9 @@ extension StateFile {
 
     /// Lists actors. If `isWhole` is false, their state and input are omitted.
     func actors(
-        kind: String?, limit: Int, after: ActorAddress?, isWhole: Bool = true
+        kind: String?, limit: Int, after: ActorAddress?, withState isWhole: Bool = true
     ) throws(StoreError) -> [StoredActor] {
-        let rows = try attempt { () throws(SQLiteError) in
+        let rows = try mappingErrors { () throws(SQLiteError) in
             let condition =
                 kind == nil ? "(kind, key) > (?1, ?2)" : "kind = ?4 AND (kind, key) > (?1, ?2)"
             let rows = try connection.statement(
@@ -66,11 +66,11 @@ extension StateFile {
     func items(
         from: [UInt8], through: [UInt8]?, of actor: ActorID, space: ItemSpace, limit: Int = .max
     ) throws(StoreError) -> [StoredItem] {
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             guard space != .page else {
                 return try pageItems(from: from, through: through ?? PageItems.lastID, of: actor)
             }
-            let rows = try connection.statement(Self.itemsFrom)
+            let rows = try connection.statement(Self.selectItemsSQL)
             defer { rows.reset() }
             try rows.bind(Int64(bitPattern: actor.rawValue), at: 1)
             try rows.bind(Int64(space.rawValue), at: 2)
@@ -88,7 +88,7 @@ extension StateFile {
 
     /// The body of one item.
     func item(_ id: [UInt8], of actor: ActorID, space: ItemSpace) throws(StoreError) -> [UInt8]? {
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             guard space != .page else {
                 return try pageItems(from: id, through: id, of: actor).first?.body
             }
@@ -106,7 +106,7 @@ extension StateFile {
     func dueActors(
         through time: UInt64, limit: Int
     ) throws(StoreError) -> [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] {
-        let rows = try attempt { () throws(SQLiteError) in
+        let rows = try mappingErrors { () throws(SQLiteError) in
             let rows = try connection.statement(
                 """
                 SELECT id, kind, key, wake FROM actor WHERE wake IS NOT NULL AND wake <= ?1 \
@@ -118,22 +118,22 @@ extension StateFile {
         }
         defer { rows.reset() }
         var due: [(id: ActorID, address: ActorAddress, wakeAt: UInt64)] = []
-        while try attempt({ () throws(SQLiteError) in try rows.step() }) {
+        while try mappingErrors({ () throws(SQLiteError) in try rows.step() }) {
             let id = ActorID(rawValue: UInt64(bitPattern: rows.integer(at: 0)))
-            due.append((id, try address(rows, of: id), Self.wake(rows.integer(at: 3))))
+            due.append((id, try address(rows, of: id), Self.decodeWakeTime(rows.integer(at: 3))))
         }
         return due
     }
 
     func wakeTimes() throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)] {
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             let rows = try connection.statement(
                 "SELECT id, wake FROM actor WHERE wake IS NOT NULL ORDER BY wake, id")
             defer { rows.reset() }
             var times: [(id: ActorID, wakeAt: UInt64)] = []
             while try rows.step() {
                 let id = ActorID(rawValue: UInt64(bitPattern: rows.integer(at: 0)))
-                times.append((id, Self.wake(rows.integer(at: 1))))
+                times.append((id, Self.decodeWakeTime(rows.integer(at: 1))))
             }
             return times
         }
@@ -141,21 +141,21 @@ extension StateFile {
 
     /// Converts a stored wake time. SQLite's integers are signed, so `Int64.max` represents `UInt64.max`,
     /// which means "at the next start".
-    private static func wake(_ stored: Int64) -> UInt64 { stored == .max ? .max : UInt64(clamping: stored) }
+    private static func decodeWakeTime(_ stored: Int64) -> UInt64 { stored == .max ? .max : UInt64(clamping: stored) }
 
     func nextWake() throws(StoreError) -> UInt64? {
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             let row = try connection.statement("SELECT min(wake) FROM actor WHERE wake IS NOT NULL")
             defer { row.reset() }
             guard try row.step() else { return nil }
-            return row.optionalInteger(at: 0).map(Self.wake)
+            return row.optionalInteger(at: 0).map(Self.decodeWakeTime)
         }
     }
 
     private func actors(_ rows: Statement) throws(StoreError) -> [StoredActor] {
         defer { rows.reset() }
         var actors: [StoredActor] = []
-        while try attempt({ () throws(SQLiteError) in try rows.step() }) {
+        while try mappingErrors({ () throws(SQLiteError) in try rows.step() }) {
             let id = ActorID(rawValue: UInt64(bitPattern: rows.integer(at: 0)))
             actors.append(
                 StoredActor(
@@ -163,13 +163,13 @@ extension StateFile {
                     createdAt: UInt64(clamping: rows.integer(at: 3)),
                     state: rows.optionalBlob(at: 6), run: rows.optionalBlob(at: 5),
                     input: rows.optionalBlob(at: 7),
-                    wakeAt: rows.optionalInteger(at: 4).map(Self.wake)))
+                    wakeAt: rows.optionalInteger(at: 4).map(Self.decodeWakeTime)))
         }
         for index in actors.indices where actors[index].mayHaveStateEdits {
             let id = actors[index].id
             let edits = try items(of: id, space: .stateEdit)
             do { try actors[index].apply(edits) } catch {
-                throw .damaged(what: what, detail: "the state of actor \(id.rawValue): \(error)")
+                throw .damaged(what: errorSubject, detail: "the state of actor \(id.rawValue): \(error)")
             }
         }
         return actors
@@ -178,7 +178,7 @@ extension StateFile {
     /// Decodes an actor's address from columns 1 (kind) and 2 (key) of the current row.
     private func address(_ rows: Statement, of id: ActorID) throws(StoreError) -> ActorAddress {
         guard let kind = try? ActorKind(rows.text(at: 1)), let key = KeyCoding.decode(rows.blob(at: 2)) else {
-            throw .damaged(what: what, detail: "the address of actor \(id.rawValue) is invalid")
+            throw .damaged(what: errorSubject, detail: "the address of actor \(id.rawValue) is invalid")
         }
         return ActorAddress(kind: kind, key: key)
     }

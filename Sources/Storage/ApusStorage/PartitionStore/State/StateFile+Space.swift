@@ -10,31 +10,31 @@ extension StateFile {
 
     /// The size of the file, and its unused part, in pages of 4 KiB.
     struct Usage {
-        var pages: Int
+        var pageCount: Int
         var freePages: Int
         /// Whether the file supports incremental vacuum. Files created by releases up to 0.2.0 do not.
         var isIncremental: Bool
 
-        var usedBytes: Int { (pages - freePages) * 4_096 }
-        var isMostlyFree: Bool { freePages >= freePagesMin && freePages * 2 >= pages }
-        var isWorthShrinking: Bool { freePages >= max(freePagesMin, min(pages / 10, freePagesMax)) }
+        var usedBytes: Int { (pageCount - freePages) * 4_096 }
+        var isMostlyFree: Bool { freePages >= freePagesMin && freePages * 2 >= pageCount }
+        var isWorthShrinking: Bool { freePages >= max(freePagesMin, min(pageCount / 10, freePagesMax)) }
     }
 
     func usage() throws(StoreError) -> Usage {
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             Usage(
-                pages: try number("page_count"), freePages: try number("freelist_count"),
-                isIncremental: try number("auto_vacuum") == 2)
+                pageCount: try integerPragma("page_count"), freePages: try integerPragma("freelist_count"),
+                isIncremental: try integerPragma("auto_vacuum") == 2)
         }
     }
 
-    private func number(_ pragma: String) throws(SQLiteError) -> Int {
+    private func integerPragma(_ pragma: String) throws(SQLiteError) -> Int {
         Int(try connection.pragma(pragma) ?? "") ?? 0
     }
 
     /// The number of a database that `detachDatabase` has separated from its actor, if there is one.
     func detachedDatabase() throws(StoreError) -> Int64? {
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             guard try hasDatabases() else { return nil }
             let row = try connection.statement("SELECT number FROM database WHERE actor < 0 LIMIT 1")
             defer { row.reset() }
@@ -44,7 +44,7 @@ extension StateFile {
 
     /// Deletes some pages of a detached database, and its row after the last page.
     func deleteDetachedPages(of database: Int64) throws(StoreError) {
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             // Delete the highest page numbers first, because they tend to be at the end of the file.
             let delete = try connection.statement(
                 """
@@ -55,7 +55,7 @@ extension StateFile {
             try delete.bind(database << 32 | Int64(UInt32.max), at: 2)
             try delete.bind(Int64(Self.pagesPerStep), at: 3)
             try delete.run()
-            guard connection.changes < Self.pagesPerStep else { return }
+            guard connection.changesCount < Self.pagesPerStep else { return }
             let end = try connection.statement("DELETE FROM database WHERE number = ?1")
             try end.bind(database, at: 1)
             try end.run()
@@ -64,7 +64,7 @@ extension StateFile {
 
     /// Moves pages from the end of the file into free pages. The next checkpoint truncates the file.
     func shrink() throws(StoreError) {
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             // SQLite searches the whole list of free pages for each page, so the list should stay cached.
             try connection.pragma("cache_size=-8192")
             defer { _ = try? connection.pragma("cache_size=-\(Self.cacheKibibytes)") }
@@ -76,7 +76,7 @@ extension StateFile {
     ///
     /// This needs free space for twice the data that is in use. If it fails, the contents are unchanged.
     func rebuild(inMemory: Bool) throws(StoreError) {
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             try connection.pragma("temp_store=\(inMemory ? "MEMORY" : "DEFAULT")")
             defer { _ = try? connection.pragma("temp_store=DEFAULT") }
             try connection.pragma("auto_vacuum=INCREMENTAL")

@@ -8,9 +8,9 @@ import ApusBase
 final class StateFile {
     let connection: Connection
     let path: String
-    let what: String
+    let errorSubject: String
     /// The last applied record.
-    private(set) var applied: LogEnd
+    private(set) var appliedEnd: LogEnd
     /// Whether the `database` and `page` tables are known to exist.
     var hasDatabaseTables = false
     /// Whether the file has a search index, or nil if this has not been checked yet.
@@ -75,7 +75,7 @@ final class StateFile {
     init(path: String, what: String, isImmutable: Bool = false, opened: Connection? = nil) throws(StoreError)
     {
         self.path = path
-        self.what = what
+        self.errorSubject = what
         do {
             if let opened {
                 connection = opened
@@ -83,17 +83,17 @@ final class StateFile {
                 connection =
                     try isImmutable ? Connection(unchanging: path) : Connection(path: path, create: false)
             }
-            if !isImmutable { try Self.prepare(connection) }
+            if !isImmutable { try Self.configure(connection) }
             version = try Self.version(of: connection, what: what)
             let meta = try connection.statement(
                 "SELECT appliedEpoch, appliedPosition, appliedHash, appliedTime FROM meta WHERE id = 1")
             guard version >= Self.firstVersion, try meta.step() else {
                 throw StoreError.damaged(what: what, detail: "its applied log position is missing")
             }
-            applied = LogEnd(
-                epoch: Epoch(rawValue: try UInt64(bitPattern: meta.integer(at: 0)).countable("its epoch")),
+            appliedEnd = LogEnd(
+                epoch: Epoch(rawValue: try UInt64(bitPattern: meta.integer(at: 0)).validatedCounter("its epoch")),
                 position: LogPosition(
-                    rawValue: try UInt64(bitPattern: meta.integer(at: 1)).countable("its position")),
+                    rawValue: try UInt64(bitPattern: meta.integer(at: 1)).validatedCounter("its position")),
                 hash: UInt64(bitPattern: meta.integer(at: 2)), time: UInt64(bitPattern: meta.integer(at: 3)))
             meta.reset()
             connection.releaseMemory()
@@ -118,11 +118,11 @@ final class StateFile {
     /// Raises the file's format version, so that older releases also reject backups and snapshots of it.
     func raiseVersion(to newer: Int) throws(StoreError) {
         guard newer > version else { return }
-        _ = try attempt { () throws(SQLiteError) in try connection.pragma("user_version=\(newer)") }
+        _ = try mappingErrors { () throws(SQLiteError) in try connection.pragma("user_version=\(newer)") }
         version = newer
     }
 
-    private static func prepare(_ connection: Connection) throws(SQLiteError) {
+    private static func configure(_ connection: Connection) throws(SQLiteError) {
         // Many files are open at once, so each gets little memory.
         try connection.setLookaside(slotBytes: 256, slots: 64)
         try connection.pragma("locking_mode=EXCLUSIVE")
@@ -137,8 +137,8 @@ final class StateFile {
     }
 
     /// Runs `body`, and converts `SQLiteError` to `StoreError`.
-    func attempt<Result>(_ body: () throws(SQLiteError) -> Result) throws(StoreError) -> Result {
-        do { return try body() } catch { throw StoreError(error, what: what, path: path) }
+    func mappingErrors<Result>(_ body: () throws(SQLiteError) -> Result) throws(StoreError) -> Result {
+        do { return try body() } catch { throw StoreError(error, what: errorSubject, path: path) }
     }
 
     /// Makes all applied records durable.
@@ -146,36 +146,36 @@ final class StateFile {
     /// - Returns: whether the whole write-ahead log was copied to the database file.
     @discardableResult
     func checkpoint(emptying: Bool = false) throws(StoreError) -> Bool {
-        try attempt { () throws(SQLiteError) in try connection.checkpoint(emptying: emptying) }
+        try mappingErrors { () throws(SQLiteError) in try connection.checkpoint(emptying: emptying) }
     }
 
     /// Verifies the file's structure, which takes about 1 ms per MiB.
-    func check() throws(StoreError) {
-        let answer = try attempt { () throws(SQLiteError) in try connection.pragma("quick_check(1)") }
+    func checkIntegrity() throws(StoreError) {
+        let answer = try mappingErrors { () throws(SQLiteError) in try connection.pragma("quick_check(1)") }
         guard answer == "ok" else {
-            throw .damaged(what: what, detail: answer ?? "SQLite's integrity check returned no result")
+            throw .damaged(what: errorSubject, detail: answer ?? "SQLite's integrity check returned no result")
         }
     }
 
     /// The bytes in the write-ahead log that may not be checkpointed yet.
-    var logBytes: Int { connection.logPages * 4_096 }
+    var walBytes: Int { connection.logPages * 4_096 }
 
     /// Returns the size of the database file, excluding the write-ahead log.
     func fileBytes() throws(StoreError) -> Int {
-        try attempt { () throws(SQLiteError) in try connection.fileBytes() }
+        try mappingErrors { () throws(SQLiteError) in try connection.fileBytes() }
     }
 
     /// Reads raw bytes from the database file.
     func readFile(_ range: Range<Int>) throws(StoreError) -> [UInt8] {
-        try attempt { () throws(SQLiteError) in try connection.readFile(range) }
+        try mappingErrors { () throws(SQLiteError) in try connection.readFile(range) }
     }
 
-    /// Applies consecutive records in one transaction. The first must follow `applied`.
+    /// Applies consecutive records in one transaction. The first must follow `appliedEnd`.
     /// - Returns: the change in the search index counts.
     @discardableResult
     func apply(_ records: [SealedRecord]) throws(StoreError) -> IndexCounts {
         var coalescer = TurnCoalescer()
-        var end = applied
+        var end = appliedEnd
         do {
             for record in records {
                 // The bytes are already verified, so parse only the fields needed here.
@@ -191,15 +191,15 @@ final class StateFile {
                     position: record.position, body: record.bytes, from: JournalRecord.headerBytes)
             }
         } catch {
-            let what = "a record of \(what)"
+            let what = "a record of \(errorSubject)"
             if error.isUnknownFormat { throw .unknownFormat(what: what, detail: error.description) }
             throw .damaged(what: what, detail: error.description)
         }
-        let changes = try coalescer.changes.map { (change) throws(StoreError) in try withPages(change) }
+        let changes = try coalescer.changes.map { (change) throws(StoreError) in try expandingPageOperations(change) }
         let (wasIndexed, table) = (try searchTable() != nil, SearchTable(connection))
         let isIndexed = wasIndexed || version >= FormatVersion.v3.rawValue
         var update = IndexUpdate(table)
-        try attempt { () throws(SQLiteError) in
+        try mappingErrors { () throws(SQLiteError) in
             try connection.transaction { () throws(SQLiteError) in
                 if wasIndexed { for change in changes { try update.add(change) } }
                 try write(changes)
@@ -207,14 +207,14 @@ final class StateFile {
                 try write(end)
             }
         }
-        (applied, self.isIndexed) = (end, isIndexed)
-        return update.counts
+        (appliedEnd, self.isIndexed) = (end, isIndexed)
+        return update.countDeltas
     }
 
     /// The search index, if the file has one.
     func searchTable() throws(StoreError) -> SearchTable? {
         let table = SearchTable(connection)
-        if isIndexed == nil { isIndexed = try attempt { () throws(SQLiteError) in try table.exists() } }
+        if isIndexed == nil { isIndexed = try mappingErrors { () throws(SQLiteError) in try table.exists() } }
         return isIndexed == true ? table : nil
     }
 

@@ -14,9 +14,9 @@ final class StateStore: Sendable {
         /// Whether the file exists, open or not.
         var isPresent = false
         /// Whether the state store is permanently closed.
-        var isEnded = false
+        var isShutDown = false
         /// Whether the file's directory entry may still need a sync.
-        var isNameUnsynced = false
+        var needsDirectorySync = false
         /// The version of the file that snapshots are reading.
         var image: StateImage?
         /// The search index counts. They are computed on first use, and kept when the file closes.
@@ -29,7 +29,7 @@ final class StateStore: Sendable {
     let partition: PartitionID
     private let directory: String
     private let contents = Mutex(Contents())
-    private let use: StateStoreUsage
+    private let sharedUsage: StateStoreUsage
     /// The value of `use.clock` at the last use, or 0 while the file is closed.
     private let lastUse = Atomic<UInt64>(0)
 
@@ -37,7 +37,7 @@ final class StateStore: Sendable {
 
     init(partition: PartitionID, parts: String, use: StateStoreUsage) {
         self.partition = partition
-        self.use = use
+        self.sharedUsage = use
         directory = parts + "/" + Self.name(of: partition)
     }
 
@@ -51,9 +51,9 @@ final class StateStore: Sendable {
         try contents.withLock { (contents) throws(StoreError) in
             guard StoreFile.exists(path) else { return .empty }
             // The previous process may not have synced the directory entry.
-            contents.isNameUnsynced = true
+            contents.needsDirectorySync = true
             contents.isPresent = true
-            return try ensureOpen(&contents)?.applied ?? .empty
+            return try ensureOpen(&contents)?.appliedEnd ?? .empty
         }
     }
 
@@ -70,9 +70,9 @@ final class StateStore: Sendable {
     /// The counts of the search index, and the entries of some actors; nil if there is no index.
     func indexCounts(with actors: [ActorID]) throws(StoreError) -> (IndexCounts, [IndexEntry])? {
         try contents.withLock { (contents) throws(StoreError) in
-            if let counts = contents.counts, actors.isEmpty, !contents.isEnded { return (counts, []) }
+            if let counts = contents.counts, actors.isEmpty, !contents.isShutDown { return (counts, []) }
             guard let file = try ensureOpen(&contents), let table = try file.searchTable() else { return nil }
-            let result = try file.attempt { [known = contents.counts] () throws(SQLiteError) in
+            let result = try file.mappingErrors { [known = contents.counts] () throws(SQLiteError) in
                 let counts = if let known { known } else { try table.counts() }
                 return (counts, try table.entries(of: actors, withAttributes: false))
             }
@@ -83,7 +83,7 @@ final class StateStore: Sendable {
 
     /// Opens and thereby locks the file, if it exists.
     /// - Returns: false if another program locked the file while it was closed.
-    func claim() throws(StoreError) -> Bool {
+    func tryLockFile() throws(StoreError) -> Bool {
         do { _ = try read { _ in true } } catch {
             guard case .locked = error else { throw error }
             return false
@@ -97,11 +97,11 @@ final class StateStore: Sendable {
         try contents.withLock { (contents) throws(StoreError) in
             try create(template, &contents)
             guard let file = try ensureOpen(&contents) else { return 0 }
-            try file.raiseVersion(to: Int(use.markedVersion.load(ordering: .acquiring)))
+            try file.raiseVersion(to: Int(sharedUsage.markedVersion.load(ordering: .acquiring)))
             let change = try file.apply(records)
             contents.counts?.add(change)
             try file.prepareLoadStatements()
-            return file.logBytes
+            return file.walBytes
         }
     }
 
@@ -112,12 +112,12 @@ final class StateStore: Sendable {
         try contents.withLock { (contents) throws(StoreError) in
             guard let file = try ensureOpen(&contents) else { return .zero }
             if let image = contents.image {
-                guard !image.isHeld || file.logBytes > heldLogBytesMax else { return image.end.position }
+                guard !image.isHeld || file.walBytes > heldLogBytesMax else { return image.end.position }
                 image.invalidate()
                 contents.image = nil
             }
             _ = try checkpointAndSync(file, &contents)
-            return file.applied.position
+            return file.appliedEnd.position
         }
     }
 
@@ -125,10 +125,10 @@ final class StateStore: Sendable {
     /// - Returns: whether the checkpoint was complete.
     private func checkpointAndSync(_ file: StateFile, _ contents: inout Contents) throws(StoreError) -> Bool {
         let isWhole = try file.checkpoint()
-        if contents.isNameUnsynced {
+        if contents.needsDirectorySync {
             try StoreFile.syncDirectory(directory)
             try StoreFile.syncDirectory(StoreFile.parent(of: directory))
-            contents.isNameUnsynced = false
+            contents.needsDirectorySync = false
         }
         return isWhole
     }
@@ -145,7 +145,7 @@ final class StateStore: Sendable {
 
     /// The size above which a file is rebuilt only at startup, because a rebuild blocks all access to the
     /// file.
-    private static let rebuiltWhileServingBytesMax = 32 << 20
+    private static let onlineRebuildBytesMax = 32 << 20
     /// When disk space is low, write-ahead logs above this size are truncated.
     private static let lowDiskLogBytesMax = 128 << 10
 
@@ -155,7 +155,7 @@ final class StateStore: Sendable {
         try contents.withLock { (contents) throws(StoreError) in
             guard let file = try ensureOpen(&contents) else { return false }
             let usage = try file.usage()
-            if !usage.isIncremental, usage.usedBytes > Self.rebuiltWhileServingBytesMax {
+            if !usage.isIncremental, usage.usedBytes > Self.onlineRebuildBytesMax {
                 _ = try rebuild(file, usage, disk, &contents)
             }
             if try file.hasDetachedChunks() { return true }
@@ -185,17 +185,17 @@ final class StateStore: Sendable {
     ) throws(StoreError) -> Reclamation {
         if try file.hasDetachedChunks() {
             try file.deleteDetachedChunks()
-            if file.logBytes > logBytesMax { try file.checkpoint() }
+            if file.walBytes > logBytesMax { try file.checkpoint() }
             return .worked
         }
         if let database = try file.detachedDatabase() {
             try file.deleteDetachedPages(of: database)
-            if file.logBytes > logBytesMax { try file.checkpoint() }
+            if file.walBytes > logBytesMax { try file.checkpoint() }
             return .worked
         }
         let usage = try file.usage()
         if !usage.isIncremental {
-            if usage.usedBytes <= Self.rebuiltWhileServingBytesMax, try rebuild(file, usage, disk, &contents)
+            if usage.usedBytes <= Self.onlineRebuildBytesMax, try rebuild(file, usage, disk, &contents)
             {
                 return .worked
             }
@@ -217,7 +217,7 @@ final class StateStore: Sendable {
         guard usage.isMostlyFree, !contents.hasFailedToRebuild else { return false }
         disk.measure()
         guard 3 * usage.usedBytes < disk.freeBytes else { return false }
-        do { try file.rebuild(inMemory: usage.usedBytes <= Self.rebuiltWhileServingBytesMax) } catch {
+        do { try file.rebuild(inMemory: usage.usedBytes <= Self.onlineRebuildBytesMax) } catch {
             // A failed rebuild is harmless: the file is unchanged, and SQLite still reuses its free pages.
             contents.hasFailedToRebuild = true
         }
@@ -236,15 +236,15 @@ final class StateStore: Sendable {
     /// - Returns: nil if the checkpoint was incomplete.
     func holdImage(template: [UInt8], pins: JournalPins) throws(StoreError) -> StateImage? {
         try contents.withLock { (contents) throws(StoreError) in
-            guard !contents.isEnded else { throw .closed }
-            if let image = contents.image, image.addUser() { return image }
+            guard !contents.isShutDown else { throw .closed }
+            if let image = contents.image, image.addReader() { return image }
             try create(template, &contents)
             guard let file = try ensureOpen(&contents), try checkpointAndSync(file, &contents) else {
                 return nil
             }
             let image = StateImage(
-                end: file.applied, byteCount: try file.fileBytes(),
-                pin: pins.pin(partition, after: file.applied.position))
+                end: file.appliedEnd, byteCount: try file.fileBytes(),
+                pin: pins.pin(partition, after: file.appliedEnd.position))
             contents.image = image
             return image
         }
@@ -273,14 +273,14 @@ final class StateStore: Sendable {
             try incoming.moveIntoPlace(partition, image: image)
             if isEmpty { try StoreFile.remove(path) }
             contents.isPresent = !isEmpty
-            contents.isNameUnsynced = false
+            contents.needsDirectorySync = false
         }
     }
 
     /// Closes the state store permanently.
-    func end() {
+    func shutDown() {
         contents.withLock { contents in
-            contents.isEnded = true
+            contents.isShutDown = true
             close(&contents)
         }
     }
@@ -303,18 +303,18 @@ final class StateStore: Sendable {
         contents.file = nil
         if staysLocked { contents.lock = ClosedFileLock(path: path) }
         lastUse.store(0, ordering: .relaxed)
-        use.openCount.subtract(1, ordering: .relaxed)
+        sharedUsage.openCount.subtract(1, ordering: .relaxed)
     }
 
     private func ensureOpen(_ contents: inout Contents) throws(StoreError) -> StateFile? {
-        guard !contents.isEnded else { throw .closed }
+        guard !contents.isShutDown else { throw .closed }
         guard contents.isPresent else { return nil }
         if contents.file == nil {
             contents.lock = nil
-            contents.file = try StateFile(path: path, what: what)
-            use.openCount.add(1, ordering: .relaxed)
+            contents.file = try StateFile(path: path, what: errorSubject)
+            sharedUsage.openCount.add(1, ordering: .relaxed)
         }
-        lastUse.store(use.clock.add(1, ordering: .relaxed).newValue, ordering: .relaxed)
+        lastUse.store(sharedUsage.clock.add(1, ordering: .relaxed).newValue, ordering: .relaxed)
         return contents.file
     }
 
@@ -326,11 +326,11 @@ final class StateStore: Sendable {
         if !StoreFile.exists(directory) { try StoreFile.createDirectory(directory, syncName: false) }
         // A power failure may have left a write-ahead log, which SQLite must not apply to the new file.
         try StoreFile.remove(path + "-wal")
-        let version = use.markedVersion.load(ordering: .acquiring)
+        let version = sharedUsage.markedVersion.load(ordering: .acquiring)
         try StoreFile.replace(path, with: StateFile.marking(template, with: version), syncName: false)
         contents.isPresent = true
-        contents.isNameUnsynced = true
+        contents.needsDirectorySync = true
     }
 
-    private var what: String { "partition \(partition.rawValue) (\(path))" }
+    private var errorSubject: String { "partition \(partition.rawValue) (\(path))" }
 }

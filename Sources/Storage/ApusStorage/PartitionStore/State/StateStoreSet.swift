@@ -15,38 +15,38 @@ final class StateStoreUsage: Sendable {
 /// The state stores of all partitions. It limits the number of open ones, because each uses memory and two
 /// file descriptors.
 struct StateStoreSet: Sendable {
-    let tables: [StateStore]
-    private let use = StateStoreUsage()
+    let stores: [StateStore]
+    private let sharedUsage = StateStoreUsage()
     private let openMax: Int
 
     init(partitionCount: Int, parts: String, openMax: Int) {
         self.openMax = max(1, openMax)
-        let use = use
-        tables = (0..<partitionCount).map {
+        let use = sharedUsage
+        stores = (0..<partitionCount).map {
             StateStore(partition: PartitionID($0), parts: parts, use: use)
         }
     }
 
-    subscript(index: Int) -> StateStore { tables[index] }
-    var count: Int { tables.count }
+    subscript(index: Int) -> StateStore { stores[index] }
+    var count: Int { stores.count }
 
     /// The directory's format version. Each state store is raised to this version on its next write.
     var markedVersion: FormatVersion? {
         get {
-            let number = use.markedVersion.load(ordering: .acquiring)
+            let number = sharedUsage.markedVersion.load(ordering: .acquiring)
             return number == 0 ? nil : FormatVersion(rawValue: number)
         }
-        nonmutating set { use.markedVersion.store(newValue?.rawValue ?? 0, ordering: .releasing) }
+        nonmutating set { sharedUsage.markedVersion.store(newValue?.rawValue ?? 0, ordering: .releasing) }
     }
 
-    var openCount: Int { use.openCount.load(ordering: .relaxed) }
+    var openCount: Int { sharedUsage.openCount.load(ordering: .relaxed) }
 
     /// Closes the least recently used state stores if too many are open. Call it after any use that may have
     /// opened one. It closes a few extra, so that the scan is rare.
     func closeIdle() {
         let surplus = openCount - openMax
         guard surplus > 0 else { return }
-        let open = tables.compactMap { tables in
+        let open = stores.compactMap { tables in
             tables.lastUseIfOpen.map { (since: $0, tables: tables) }
         }
         let oldest = open.sorted { $0.since < $1.since }.prefix(surplus + openMax / 16)
@@ -57,11 +57,11 @@ struct StateStoreSet: Sendable {
     /// - Parameter marks: the value of `StateStoreUsage.clock` at the end of each recent interval.
     /// - Returns: the number of closed state stores.
     func closeUnused(_ marks: inout Deque<UInt64>) -> Int {
-        marks.append(use.clock.load(ordering: .relaxed))
+        marks.append(sharedUsage.clock.load(ordering: .relaxed))
         guard marks.count > Self.intervalsUntilClosed, let past = marks.popFirst(), openCount > 0 else {
             return 0
         }
-        let unused = tables.filter { $0.lastUseIfOpen.map { $0 <= past } ?? false }
+        let unused = stores.filter { $0.lastUseIfOpen.map { $0 <= past } ?? false }
         // Under a light, even load, some state stores are always idle, and reopening them would delay
         // requests. Keeping them at most doubles the open count.
         guard unused.count * 2 >= openCount else { return 0 }
@@ -71,5 +71,5 @@ struct StateStoreSet: Sendable {
 
     static let intervalsUntilClosed = 5
 
-    func end() { for tables in tables { tables.end() } }
+    func shutDown() { for tables in stores { tables.shutDown() } }
 }

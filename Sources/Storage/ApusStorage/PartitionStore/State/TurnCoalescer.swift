@@ -31,14 +31,14 @@ struct TurnCoalescer {
         var id: ActorID
         /// The actor's address and creation time if these records create it. The state store then has no rows
         /// for it yet.
-        var created: (address: ActorAddress, time: UInt64)?
+        var creation: (address: ActorAddress, time: UInt64)?
         var isDestroyed = false
         var state: [UInt8]?
         var run: [UInt8]?
         var input: [UInt8]?
         /// The new wake time. Nil leaves the wake time unchanged, and `.some(nil)` clears it.
-        var wake: UInt64??
-        var ranges: [ItemRange] = []
+        var wakeTime: UInt64??
+        var deletedRanges: [ItemRange] = []
         /// The items to write. A nil value deletes the item.
         var items: [ItemKey: [UInt8]?] = [:]
         /// Database changes and all later page operations, in order. They depend on stored pages, so
@@ -49,7 +49,7 @@ struct TurnCoalescer {
     }
 
     private(set) var changes: [Change] = []
-    private var indexOf: [ActorID: Int] = [:]
+    private var indexByActor: [ActorID: Int] = [:]
 
     /// Adds the turn of the record at `position`.
     /// - Parameter start: where the turn begins in `body`.
@@ -60,7 +60,7 @@ struct TurnCoalescer {
             if case .create(let address, let time) = operation {
                 let id = ActorID(rawValue: position.rawValue)
                 let made = self.index(of: id)
-                changes[made].created = (address, time)
+                changes[made].creation = (address, time)
                 index = made
             } else if case .ofPartition(let own) = operation {
                 changes[self.index(of: .partition)].add(own)
@@ -73,8 +73,8 @@ struct TurnCoalescer {
     }
 
     private mutating func index(of id: ActorID) -> Int {
-        if let known = indexOf[id] { return known }
-        indexOf[id] = changes.count
+        if let known = indexByActor[id] { return known }
+        indexByActor[id] = changes.count
         changes.append(Change(id: id))
         return changes.count - 1
     }
@@ -97,23 +97,23 @@ extension TurnCoalescer.Change {
         case .set(.input, let value):
             input = value
         case .wake(let time):
-            wake = .some(time)
+            wakeTime = .some(time)
         case .put(let space, let id, let body):
             // A run usually writes several items. Reserving capacity avoids three rehashes.
             if items.isEmpty { items.reserveCapacity(12) }
             items[TurnCoalescer.ItemKey(space: space.rawValue, id: id)] = body
         case .delete(let space, let id):
             let key = TurnCoalescer.ItemKey(space: space.rawValue, id: id)
-            if created == nil { items.updateValue(nil, forKey: key) } else { items[key] = nil }
+            if creation == nil { items.updateValue(nil, forKey: key) } else { items[key] = nil }
         case .deleteRange(let space, let from, let through):
             let range = TurnCoalescer.ItemRange(space: space.rawValue, from: from, through: through)
             let covered = items.keys.filter { range.contains($0) }
             for key in covered { items[key] = nil }
-            if created == nil { ranges.append(range) }
+            if creation == nil { deletedRanges.append(range) }
         case .destroy:
-            let end = (id: id, created: created)
+            let end = (id: id, created: creation)
             self = TurnCoalescer.Change(id: end.id)
-            created = end.created
+            creation = end.created
             isDestroyed = true
         }
     }

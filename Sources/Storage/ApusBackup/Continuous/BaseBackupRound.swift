@@ -6,7 +6,7 @@ import Synchronization
 
 /// One round of base backups, which runs concurrently with the shipping of records. It copies each partition
 /// independently, so messages between partitions are never paused.
-final class BaseBackups: Sendable {
+final class BaseBackupRound: Sendable {
     private let backup: ContinuousBackup
     private let state: Mutex<(finished: [Int: Generation.Entry], succeeded: Bool?)> = Mutex(([:], nil))
 
@@ -27,7 +27,7 @@ final class BaseBackups: Sendable {
                 [self] partition, entry in
                 try Task.checkCancellation()
                 var entry = entry
-                do { entry.base = try await copy(partition, after: entry.base, existing) } catch {
+                do { entry.base = try await backUp(partition, after: entry.base, existing) } catch {
                     return error
                 }
                 if entry.base != nil { state.withLock { $0.finished[partition] = entry } }
@@ -40,11 +40,11 @@ final class BaseBackups: Sendable {
     }
 
     /// Creates a base backup of one partition. Returns `nil` if the node no longer owns the partition.
-    private func copy(
+    private func backUp(
         _ partition: Int, after previous: Generation.Base?, _ existing: [String: StoredFile]
     ) async throws -> Generation.Base? {
         let (start, archive) = (backup.now(), backup.timeline.archive)
-        guard let committed = backup.tap.ownership(of: partition)?.committed else { return nil }
+        guard let committed = backup.tap.ownership(of: partition)?.commitPosition else { return nil }
         if committed.rawValue == previous?.position ?? 0,
             previous?.part?.files.contains(where: { existing[$0] == nil }) != true
         {
@@ -52,7 +52,7 @@ final class BaseBackups: Sendable {
         }
         let file = try ScratchFile(in: backup.directory)
         let (part, time) = try await export(PartitionID(partition), through: committed, to: file)
-        try file.check(part)
+        try file.verify(part)
         let saved = try await archive.save(part, from: file, after: previous?.part, existing: existing)
         try await archive.store.sync(archive.directory)
         return Generation.Base(time: time, part: saved.part)

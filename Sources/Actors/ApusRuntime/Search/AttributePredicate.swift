@@ -3,7 +3,7 @@ import ApusProtocol
 import ApusStorage
 
 /// The conditions of a filter on one attribute of one kind, with their values in the attribute's type.
-struct AttributeTest {
+struct AttributePredicate {
     private enum Rule {
         /// Matches any of the values. If `orNone` is true, it also matches an actor that has no value.
         case anyOf([AttributeValue], orNone: Bool)
@@ -18,7 +18,7 @@ struct AttributeTest {
     /// - Throws: if a value does not have the attribute's type.
     static func compile(
         _ conditions: [AttributeCondition], _ attribute: AttributeSchema.Attribute, of kind: String
-    ) throws(ActorError) -> [AttributeTest] {
+    ) throws(ActorError) -> [AttributePredicate] {
         func value(_ condition: AttributeCondition) throws(ActorError) -> AttributeValue {
             if let value = attribute.type.value(of: condition.text) {
                 if condition.comparison == .prefix || attribute.isExact(value) { return value }
@@ -59,7 +59,7 @@ struct AttributeTest {
         }
         let rules =
             (equal.isEmpty && !orNone ? [] : [Rule.anyOf(equal, orNone: orNone)]) + ranges.map(Rule.within)
-        return rules.map { AttributeTest(name: attribute.name, kind: kind, rule: $0) }
+        return rules.map { AttributePredicate(name: attribute.name, kind: kind, rule: $0) }
     }
 
     func matches(_ record: AttributeRecord?) -> Bool {

@@ -3,10 +3,10 @@ import Logging
 
 /// Protects a node that is close to `HostSettings.memoryBytesMax`: its shards hibernate idle actors, reject
 /// new actors, and do not increase the number of running steps.
-enum MemoryWatch {
+enum MemoryMonitor {
     private static let interval = Duration.milliseconds(250)
     /// The number of intervals between two readings of the container's limit.
-    private static let roundsPerLimit: Int = 4
+    private static let intervalsPerLimitRead: Int = 4
     /// The maximum number of eviction jobs per shard and interval. Each job hibernates up to two actors.
     private static let evictionJobsMax = 1_024
 
@@ -16,8 +16,8 @@ enum MemoryWatch {
         guard let initialLimit = settings.memoryBytesMax else { return nil }
         return Task {
             var (wasShort, limit, round) = (false, initialLimit, 0)
-            while let resident = settings.memory.resident {
-                if settings.followsMemoryLimit, round % roundsPerLimit == 0 { limit = settings.memory.limit }
+            while let resident = settings.memory.residentBytes {
+                if settings.followsMemoryLimit, round % intervalsPerLimitRead == 0 { limit = settings.memory.limitBytes }
                 round += 1
                 // The gap between the two thresholds prevents flapping.
                 let isShort = resident > limit / 100 * (wasShort ? 85 : 90)
@@ -39,11 +39,11 @@ enum MemoryWatch {
     }
 
     private static func applyMemoryPressure(_ shard: Shard, isShort: Bool) {
-        shard.live.capacity.noteMemory(isShort: isShort)
+        shard.liveActors.capacity.setMemoryPressure(isShort: isShort)
         guard isShort else { return }
         // Use separate jobs, because hibernation runs user code, which may trap.
-        for _ in 0..<min(evictionJobsMax, shard.live.count) {
-            shard.post { if !shard.isStopping { shard.live.evict(downTo: 0, besides: nil) } }
+        for _ in 0..<min(evictionJobsMax, shard.liveActors.count) {
+            shard.post { if !shard.isStopping { shard.liveActors.evict(downTo: 0, besides: nil) } }
         }
     }
 }

@@ -1,5 +1,5 @@
 /// A client's copy of an actor's description and history, updated from `ClientWire.changes` events.
-package struct KnownActor: Hashable, Sendable {
+package struct ActorMirror: Hashable, Sendable {
     /// The actor's description, or `nil` if the actor does not exist.
     package private(set) var document: Payload?
     /// The run's history entries, keyed by sequence number.
@@ -13,7 +13,7 @@ package struct KnownActor: Hashable, Sendable {
     package var history: [Payload] { entries.sorted { $0.key < $1.key }.map(\.value) }
 
     /// Applies a change event. A malformed event throws and changes nothing.
-    package mutating func take(_ event: Payload) throws(JSONError) {
+    package mutating func applyChange(_ event: Payload) throws(JSONError) {
         let (members, unreadable) = (try event.allMembers(), JSONError(reason: .syntax, offset: 0))
         guard let actor = members["actor"], let changed = members["entries"]?.elements,
             let retained = members["retained"]?.elements

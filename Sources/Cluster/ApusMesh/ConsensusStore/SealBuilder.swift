@@ -30,7 +30,7 @@ struct EncodedRaftWrite {
 }
 
 /// Updates the `Seal` incrementally. It keeps each entry's hash, so a write needs no reads.
-struct Ledger {
+struct SealBuilder {
     private(set) var seal: Seal
     private var snapshotIndex: Raft.Index = 0
     /// The hashes of the entries, starting at `firstIndex`.
@@ -76,7 +76,7 @@ struct Ledger {
     }
 
     /// Returns the ledger after one more transaction.
-    func following(_ write: EncodedRaftWrite) throws(ConsensusStoreError) -> Ledger {
+    func applying(_ write: EncodedRaftWrite) throws(ConsensusStoreError) -> SealBuilder {
         var next = self
         try next.apply(write)
         next.seal.sequence += 1

@@ -5,15 +5,15 @@ import ApusBase
 /// A sender that was restored to an earlier time than its receiver reuses message numbers, so the receiver
 /// would drop new messages as duplicates. A consistent backup is not changed. `OutboxCore` and `InboxCore`
 /// define the items.
-struct MessageNumbers {
+struct MessageNumberAligner {
     /// The last number of each sender's streams. A stream ID is a direction and the other partition.
-    private var sent: [PartitionID: [[UInt8]: UInt64]] = [:]
+    private var lastSentNumbers: [PartitionID: [[UInt8]: UInt64]] = [:]
 
     mutating func readOutbox(of partition: PartitionID, at path: String) throws(StoreError) {
         for item in try Self.items(.outbox, at: path) where item.id.count == 13 {
             let number = Self.bigEndian(item.id[5...])
             // Items are sorted, and item 0 stores the number of the last deleted message.
-            sent[partition, default: [:]][Array(item.id[..<5])] =
+            lastSentNumbers[partition, default: [:]][Array(item.id[..<5])] =
                 number > 0 ? number : try Self.watermark(item, path)
         }
     }
@@ -26,7 +26,7 @@ struct MessageNumbers {
         var lowered: [(id: [UInt8], body: [UInt8])] = []
         for item in try Self.items(.inbox, at: path) where item.id.count == 5 {
             let sender = PartitionID(rawValue: UInt32(Self.bigEndian(item.id[1...])))
-            let last = sent[sender]?[[item.id[0]] + receiver] ?? 0
+            let last = lastSentNumbers[sender]?[[item.id[0]] + receiver] ?? 0
             guard try Self.watermark(item, path) > last else { continue }
             var writer = ByteWriter()
             writer.byte(item.body[0])

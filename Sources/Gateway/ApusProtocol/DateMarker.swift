@@ -3,7 +3,7 @@
 /// Foundation encodes a `Date` as seconds since 2001, which is the form in state, records and Swift clients.
 /// Other clients expect text. Dates are therefore stored with a distinctive exponent, as in
 /// `804589200.25E+000`. Every JSON parser reads the same number, and no ordinary encoder writes this suffix.
-package enum WrittenDate {
+package enum DateMarker {
     /// The suffix that marks a number as a date.
     static let mark = Array("E+000".utf8)
 
@@ -17,7 +17,7 @@ package enum WrittenDate {
 
     /// Returns the length of the JSON without date markers. For compatibility, size limits ignore the
     /// markers. If the JSON already fits `limit`, returns its full length without scanning.
-    package static func plainCount(of json: [UInt8], ifOver limit: Int) -> Int {
+    package static func unmarkedByteCount(of json: [UInt8], ifOver limit: Int) -> Int {
         guard json.count > limit else { return json.count }
         var (index, marks) = (0, 0)
         let span = json.span

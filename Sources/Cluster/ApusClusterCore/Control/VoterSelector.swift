@@ -4,7 +4,7 @@ import ApusBase
 ///
 /// A request to an unresponsive voter ends only by timeout, which would delay a failover. The choice
 /// therefore follows elections instead of waiting for a request to fail.
-struct VoterChoice: Sendable {
+struct VoterSelector: Sendable {
     private(set) var voters: [ControlPeer]
     /// The latest leader known to the local Raft member.
     private(set) var leader: ControlPeer?
@@ -21,7 +21,7 @@ struct VoterChoice: Sendable {
         index = leader.flatMap { peers.firstIndex(of: $0) } ?? 0
     }
 
-    mutating func elected(_ node: NodeID) {
+    mutating func setLeader(_ node: NodeID) {
         leader = ControlPeer(rawValue: node.rawValue)
         choose(node)
     }

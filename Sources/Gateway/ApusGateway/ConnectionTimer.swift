@@ -4,7 +4,7 @@ import NIOCore
 ///
 /// A new timer is scheduled only if it is due before the current one, so traffic causes no timer work. Stale
 /// timers fire and do nothing, because cancelling one makes NIO search all timers of the loop.
-final class ConnectionWatch {
+final class ConnectionTimer {
     /// Called when a deadline has passed.
     var onClose: (CloseReason) -> Void = { _ in }
     /// Called when an idle WebSocket or event stream needs a keep-alive message.
@@ -26,22 +26,22 @@ final class ConnectionWatch {
         .nanoseconds(Int64(clamping: loop.now.uptimeNanoseconds))
     }
 
-    func note(_ activity: ConnectionDeadlines.Activity) {
-        deadlines.note(activity, now: Self.now(loop))
+    func record(_ activity: ConnectionDeadlines.Activity) {
+        deadlines.record(activity, now: Self.now(loop))
         arm()
     }
 
-    func noteUpgraded() {
-        deadlines.upgraded(now: Self.now(loop))
+    func recordUpgrade() {
+        deadlines.recordUpgrade(now: Self.now(loop))
         arm()
     }
 
-    func noteWrite(pending: Bool) {
-        deadlines.noteWrite(pending: pending, now: Self.now(loop))
+    func setWriteState(pending: Bool) {
+        deadlines.setWriteState(pending: pending, now: Self.now(loop))
         if pending { arm() }
     }
 
-    func noteWriteProgress() { deadlines.noteWriteProgress(now: Self.now(loop)) }
+    func recordWriteProgress() { deadlines.recordWriteProgress(now: Self.now(loop)) }
 
     /// Disables the timer and releases the callbacks, which retain the connection.
     func end() {
@@ -52,7 +52,7 @@ final class ConnectionWatch {
 
     /// Acts on a deadline that has passed. Only the timer calls this, because closing the connection during a
     /// read or write would invalidate the state of its handlers.
-    private func check() {
+    private func checkDeadlines() {
         guard !isEnded else { return }
         switch deadlines.check(now: Self.now(loop)) {
         case .wait: arm()
@@ -70,7 +70,7 @@ final class ConnectionWatch {
 
     private func arm() {
         guard !isEnded else { return }
-        let moment = deadlines.next
+        let moment = deadlines.nextDeadline
         if let timerDeadline, timerDeadline <= moment { return }
         timerDeadline = moment
         let nanoseconds =
@@ -83,11 +83,11 @@ final class ConnectionWatch {
 
     private func timerFired(_ moment: Duration) {
         if timerDeadline == moment { timerDeadline = nil }
-        check()
+        checkDeadlines()
     }
 }
 
-/// The first handler of a connection's pipeline. It reports read activity to the `ConnectionWatch`.
+/// The first handler of a connection's pipeline. It reports read activity to the `ConnectionTimer`.
 final class ActivityHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -96,9 +96,9 @@ final class ActivityHandler: ChannelInboundHandler {
     private(set) var hasUnfinishedBytes = false
     /// Returns the connection's current activity. The active protocol handler sets this closure.
     var activity: (_ hasUnfinishedBytes: Bool) -> ConnectionDeadlines.Activity = { _ in .handshake }
-    let watch: ConnectionWatch
+    let timer: ConnectionTimer
 
-    init(watch: ConnectionWatch) { self.watch = watch }
+    init(watch: ConnectionTimer) { self.timer = watch }
 
     func messageEnded() { hasUnfinishedBytes = false }
 
@@ -110,14 +110,14 @@ final class ActivityHandler: ChannelInboundHandler {
     func channelReadComplete(context: ChannelHandlerContext) {
         context.fireChannelReadComplete()
         let now = activity(hasUnfinishedBytes)
-        watch.note(now)
+        timer.record(now)
         // NIO pauses reading until the response is sent, which costs two system calls per request. One extra
         // read avoids that for a waiting client. A client that sends more is paused after that read.
         if now == .answering, !hasUnfinishedBytes { context.read() }
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        watch.end()
+        timer.end()
         activity = { _ in .handshake }
         context.fireChannelInactive()
     }

@@ -3,7 +3,7 @@ import ApusStorage
 import Foundation
 
 /// The `witness` file, which stores the last transaction's seal outside the database.
-final class WitnessFile {
+final class CommitMarkerFile {
     private let descriptor: Int32
     private let path: String
 

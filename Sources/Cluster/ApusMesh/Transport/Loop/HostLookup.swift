@@ -8,12 +8,12 @@ import Darwin
 #endif
 
 /// Resolves a host name on libuv's thread pool.
-final class NameLookUp {
+final class HostLookup {
     private let request = UnsafeMutablePointer<uv_getaddrinfo_t>.allocate(capacity: 1)
-    private let whenDone: (Result<[SocketAddress], UVError>) -> Void
+    private let completion: (Result<[SocketAddress], UVError>) -> Void
 
     private init(_ whenDone: @escaping (Result<[SocketAddress], UVError>) -> Void) {
-        self.whenDone = whenDone
+        self.completion = whenDone
     }
 
     deinit { request.deallocate() }
@@ -23,7 +23,7 @@ final class NameLookUp {
         _ whenDone: @escaping (Result<[SocketAddress], UVError>) -> Void
     ) {
         guard let thread else { return }
-        let lookUp = NameLookUp(whenDone)
+        let lookUp = HostLookup(whenDone)
         lookUp.request.pointee.data = Unmanaged.passRetained(lookUp).toOpaque()
         var hints = addrinfo()
         hints.ai_family = AF_UNSPEC
@@ -37,7 +37,7 @@ final class NameLookUp {
             { request, status, found in
                 defer { uv_freeaddrinfo(found) }
                 guard let data = request?.pointee.data else { return }
-                let lookUp = Unmanaged<NameLookUp>.fromOpaque(data).takeRetainedValue()
+                let lookUp = Unmanaged<HostLookup>.fromOpaque(data).takeRetainedValue()
                 var addresses: [SocketAddress] = []
                 var next = found
                 while status == 0, let info = next?.pointee {
@@ -46,7 +46,7 @@ final class NameLookUp {
                     }
                     next = info.ai_next
                 }
-                lookUp.whenDone(addresses.isEmpty ? .failure(UVError(status)) : .success(addresses))
+                lookUp.completion(addresses.isEmpty ? .failure(UVError(status)) : .success(addresses))
             }, address.host, String(address.port), &hints)
         guard code < 0 else { return }
         // The callback will not run, so release its reference here.

@@ -7,13 +7,13 @@ import ApusWorkflowCore
 
 extension ActorDocument {
     init(_ actor: LiveActor) {
-        if actor.lifecycle.isActive, !actor.isParked { actor.run.describe() }
+        if actor.lifecycle.isActive, !actor.isParked { actor.run.updateStatus() }
         self.init(actor.address, actor.createdAt, actor.instance.encodedState, actor.input)
-        (awake, kept) = (!actor.isParked, try? actor.parts.retention.isKept(actor).ifTrue)
+        (awake, kept) = (!actor.isParked, try? actor.parts.retention.isExempt(actor).nilIfFalse)
         attributes = actor.parts.attributes.record?.json
-        add(actor.run.record, actor.parking, actor.parts.schedules.table, next: actor.run.nextEvent)
+        add(actor.run.record, actor.parking, actor.parts.schedules.table, next: actor.run.nextEventTime)
         run?.id = actor.run.record.identifier(of: actor.id)
-        add(actor.parts.queues.mailbox, actor.parts.outbox.undelivered(actor))
+        add(actor.parts.queues.mailbox, actor.parts.outbox.undeliveredMessages(actor))
     }
 
     /// Describes a hibernated actor, omitting its messages and retention status.
@@ -38,32 +38,32 @@ extension ActorDocument {
     ) {
         run = record.map { RunDocument($0, parking, next: next) }
         (parent, callers) = (record?.links.parent, record?.links.callers.nonEmpty)
-        let sorted = table.schedules.values.sorted { ($0.next, $0.name) < ($1.next, $1.name) }
+        let sorted = table.schedules.values.sorted { ($0.nextDueTime, $0.name) < ($1.nextDueTime, $1.name) }
         schedules = sorted.nonEmpty?.map { schedule in
             ScheduleDocument {
                 ($0.name, $0.action, $0.input) = (schedule.name, schedule.action, .encoded(schedule.input))
                 ($0.comes, $0.timeZone) = (schedule.rule.description, schedule.rule.timeZone)
-                ($0.missed, $0.overlap) = ("\(schedule.missed)", "\(schedule.overlap)")
-                $0.next = schedule.next.rawValue.instant
+                ($0.missed, $0.overlap) = ("\(schedule.missedPolicy)", "\(schedule.overlap)")
+                $0.next = schedule.nextDueTime.rawValue.instant
             }
         }
     }
 
     mutating func add(_ mailbox: MailboxCore, _ lost: UndeliveredMessages) {
         for (queue, count) in mailbox.counts { queues[queue] = count }
-        guard lost.count > 0 else { return }
-        let last = lost.kept.map { message -> JSONMembers in
+        guard lost.totalCount > 0 else { return }
+        let last = lost.retainedMessages.map { message -> JSONMembers in
             var reason: String?
             if case .failure(let error)? = try? ReplyRecord.decode(message.error) {
                 reason = "\(error.group).\(error.code): \(error.message)"
             }
             let (noun, name) = UndeliveredMessage.destination(message.queue)
             return [
-                "at": message.time.instant, "to": message.target.description, noun: name,
+                "at": message.failedAt.instant, "to": message.target.description, noun: name,
                 "body": JSONValue.encoded(message.body), "error": reason,
             ]
         }
-        undelivered = .ordered(["count": lost.count, "last": last])
+        undelivered = .ordered(["count": lost.totalCount, "last": last])
     }
 }
 
@@ -73,7 +73,7 @@ extension RunDocument {
         self.init()
         let (facts, diagnosis) = (RunFacts(run, parking: parking), run.diagnosis)
         status = RunStatus(rawValue: parking?.statusName ?? run.status.name)
-        (since, startedAt) = ((parking?.since ?? run.since).instant, run.startedAt.instant)
+        (since, startedAt) = ((parking?.parkedAt ?? run.statusChangedAt).instant, run.startedAt.instant)
         reason = parking?.reason ?? (run.status.isSuspended ? run.detail.nonEmpty : nil)
         waitingFor = reason == nil ? run.detail.nonEmpty : nil
         explanation = RunExplanation.text(run, parking, next: next)
@@ -104,10 +104,10 @@ extension RunDocument {
 
 extension RunRecord {
     var commandDocuments: [CommandDocument]? {
-        steering.nonEmpty?.map { record in
+        recentCommands.nonEmpty?.map { record in
             CommandDocument {
                 ($0.at, $0.command) = (record.time.instant, record.command)
-                ($0.by, $0.outcome) = (record.by.nonEmpty, record.outcome)
+                ($0.by, $0.outcome) = (record.requester.nonEmpty, record.outcome)
             }
         }
     }
@@ -130,14 +130,14 @@ extension EntryDocument {
             failures = failed.nonEmpty?.map { $0.failure.document(of: $0) }
             add(state)
         case .turn(.completed(let result)): value = .encoded(result)
-        case .turn(.failed(let error)), .attempt(let error?): fail(error)
+        case .turn(.failed(let error)), .attempt(let error?): setFailure(error)
         case .sleep(let end, let done): (status, until) = (done ? status : "sleeping", end.instant)
         case .next(let end, let taken):
             (status, deadline) = (
                 taken == nil ? "waiting" : taken?.isEmpty == true ? "timedOut" : status, end?.instant
             )
             messages = taken?.map { message in
-                Taken { ($0.id, $0.queue, $0.body) = (message.number, message.queue, .encoded(message.body)) }
+                ReceivedMessage { ($0.id, $0.queue, $0.body) = (message.number, message.queue, .encoded(message.body)) }
             }
         case .loop(let count, _, let result):
             (status, iteration, value) = (
@@ -160,13 +160,13 @@ extension EntryDocument {
                 switch try? ReplyRecord.decode(reply) {
                 case .success(let reply):
                     if case .output(let output) = reply { value = .encoded(output.bytes) }
-                case .failure(let error): fail(FailureRecord(describing: error))
+                case .failure(let error): setFailure(FailureRecord(describing: error))
                 case nil: status = "failed"
                 }
             }
         }
         let isOpen = ["running", "retrying", "sleeping", "waiting"].contains(status)
-        if isOpen, ActorDescription.isInside(entry, of: cancelled) { status = "cancelled" }
+        if isOpen, BranchCancellation.isInside(entry, of: cancelled) { status = "cancelled" }
     }
 
     private mutating func add(_ state: StepState) {
@@ -175,20 +175,20 @@ extension EntryDocument {
         case .completed(let result): value = .encoded(result)
         case .retrying(let time, _):
             (status, retryAt) = (attempts == 0 ? "due" : "retrying", time > 0 ? time.instant : nil)
-        case .failed(let error, let timedOut): fail(error, as: timedOut ? "timedOut" : "failed")
+        case .failed(let error, let timedOut): setFailure(error, as: timedOut ? "timedOut" : "failed")
         case .uncommitted(let result, let error):
             value = .encoded(result)
-            fail(error, as: error.isCommitPending ? "running" : "failed")
+            setFailure(error, as: error.isCommitPending ? "running" : "failed")
         }
     }
 
-    private mutating func fail(_ error: FailureRecord, as status: String = "failed") {
+    private mutating func setFailure(_ error: FailureRecord, as status: String = "failed") {
         (self.status, failure) = (status, error.document())
     }
 }
 
 /// Helpers that determine which history entries belong to cancelled branches.
-enum ActorDescription {
+enum BranchCancellation {
     /// Returns the paths of the cancelled branches.
     static func cancelledBranches(_ entries: [HistoryEntry]) -> Set<[PathComponent]> {
         var paths: Set<[PathComponent]> = []
@@ -241,7 +241,7 @@ extension BranchRecord {
 extension StoredActor {
     /// The run's wake time in microseconds since 1970; nil if there is none or a schedule is due first.
     fileprivate func nextWake(besides schedules: ScheduleTable) -> UInt64? {
-        guard case .at(let time) = WakeTime(stored: wakeAt), time != schedules.wake?.rawValue else {
+        guard case .at(let time) = WakeTime(stored: wakeAt), time != schedules.wakeTime?.rawValue else {
             return nil
         }
         return time

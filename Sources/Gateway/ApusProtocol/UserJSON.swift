@@ -1,5 +1,5 @@
 /// Helpers for JSON that users type or save from an editor.
-package enum TypedText {
+package enum UserJSON {
     /// Converts text to UTF-8 without a byte-order mark, because Windows editors and PowerShell save UTF-16.
     ///
     /// JSON starts with an ASCII character, so the adjacent zero byte reveals the byte order (RFC 4627

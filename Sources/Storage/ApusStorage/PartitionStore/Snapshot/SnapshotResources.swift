@@ -3,7 +3,7 @@ import Dispatch
 import Synchronization
 
 /// The resources that all of a store's snapshots share.
-struct SnapshotWork: Sendable {
+struct SnapshotResources: Sendable {
     let queue: SnapshotQueue
     let pins: JournalPins
     let incoming: IncomingSnapshots
@@ -11,46 +11,46 @@ struct SnapshotWork: Sendable {
     let random: @Sendable () -> UInt64
 
     /// Completes all pending requests. Call it after the state stores are closed.
-    func end() {
+    func shutDown() {
         queue.drain()
-        incoming.endAll()
+        incoming.failAll()
     }
 
     /// Returns a random, nonzero snapshot identifier.
-    func number() -> UInt64 { max(1, random()) }
+    func makeSnapshotID() -> UInt64 { max(1, random()) }
 }
 
 /// A serial queue for snapshot I/O. It runs on its own thread or, in a stepped store, through `step()`.
 final class SnapshotQueue: Sendable {
-    private let thread: DispatchQueue?
-    private let waiting = Mutex<Deque<@Sendable () -> Void>>([])
+    private let dispatchQueue: DispatchQueue?
+    private let pendingJobs = Mutex<Deque<@Sendable () -> Void>>([])
     private let isAbandoned = Atomic<Bool>(false)
 
-    init(isStepped: Bool) { thread = isStepped ? nil : DispatchQueue(label: "apus.snapshots") }
+    init(isStepped: Bool) { dispatchQueue = isStepped ? nil : DispatchQueue(label: "apus.snapshots") }
 
     func async(_ piece: @escaping @Sendable () -> Void) {
-        if let thread { return thread.async(execute: piece) }
+        if let dispatchQueue { return dispatchQueue.async(execute: piece) }
         guard !isAbandoned.load(ordering: .relaxed) else { return }
-        waiting.withLock { $0.append(piece) }
+        pendingJobs.withLock { $0.append(piece) }
     }
 
     /// Runs the next queued job, and returns false if there was none.
     func step() -> Bool {
-        guard let piece = waiting.withLock({ $0.popFirst() }) else { return false }
+        guard let piece = pendingJobs.withLock({ $0.popFirst() }) else { return false }
         piece()
         return true
     }
 
     /// Waits until all queued work has finished.
     func drain() {
-        thread?.sync {}
+        dispatchQueue?.sync {}
         while step() {}
     }
 
     /// Discards all queued work.
     func abandon() {
         isAbandoned.store(true, ordering: .relaxed)
-        let forgotten = waiting.withLock { waiting in
+        let forgotten = pendingJobs.withLock { waiting in
             defer { waiting = [] }
             return waiting
         }

@@ -1,7 +1,7 @@
 import ApusBase
 
 /// The envelope in which `MeshCarrier` sends a message batch or its result: `version u8 | id varint | bytes`.
-package struct MailFrame: Hashable, Sendable {
+package struct MessageBatchFrame: Hashable, Sendable {
     package static let version: UInt8 = 1
 
     /// The batch ID, which the sender chooses and the response repeats.
@@ -21,13 +21,13 @@ package struct MailFrame: Hashable, Sendable {
         return writer.bytes
     }
 
-    package static func decode(_ payload: [UInt8]) throws(WireError) -> MailFrame {
+    package static func decode(_ payload: [UInt8]) throws(WireError) -> MessageBatchFrame {
         var reader = ByteReader(payload)
         let found = try reader.byte()
         guard found == version else {
             throw .version(what: "messages between nodes", found: UInt64(found), newest: UInt64(version))
         }
         let id = try reader.varint()
-        return MailFrame(id: id, Array(payload[reader.offset...]))
+        return MessageBatchFrame(id: id, Array(payload[reader.offset...]))
     }
 }

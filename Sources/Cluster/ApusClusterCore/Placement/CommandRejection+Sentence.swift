@@ -1,12 +1,12 @@
 import ApusBase
 
 /// Operator-facing messages, each with a remedy.
-extension Refusal: CustomStringConvertible {
+extension CommandRejection: CustomStringConvertible {
     package var description: String {
         switch self {
         case .notInitialized: "the cluster is not initialized; bootstrap it with `apus cluster init`"
         case .alreadyInitialized: "the cluster is already initialized; join it with `apus cluster join`"
-        case .otherCluster(let cluster): Self.otherCluster(cluster)
+        case .otherCluster(let cluster): Self.wrongClusterMessage(cluster)
         case .oldProgram:
             "this program is too old to read the cluster's formats; run the same release as the other nodes"
         case .invalid: "a value is out of range; see the command's --help for valid values"
@@ -14,12 +14,12 @@ extension Refusal: CustomStringConvertible {
         case .unknownNode: "the cluster has no such node: see `apus cluster nodes`"
         case .unknownPartition: "the cluster has no such partition: see `apus cluster partitions`"
         case .notUp: "the node is not up; start it, or choose another node from `apus cluster nodes`"
-        case .staleIncarnation(let instance): Self.staleIncarnation(instance)
+        case .staleIncarnation(let instance): Self.staleIncarnationMessage(instance)
         case .staleEpoch, .staleRevision, .staleVersion:
             "the cluster changed while the command was running; check `apus status` and retry if necessary"
-        case .rolledBack(let held): Self.rolledBack(held)
-        case .unknownStore: Self.unknownDisk
-        case .storeOfAnotherNode(let node): Self.copiedDisk(node)
+        case .rolledBack(let held): Self.rolledBackMessage(held)
+        case .unknownStore: Self.unknownDiskMessage
+        case .storeOfAnotherNode(let node): Self.copiedDiskMessage(node)
         case .noOwner: "the partition has no owner at the moment; wait until one is assigned"
         case .notInSync:
             """
@@ -52,14 +52,14 @@ extension Refusal: CustomStringConvertible {
         }
     }
 
-    private static func otherCluster(_ cluster: ClusterID) -> String {
+    private static func wrongClusterMessage(_ cluster: ClusterID) -> String {
         """
         the node contacted cluster \(cluster), but its data directory belongs to another cluster; correct \
         the addresses, or start with an empty data directory and join
         """
     }
 
-    private static func staleIncarnation(_ instance: NodeIncarnation) -> String {
+    private static func staleIncarnationMessage(_ instance: NodeIncarnation) -> String {
         """
         node \(instance.node.rawValue) is now at incarnation \(instance.incarnation.rawValue); if two \
         processes are using its data directory, stop one; otherwise check `apus cluster nodes` and retry if \
@@ -67,7 +67,7 @@ extension Refusal: CustomStringConvertible {
         """
     }
 
-    private static func rolledBack(_ held: Incarnation) -> String {
+    private static func rolledBackMessage(_ held: Incarnation) -> String {
         """
         the data directory is outdated (it previously held incarnation \(held.rawValue)): it was restored \
         from a copy, or two nodes are using copies of it; start this node with an empty directory and \
@@ -75,13 +75,13 @@ extension Refusal: CustomStringConvertible {
         """
     }
 
-    private static let unknownDisk =
+    private static let unknownDiskMessage =
         """
         the cluster does not recognize this data directory: it is a copy, or its node was removed; start \
         with an empty data directory and join again
         """
 
-    private static func copiedDisk(_ node: NodeID) -> String {
+    private static func copiedDiskMessage(_ node: NodeID) -> String {
         """
         this data directory, or a copy of it, belongs to node \(node.rawValue); do not copy data \
         directories: start with an empty one and join
