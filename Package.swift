@@ -9,6 +9,7 @@ let release: BuildSettingCondition = .when(platforms: [.linux], configuration: .
 /// For the engine's internal modules, whose exclusive access is checked at run time only in debug builds.
 let engine: [SwiftSetting] = settings + [.unsafeFlags(["-enforce-exclusivity=unchecked"], release)]
 /// Lets other modules inline and specialize `package` declarations, which the optimizer skips by default.
+/// Only one module can use this flag, because it also exports specializations, which would collide.
 let inlinable: [SwiftSetting] = engine + [.unsafeFlags(["-enable-cmo-everything"], release)]
 /// For test support only. The trap tests need debug information.
 let optimized: [SwiftSetting] = settings + [.unsafeFlags(["-O", "-Xfrontend", "-g"])]
@@ -174,7 +175,7 @@ let package = Package(
         // The actor runtime and the workflow engine
         .target(
             name: "ApusActorCore", dependencies: ["ApusBase", "ApusProtocol", deque, heap],
-            path: "Sources/Actors/ApusActorCore", swiftSettings: inlinable),
+            path: "Sources/Actors/ApusActorCore", swiftSettings: engine),
         .target(
             name: "ApusRuntime",
             dependencies: [
@@ -183,7 +184,7 @@ let package = Package(
             ], path: "Sources/Actors/ApusRuntime", swiftSettings: engine),
         .target(
             name: "ApusWorkflowCore", dependencies: ["ApusBase"], path: "Sources/Actors/ApusWorkflowCore",
-            swiftSettings: inlinable),
+            swiftSettings: engine),
         .target(name: "CApusTraps", path: "Sources/Actors/CApusTraps"),
 
         // The journal, the state store and actor databases
@@ -225,7 +226,7 @@ let package = Package(
             ], path: "Sources/Gateway/ApusGateway", swiftSettings: settings),
         .target(
             name: "ApusProtocol", dependencies: ["ApusBase"], path: "Sources/Gateway/ApusProtocol",
-            swiftSettings: inlinable),
+            swiftSettings: engine),
         .target(
             name: "ApusTLS", dependencies: [nioCore, nioSSL], path: "Sources/Gateway/ApusTLS",
             swiftSettings: settings),
@@ -243,7 +244,7 @@ let package = Package(
             ], path: "Sources/Cluster/ApusCluster", swiftSettings: engine),
         .target(
             name: "ApusClusterCore", dependencies: ["ApusBase", "ApusProtocol", "ApusReplicationCore"],
-            path: "Sources/Cluster/ApusClusterCore", swiftSettings: inlinable),
+            path: "Sources/Cluster/ApusClusterCore", swiftSettings: engine),
         .target(
             name: "ApusMesh",
             dependencies: [
@@ -252,7 +253,7 @@ let package = Package(
             ], path: "Sources/Cluster/ApusMesh", swiftSettings: engine),
         .target(
             name: "ApusReplicationCore", dependencies: ["ApusBase", deque],
-            path: "Sources/Cluster/ApusReplicationCore", swiftSettings: inlinable),
+            path: "Sources/Cluster/ApusReplicationCore", swiftSettings: engine),
         .systemLibrary(
             name: "CApusLibUV", path: "Sources/Cluster/CApusLibUV", pkgConfig: "libuv",
             providers: [.apt(["libuv1-dev"]), .brew(["libuv"])]),
