@@ -85,7 +85,7 @@ final class HTTPExchange {
         isPreflight =
             origin != nil && head.method == .OPTIONS
             && head.headers.contains(name: "access-control-request-method")
-        do throws(HTTPRoute.Refusal) {
+        do throws(HTTPRoute.Rejection) {
             if isForeign { throw HTTPRoute.Rejection(error: .foreignOrigin) }
             let route = configuration.kindAliases.resolve(
                 try HTTPRoute(method: head.method.rawValue, uri: head.uri))

@@ -56,7 +56,7 @@ package struct ClusterState: Hashable, Sendable {
 
     private var version: MapVersion { map?.version ?? MapVersion(rawValue: 0) }
 
-    private static func outcome(_ body: () throws(Refusal) -> Outcome) -> Outcome {
+    private static func outcome(_ body: () throws(CommandRejection) -> Outcome) -> Outcome {
         do { return try body() } catch { return .refused(error) }
     }
 

@@ -77,7 +77,7 @@ extension NodeState.Liveness: WireValue {}
 
 extension NodeState.StoreRecord: WireValue {
     init(from reader: inout ByteReader) throws(WireError) {
-        self.init(store: try StoreID(from: &reader), persisted: try Incarnation(from: &reader))
+        self.init(store: try StoreID(from: &reader), persistedIncarnation: try Incarnation(from: &reader))
     }
 
     func encode(into writer: inout ByteWriter) {

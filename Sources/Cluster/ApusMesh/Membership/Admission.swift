@@ -48,7 +48,7 @@ struct Admission: Sendable {
             throw .notAdmitted(Self.errorMessage(error))
         }
         let memberKey: [UInt8]
-        do throws(JoinTokenTable.Refusal) {
+        do throws(JoinTokenTable.Rejection) {
             memberKey = try directory.tokens.memberKey(of: request.tokenID)
         } catch { throw .notAdmitted("\(error)") }
         do throws(CertificateError) { try request.verify(memberKey: memberKey) } catch {
