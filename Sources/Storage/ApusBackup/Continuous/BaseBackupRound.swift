@@ -73,7 +73,7 @@ final class BaseBackupRound: Sendable {
         }
         defer { reader.end() }
         let (header, time) = (reader.header, backup.now())
-        // The export shares an image that another backup or a snapshot transfer holds, and that image can be
+        // If another backup or a snapshot transfer is in progress, the export reuses its image, which can be
         // too old.
         guard header.mark.position >= committed else {
             throw OperatorFailure.ended("the state store of partition \(partition.rawValue) is busy")

@@ -19,11 +19,11 @@ package struct Catalog: Sendable {
     /// The earliest time that retention has not deleted.
     let earliestTime: UInt64
     private(set) var generations: [(name: Generation.Name, contents: Generation)] = []
-    /// The generations that cannot be read.
+    /// The generations whose files cannot be decrypted or decoded.
     private(set) var damagedGenerations: [Generation.Name] = []
     private(set) var lastUploads: [UInt64: UInt64] = [:]
     private(set) var chains: [Int: [Chain]] = [:]
-    /// The time at which a node replaced each generation with the next.
+    /// For each generation that has ended, the time at which its node started the next generation.
     private(set) var generationEndTimes: [Generation.Name: UInt64] = [:]
 
     package var lastUpload: UInt64 { lastUploads.values.max() ?? 0 }
@@ -100,8 +100,8 @@ package struct Catalog: Sendable {
         return chain
     }
 
-    /// Lists the segments that lead from the last base backup of each chain to a time, in the order of
-    /// upload.
+    /// Lists the segments needed to replay each chain from its last base backup up to `time`, in upload
+    /// order.
     func segments(of chains: [Int: Chain], through time: UInt64) async throws -> [Segment.Name] {
         var starts: [Generation.Name: UInt64] = [:]
         for chain in chains.values {
@@ -128,7 +128,8 @@ package struct Catalog: Sendable {
         }
     }
 
-    /// Describes the reasons why a restore to this time may lack more than the last seconds.
+    /// Returns a warning for each node whose uploads stopped more than a minute before `time`. A restore may
+    /// lack the later changes to that node's partitions.
     func warnings(at time: UInt64) -> [String] {
         var stale: [UInt64: (count: Int, time: UInt64)] = [:]
         for chains in chains.values {

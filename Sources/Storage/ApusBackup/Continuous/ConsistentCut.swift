@@ -9,7 +9,7 @@ struct ConsistentCut {
     typealias RecordBatch = [(record: SealedRecord, counts: [MessageCount])]
 
     struct Log {
-        /// The position of the last record that has arrived together with all of its predecessors.
+        /// The position of the last record that was received with no gap before it.
         var position: UInt64
         var hash: UInt64
         /// The time of the last accepted record, or else of the base backup.

@@ -86,8 +86,8 @@ package final class ContinuousBackup: Sendable {
         }
     }
 
-    /// Waits until the changes that are committed now can be restored.
-    /// - Returns: False if that took too long.
+    /// Waits until all changes committed so far can be restored.
+    /// - Returns: False if `limit` elapsed first, or if the task was cancelled.
     @discardableResult
     package func flush(within limit: Duration) async -> Bool {
         let (start, served, tokens) = (ContinuousClock.now, tap.servedPartitions, state.withLock { $0.metadata }().0)

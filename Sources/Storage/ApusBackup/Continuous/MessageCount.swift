@@ -26,7 +26,7 @@ struct MessageCount: Sendable {
     var key: Key
     var value: UInt64
 
-    /// Returns the counts that an item of a partition implies.
+    /// Decodes the counts from an inbox or outbox item. Returns an empty array for any other item.
     static func all(
         inItem id: [UInt8], _ body: [UInt8], _ space: ItemSpace, of partition: Int
     ) throws -> [Self] {

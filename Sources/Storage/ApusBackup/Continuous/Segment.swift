@@ -17,8 +17,8 @@ package struct Segment: Sendable {
 
     /// The time before which all committed records of the generation's partitions have been shipped.
     var completeAt: UInt64 = 0
-    /// The last record of each partition in this and all earlier segments of the generation. A new owner
-    /// therefore reads only the last segment.
+    /// The position and hash of each partition's last record in the generation so far. Because this is
+    /// cumulative, a new owner needs to read only the last segment.
     var logEnds: [Int: (position: UInt64, hash: UInt64)] = [:]
     /// The segment's records. Each inner array contains consecutive records of one partition.
     var batches: [[SealedRecord]] = []

@@ -144,7 +144,8 @@ struct Shipper {
         return room <= 0
     }
 
-    /// Returns as many consecutive records as memory and the journal still have.
+    /// Returns the consecutive records after `position`, from memory or from the journal. Subtracts their
+    /// size from `room`, and stops when `room` is used up.
     private func records(
         of partition: Int, after position: UInt64, through end: LogPosition, room: inout Int
     ) async -> [SealedRecord] {

@@ -92,9 +92,9 @@ package struct Timeline: Sendable {
         return times
     }
 
-    /// Finds how far the previous owners shipped these partitions. A damaged file is skipped, which can only
-    /// make the result older.
-    /// - Returns: The entries that exist, and the latest time that their files use.
+    /// Finds how far the previous owners shipped these partitions. A damaged file is skipped, so the result
+    /// may understate the progress but never overstates it.
+    /// - Returns: The entries that were found, and the latest time in a file name.
     func progress(of partitions: Set<Int>) async throws -> (entries: [Int: Generation.Entry], time: UInt64) {
         let names = try await generations()
         var (found, time) = ([Int: Generation.Entry](), names.last?.time ?? 0)

@@ -8,7 +8,7 @@ import Synchronization
 package final class ScratchFile: Sendable {
     package let path: String
     private let descriptor: Int32
-    /// The connection that `makeAnonymous` opened for `verifyStateStore` before it removed the file's name.
+    /// The connection for `verify`, which `makeAnonymous` opens before it unlinks the file.
     private let connection: Mutex<Connection?> = Mutex(nil)
 
     package init(in directory: String) throws(OperatorFailure) {
@@ -17,8 +17,8 @@ package final class ScratchFile: Sendable {
         guard descriptor >= 0 else { throw .ended("\(StoreFile.errnoError("creating", path))") }
     }
 
-    /// Removes the file's name, so that it also disappears if the process is killed. Afterwards, `path` is
-    /// invalid, and `verifyStateStore` works only once. `bytes` is the final size of the file.
+    /// Unlinks the file, so that it is deleted even if the process is killed. Afterwards, `path` is invalid,
+    /// and `verify` works only once. `bytes` is the final size of the file.
     package func makeAnonymous(bytes: Int) {
         guard ftruncate(descriptor, off_t(bytes)) == 0 else { return }
         connection.withLock { connection in

@@ -70,8 +70,8 @@ package struct EncryptedStore: BackupStore {
 }
 
 extension BackupStore {
-    /// Throws unless the existing backups use this store's key, or no key if it has none. Backups share
-    /// files, so a writer with another key would destroy the earlier ones.
+    /// Throws unless the existing backups are encrypted with this store's key, or both they and this store
+    /// are unencrypted. Backups share files, so writing with another key would destroy the earlier backups.
     package func requireMatchingKey() async throws(OperatorFailure) {
         let encrypted = self as? EncryptedStore
         let files: any BackupStore = encrypted?.base ?? self

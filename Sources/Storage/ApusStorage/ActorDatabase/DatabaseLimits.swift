@@ -18,7 +18,8 @@ package struct DatabaseLimits: Hashable, Sendable {
 
     /// The time limit of one migration, and of the integrity check of an imported file.
     package static let migrationTimeout = Duration.seconds(3_600)
-    /// The time that an operator's write gets for each GiB of the database, in addition to `statementTime`.
+    /// The extra time that an operator's write gets for each GiB of the database, on top of
+    /// `statementTimeout`.
     package static let scriptTimePerGiB = Duration.seconds(120)
     /// The memory limit of an operator's read-only query.
     package static let externalReadMemoryBytesMax = 64 << 20

@@ -83,7 +83,7 @@ package enum DurableFile<Failure: FileFailure> {
         if syncName { try syncDirectory(parent(of: path)) }
     }
 
-    /// Syncs an open file to disk. If `isWhole` is false, it syncs only the data and the length, like
+    /// Syncs an open file to disk. With `withMetadata: false`, syncs only the data and the length, like
     /// `fdatasync`.
     package static func sync(_ descriptor: Int32, path: String, withMetadata isWhole: Bool = true) throws(Failure) {
         guard FileCalls.current.sync(descriptor, isWhole) == 0 else { throw errnoError("syncing", path) }

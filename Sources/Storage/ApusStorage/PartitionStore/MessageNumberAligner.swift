@@ -6,7 +6,8 @@ import ApusBase
 /// would drop new messages as duplicates. A consistent backup is not changed. `OutboxCore` and `InboxCore`
 /// define the items.
 struct MessageNumberAligner {
-    /// The last number of each sender's streams. A stream ID is a direction and the other partition.
+    /// The last message number of each stream, by sending partition and stream ID. A stream ID consists of a
+    /// direction byte and the receiving partition.
     private var lastSentNumbers: [PartitionID: [[UInt8]: UInt64]] = [:]
 
     mutating func readOutbox(of partition: PartitionID, at path: String) throws(StoreError) {

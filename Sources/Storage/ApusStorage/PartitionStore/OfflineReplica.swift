@@ -18,7 +18,7 @@ package struct OfflineReplica: Sendable {
     }
 
     /// Writes a new state store that includes all records, without changing the original. As in a failover,
-    /// records with an unknown outcome take effect.
+    /// records that are not known to be committed are applied too.
     package func export(to target: String) throws(StoreError) {
         if StoreFile.exists(path) {
             for suffix in ["", "-wal"] where StoreFile.exists(path + suffix) {

@@ -173,14 +173,12 @@ package final class PartitionStore: Sendable {
 
     // MARK: Reading applied state (from any thread; throws `.closed` after closing)
 
-    /// The actor at an address.
     package func actor(
         at address: ActorAddress, in partition: PartitionID
     ) throws(StoreError) -> StoredActor? {
         try read(partition) { (file) throws(StoreError) in try file.actor(at: address) }
     }
 
-    /// The actor with an identifier.
     package func actor(_ id: ActorID, in partition: PartitionID) throws(StoreError) -> StoredActor? {
         try read(partition) { (file) throws(StoreError) in try file.actor(id) }
     }

@@ -5,8 +5,8 @@ import Foundation
 package struct SpinWaiter {
     private static let backoffMax = 1_024
     private let spinTimeout: Duration
-    /// The number of waits that skip spinning after a spin has found no work. `remainingSkips` is the number that
-    /// remain.
+    /// The number of waits that skip spinning after a spin has found no work. It doubles after each
+    /// unsuccessful spin, and decreases after each successful one.
     private var backoff = 0
     private var remainingSkips = 0
 

@@ -78,8 +78,9 @@ package struct StoreConfiguration: Sendable {
         isReplicated = true
     }
 
-    /// Raises `openStateStoresMax` as far as the process's limits allow, because reopening a state store costs
-    /// more than a transaction. Each store takes two files, so they use at most half of `spareFiles`.
+    /// Raises `openStateStoresMax` as far as the process's limits allow, because reopening a state store
+    /// costs more than a transaction. The stores, which need two file descriptors each, may use up to half of
+    /// `spareFiles`.
     package mutating func raiseOpenStoreLimit(spareFiles: Int, memoryBytes: Int) {
         openStateStoresMax = max(openStateStoresMax, min(spareFiles / 4, memoryBytes / (2 << 20)))
     }

@@ -6,7 +6,7 @@ package struct StoreIdentity: Hashable, Sendable {
     package enum Role: Hashable, Sendable {
         /// A single node, which increments its incarnation each time it opens the directory.
         case alone
-        /// A cluster member, whose incarnations the control plane issues. It starts at 0.
+        /// A cluster member. Its incarnation is 0 until the control plane issues one.
         case member
     }
 

@@ -93,7 +93,8 @@ final class CapturedPages {
         return made
     }
 
-    /// Replaces the whole database with consecutive pages, as part of the commit that is being written.
+    /// Replaces the whole database with `pages` in the current transaction. The pages must be consecutive,
+    /// starting at page 1.
     func replace(with pages: PageSpool) {
         (spool, dirtyPages, lowestPageCount, pendingPageCount) = (pages, [:], 0, UInt32(pages.count))
     }
@@ -148,7 +149,8 @@ final class CapturedPages {
     /// - Returns: nil if the content is unchanged.
     func commit() throws -> DatabaseChange? {
         if let spool { for page in spool.pages { dirtyPages[page] = try spool.read(page) } }
-        // Snapshots do not save truncated pages, so drop them. Their exports must restart.
+        // Snapshots do not save truncated pages, so a truncation invalidates all snapshots. Their exports
+        // must restart.
         if pendingPageCount < pageCount { snapshots = [] }
         var changes: [PageChange] = []
         for (page, bytes) in dirtyPages.sorted(by: { $0.key < $1.key }) {

@@ -98,7 +98,6 @@ final class DatabaseConnection {
     /// Turns foreign key enforcement on or off. Unlike the pragma, this works inside a transaction.
     func enforceForeignKeys(_ isOn: Bool) { apus_capture_foreign_keys(handle, isOn ? 1 : 0) }
 
-    /// Whether a transaction is open.
     var isInTransaction: Bool { sqlite3_get_autocommit(handle) == 0 }
 
     func begin() throws(DatabaseError) {

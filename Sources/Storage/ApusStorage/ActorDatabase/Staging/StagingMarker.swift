@@ -19,7 +19,7 @@ package struct StagingMarker: Hashable, Sendable {
     private static let pagesMax = 1 << 30
 
     package var isCommitted: Bool
-    /// The page counts of the database before and after the change.
+    /// The page count of the database before the change.
     package let oldPageCount: UInt32
     package let newPageCount: UInt32
 
@@ -38,7 +38,6 @@ package struct StagingMarker: Hashable, Sendable {
         return writer.bytes + repeatElement(0, count: PageDelta.pageBytes - writer.count)
     }
 
-    /// Reads the bytes of `encoded()`.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> StagingMarker {
         var reader = ByteReader(bytes)
         let version = try reader.byte()

@@ -45,7 +45,7 @@ struct BatchBuilder {
         }
     }
 
-    /// Whether the row appends to the partition's log or truncates it.
+    /// Returns whether the row appends to, truncates or resets the partition's log.
     func hasPosition(of partition: PartitionID) -> Bool { markIndexByPartition[Int(partition.rawValue)] >= 0 }
 
     private func hasRoom(_ bytes: Int) -> Bool {

@@ -1,8 +1,9 @@
 import ApusBase
 import ApusReplicationCore
 
-/// Verifies the journal during recovery. The rows must form a hash chain, each partition's records must form
-/// one across truncations, and the records must match the position that the state store has applied.
+/// Verifies the journal during recovery. The rows must form a hash chain. Each partition's records must also
+/// form a hash chain once truncations are applied, and that chain must include or continue from the state
+/// store's last applied record.
 struct ChainVerifier {
     private struct Chain {
         var appliedEnd: LogEnd

@@ -117,8 +117,8 @@ final class JournalDatabase {
         WALScan.headerBytes + connection.logPages * (WALScan.frameHeaderBytes + 4_096)
     }
 
-    /// Checkpoints and truncates the write-ahead log. Otherwise, SQLite would reuse a log whose first commit
-    /// was torn, and a second torn commit would look like a lost commit.
+    /// Checkpoints and truncates the write-ahead log. Otherwise, the remains of a torn commit would stay in
+    /// the log, and `WALScan` would report data loss after a second torn commit.
     func truncateWAL() throws(StoreError) {
         do { try connection.checkpoint(emptying: true) } catch {
             throw StoreError(error, what: Self.errorSubject, path: path)

@@ -32,7 +32,7 @@ final class JournalWriter: Sendable {
     /// State that only the journal thread, or the caller of `step()`, accesses.
     private struct ThreadState {
         var writer: JournalRows
-        /// Entries taken from the work queue. Those before `next` are committed.
+        /// Entries taken from the work queue. Those before `nextIndex` are committed.
         var dequeuedEntries: [JournalEntry] = []
         var nextIndex = 0
         /// The number of each batch, and the index in `dequeuedEntries` at which the batch ends.
@@ -140,7 +140,6 @@ final class JournalWriter: Sendable {
     /// The total size of all committed records.
     let committedBytes = Atomic<UInt64>(0)
 
-    /// Sets the callback for group commits.
     func setOnCommit(_ onCommit: @escaping @Sendable (GroupCommit) -> Void) {
         threadState.withLock { $0?.onCommit = onCommit }
     }
@@ -207,7 +206,7 @@ final class JournalWriter: Sendable {
             workQueue.isAsleep = work.dequeuedEntries.isEmpty && read == nil
             return (workQueue.isClosing, read)
         }
-        // Serve one read at a time, so that a commit never waits for many.
+        // Serve only one read per step, so that a queue of reads does not delay the next commit.
         if let read {
             try serveRead(read, work.writer)
             return .worked

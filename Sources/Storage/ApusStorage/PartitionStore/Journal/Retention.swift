@@ -22,8 +22,9 @@ struct Retention {
 
     init(runBytesMax: Int) { self.groupBytesMax = runBytesMax }
 
-    /// Registers a committed row, described as in `BatchBuilder`. The last mark of each partition wins.
-    /// Records that `cuts` removes from earlier rows no longer need to be applied.
+    /// Registers a committed row. `marks`, `cuts` and `others` are the `marks`, `truncations` and
+    /// `epochPartitions` of `BatchBuilder`. The last mark of each partition wins. Truncated records in
+    /// earlier rows no longer need to be applied.
     mutating func add(
         sequence: UInt64, bytes count: Int, marks: [DurableMark], cuts: [DurableMark] = [],
         others: [PartitionID] = []

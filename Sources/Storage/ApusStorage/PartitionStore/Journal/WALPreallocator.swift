@@ -1,8 +1,8 @@
 import Foundation
 
 /// Preallocates the journal's write-ahead log by appending zeros, which SQLite treats as the end of the log.
-/// Syncing a write that extends a file or fills a hole also commits file system metadata, which takes twice
-/// as long as the data.
+/// A sync takes about twice as long if the write extended the file or filled a hole, because it must also
+/// commit file system metadata.
 struct WALPreallocator {
     private let path: String
     /// The number of bytes to preallocate at a time. Zero disables preallocation.
@@ -21,7 +21,7 @@ struct WALPreallocator {
         size = try Self.withFile(path) { (_, size) throws(StoreError) in size }
     }
 
-    /// Returns whether fewer than `step / 2` preallocated bytes remain.
+    /// Returns whether fewer than `stepBytes / 2` preallocated bytes remain.
     func isLowOnSpace(used: Int) -> Bool { stepBytes > 0 && size < used + stepBytes / 2 }
 
     /// Extends the file with zeros if little preallocated space remains.

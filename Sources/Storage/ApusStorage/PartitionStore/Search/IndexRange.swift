@@ -2,11 +2,11 @@ import ApusBase
 
 /// A range of terms in a partition's search index.
 ///
-/// The index is a sorted set of terms, each of which points to one actor:
+/// The index is a sorted set of terms, each of which points to one actor. A term has the layout `field u8 |
+/// kind, 0 | qualifier | value | key`.
 ///
-///     field u8 | kind, 0 | qualifier | value | key
-///
-/// A range fixes everything up to the qualifier, its `prefix`. It is ordered by the rest, the suffix.
+/// All terms of a range share its `prefix`: the field, the kind and the qualifier. They are ordered by their
+/// suffix: the value and the key.
 package struct IndexRange: Hashable, Sendable {
     package enum Field: UInt8, Sendable {
         /// All actors, including tombstones. These terms are not stored, because the `actor` table is already

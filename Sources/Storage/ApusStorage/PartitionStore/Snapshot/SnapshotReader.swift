@@ -45,7 +45,7 @@ package final class SnapshotReader: Sendable {
         }
     }
 
-    /// Allows the state store to checkpoint again. The records stay pinned until `journal` is released.
+    /// Allows the state store to checkpoint again. The records stay pinned until `journalPin` is released.
     package func end() {
         guard !isEnded.exchange(true, ordering: .acquiringAndReleasing) else { return }
         image.removeReader()

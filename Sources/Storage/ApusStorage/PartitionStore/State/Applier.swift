@@ -12,7 +12,7 @@ final class Applier: Sendable {
         var appliedPositions: [LogPosition]
         /// Each partition's last checkpointed position, which survives a power failure.
         var syncedPositions: [LogPosition]
-        /// Partitions whose state store a snapshot is about to replace. Their `synced` positions are invalid.
+        /// Partitions whose state store a snapshot is about to replace. Their `syncedPositions` are invalid.
         var resettingPartitions: Set<Int> = []
         var onApplied: (@Sendable ([DurableMark]) -> Void)?
     }

@@ -1,6 +1,6 @@
 import DequeModule
 
-/// Decides which partition's file the apply thread shrinks next, and when.
+/// Decides which partition's file the applier thread shrinks next, and when.
 struct SpaceReclaimer {
     /// Partitions that may have reclaimable space, in processing order.
     private var candidates = Deque<Int>()
@@ -22,7 +22,7 @@ struct SpaceReclaimer {
 
     mutating func recordChange(of index: Int) { changedPartitions.insert(index) }
 
-    /// Queues the changed partitions, or all partitions when the disk has just become low.
+    /// Queues the changed partitions, or all partitions if disk space has just become low.
     mutating func beginRound(isDiskLow: Bool) {
         let indices = isDiskLow && !wasDiskLow ? Array(isCandidate.indices) : changedPartitions.sorted()
         for index in indices { enqueue(index) }

@@ -36,7 +36,7 @@ extension StateFile {
         return try actors(row).first
     }
 
-    /// Lists actors. If `isWhole` is false, their state and input are omitted.
+    /// Lists actors in address order. With `withState: false`, omits their state and input.
     func actors(
         kind: String?, limit: Int, after: ActorAddress?, withState isWhole: Bool = true
     ) throws(StoreError) -> [StoredActor] {
@@ -86,7 +86,6 @@ extension StateFile {
         }
     }
 
-    /// The body of one item.
     func item(_ id: [UInt8], of actor: ActorID, space: ItemSpace) throws(StoreError) -> [UInt8]? {
         try mappingErrors { () throws(SQLiteError) in
             guard space != .page else {

@@ -106,7 +106,8 @@ final class StateFile {
         }
     }
 
-    /// Reads the version of a file before any table, because a newer format may have other tables.
+    /// Reads and checks a file's format version. Call it before reading any table, because a newer format may
+    /// have a different schema.
     /// - Throws: `SQLiteError`, or `StoreError.newerFormat`.
     static func version(of connection: Connection, what: String) throws -> Int {
         let found = Int(try connection.pragma("user_version") ?? "") ?? 0

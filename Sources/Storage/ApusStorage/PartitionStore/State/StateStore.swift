@@ -30,7 +30,7 @@ final class StateStore: Sendable {
     private let directory: String
     private let contents = Mutex(Contents())
     private let sharedUsage: StateStoreUsage
-    /// The value of `use.clock` at the last use, or 0 while the file is closed.
+    /// The value of `sharedUsage.clock` at the last use, or 0 while the file is closed.
     private let lastUse = Atomic<UInt64>(0)
 
     var path: String { directory + "/state.db" }

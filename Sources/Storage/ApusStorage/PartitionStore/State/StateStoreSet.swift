@@ -41,8 +41,8 @@ struct StateStoreSet: Sendable {
 
     var openCount: Int { sharedUsage.openCount.load(ordering: .relaxed) }
 
-    /// Closes the least recently used state stores if too many are open. Call it after any use that may have
-    /// opened one. It closes a few extra, so that the scan is rare.
+    /// Closes the least recently used state stores if too many are open. Call it after any access that may
+    /// have opened a store. It closes a few more than necessary, so that it rarely has to scan all stores.
     func closeIdle() {
         let surplus = openCount - openMax
         guard surplus > 0 else { return }
