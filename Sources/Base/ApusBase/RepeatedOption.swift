@@ -4,7 +4,8 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// Finds a single-value option that is given twice, of which ArgumentParser would keep only the last value.
+/// Detects a single-value command-line option that is given more than once. ArgumentParser would silently
+/// keep only the last value.
 package enum RepeatedOption {
     private struct Help: Decodable {
         struct Name: Decodable { var name: String }
@@ -13,11 +14,11 @@ package enum RepeatedOption {
         var command: Command
     }
 
-    /// Returns an error message for the first such option.
+    /// Returns an error message for the first repeated option, or nil if there is none.
     /// - Parameter help: ArgumentParser's JSON description of the command that parsed the arguments.
     package static func problem(in arguments: [String], help: @autoclosure () -> String) throws -> String? {
         let given = arguments.prefix { $0 != "--" }.map { String($0.prefix { $0 != "=" }) }
-        // Describing a command is slow, so skip it unless there are two options.
+        // Generating `help` is slow, so skip it unless at least two options are given.
         guard given.count(where: { $0.hasPrefix("--") }) > 1 else { return nil }
         let declared = try JSONDecoder().decode(Help.self, from: Data(help().utf8)).command.arguments ?? []
         for option in declared where option.kind == "option" && !option.isRepeating {

@@ -29,9 +29,9 @@ package struct BlobRecord: Hashable, Sendable {
     package var contentType: String
     package var size: Int = 0
     package var stage: Stage = .uploading
-    /// The step attempt or webhook delivery that decides whether the blob is published.
+    /// The step attempt or webhook delivery whose outcome determines whether the blob is published.
     package var holder: String?
-    /// When a pending blob is deleted. If this is nil, the actor's next activation deletes it.
+    /// The time at which a pending blob is deleted. If nil, the actor's next activation deletes the blob.
     package var expiresAt: UInt64?
     /// Identifies the request and the content, so that a retry finds this blob.
     package var fingerprint: UInt64?
@@ -58,7 +58,8 @@ package struct BlobRecord: Hashable, Sendable {
         Array(id.utf8) + TurnOperation.itemID(UInt64(offset / Self.chunkBytes))
     }
 
-    /// Extends the content, whose size must be a multiple of `chunkBytes`, and returns the new chunks.
+    /// Adds `bytes` to the content, and returns the operations that store the new chunks. The current `size`
+    /// must be a multiple of `chunkBytes`.
     package mutating func append(_ bytes: ArraySlice<UInt8>) -> [TurnOperation] {
         let chunks = stride(from: 0, to: bytes.count, by: Self.chunkBytes).map { start -> TurnOperation in
             .put(

@@ -12,7 +12,7 @@ final class ShapeRecorder {
     private let rejectedShape: TypeShape?
     /// The index of the case whose key the decoder presents to an enum with associated values.
     var caseIndex: Int?
-    /// The last nested container, which holds the associated values of that case.
+    /// The last nested container, which holds the associated values of the case at `caseIndex`.
     fileprivate(set) var nested: (key: String, recorder: ShapeRecorder)?
     private var decodeCallCount = 0
     /// The maximum number of decode calls, which stops types that would decode elements forever.
@@ -74,7 +74,6 @@ struct NoValue: Error {}
 /// A decoder without input, which records each call and returns sample values.
 struct ProbingDecoder: Decoder {
     let recorder: ShapeRecorder
-    /// The nesting depth.
     let depth: Int
     var codingPath: [any CodingKey] { [] }
     var userInfo: [CodingUserInfoKey: Any] { [:] }

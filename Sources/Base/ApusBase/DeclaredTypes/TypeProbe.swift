@@ -132,7 +132,7 @@ package struct TypeProbe {
             let isSimple = mirror.displayStyle != .enum && fields.count <= mirror.children.count
             return isSimple || mirror.superclassMirror != nil ? shape : .unknown
         default:
-            // Reject the first shape, to see whether the type falls back to another.
+            // Decode again and reject `shape`, to detect whether the type accepts another shape too.
             let recorder = ShapeRecorder(self, sample, rejecting: shape)
             let other = try? Value(from: ProbingDecoder(recorder: recorder, depth: 0))
             return other == nil || recorder.shape == shape ? shape : .unknown

@@ -92,7 +92,8 @@ package enum DatabaseDocuments {
         package var offset: Int
         /// Whether the node should keep the current version readable while the actor continues to write.
         package var snapshot: Bool?
-        /// The version of the earlier pieces. If the node no longer has it, it returns the current version.
+        /// The version of the chunks that were already read. If the node no longer has that version, it
+        /// returns an empty chunk with the current version.
         package var version: String?
 
         package init(offset: Int, snapshot: Bool? = nil, version: String? = nil) {

@@ -17,8 +17,8 @@ package struct MigrationChecksums: Sendable {
         }
     }
 
-    /// Explains that the migration at `index` differs from the applied one; nil if it does not, or if it
-    /// declares the edit.
+    /// Returns an error message if the migration at `index` no longer matches the applied checksum. Returns
+    /// nil if it matches, or if a `formerly` SQL comment accepts the edit.
     package func problem(at index: Int, applied checksum: String) -> String? {
         guard checksums.indices.contains(index), checksums[index] != checksum,
             !migrations[index].text.contains("formerly \(checksum)")
@@ -29,8 +29,9 @@ package struct MigrationChecksums: Sendable {
             """
     }
 
-    /// Compares the stored checksums of the first `applied` migrations.
-    /// - Returns: the edits, and the value to store once all migrations are applied.
+    /// Compares the first `applied` migrations with their stored checksums.
+    /// - Returns: an error message for each edited migration, and the value to store once all migrations are
+    ///   applied.
     package func compare(with stored: [UInt8]?, applied: Int) -> (problems: [String], updated: [UInt8]) {
         let digits = stored?.dropFirst() ?? []
         let known: [String] = (0..<max(0, min(applied, digits.count / Self.digitCount))).map {

@@ -7,7 +7,8 @@ extension SQLRow {
         guard use.isKeyed else { return try fromColumns.get() }
         if values.count == 1, case .text(let json) = values[0], try isDocument(json, for: type, use) {
             do { return try onlyValue(as: type) } catch {
-                // A dictionary can also hold the row itself, with the JSON as its one value.
+                // If the JSON does not decode as the whole value, fall back to the columns. A dictionary then
+                // has the JSON as its only value.
                 guard use.hasMatch, let row = try? fromColumns.get() else { throw error }
                 return row
             }

@@ -32,7 +32,8 @@ package struct PartitionClock: Hashable, Sendable {
         anchor = reading
     }
 
-    /// The time at `reading`, not before any time returned earlier.
+    /// Advances the clock to `reading` and returns the new time, which is never earlier than a previous
+    /// result.
     package mutating func advance(to reading: ClockReading) -> Timestamp {
         let elapsed = reading.monotonic > anchor.monotonic ? reading.monotonic - anchor.monotonic : 0
         let allowed = anchor.wall.rawValue + elapsed + elapsed / 100 * Self.driftPercent + Self.slackMicros

@@ -69,7 +69,8 @@ package struct AttributeSchema: Hashable, Sendable {
         package var isList: Bool
         /// A number that the application increments when it changes how the value is derived.
         package var version: Int
-        /// Whether the declared type has values outside the `Int64` range, which are indexed as its bounds.
+        /// Whether the declared type can hold values outside the `Int64` range. Such values are indexed as
+        /// `Int64.min` or `Int64.max`.
         package var isClamped: Bool
 
         package init(name: String, type: AttributeType, isList: Bool, version: Int, isClamped: Bool = false) {
@@ -98,7 +99,8 @@ package struct AttributeSchema: Hashable, Sendable {
         signature = XXH64.hash(writer.bytes)
     }
 
-    /// Whether the record's values came from these declarations. Attributes that were added since are absent.
+    /// Returns whether the record was derived from these declarations, ignoring attributes that were declared
+    /// after the record was stored.
     package func isSource(of record: AttributeRecord) -> Bool {
         record.signature == signature
             || record.signature == AttributeSchema(attributes.filter { record.contains($0.name) }).signature

@@ -1,7 +1,7 @@
 /// The type of a search attribute.
 package enum AttributeType: UInt8, CaseIterable, Sendable {
     case string = 1, integer, number, boolean, date
-    /// Stored as a string in upper case.
+    /// A UUID, which is stored as an uppercase string.
     case uuid
 
     package var name: String { "\(self)" }
