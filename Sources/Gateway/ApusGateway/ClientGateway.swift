@@ -88,7 +88,7 @@ package final class ClientGateway: Sendable {
                         try certificate?.secure(channel, within: configuration.deadlines.handshake)
                         try Self.addHandlers(to: channel, context: context, inbox: inbox)
                     }.flatMapError { error in
-                        // A TLS client cannot read a response before its handshake.
+                        // Send the 503 only in plain text. A TLS client cannot read it before a handshake.
                         guard error is ConnectionLimitReached, certificate == nil else {
                             return channel.eventLoop.makeFailedFuture(error)
                         }
@@ -173,7 +173,7 @@ package final class ClientGateway: Sendable {
             string: "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\n"
                 + "connection: close\r\ncontent-length: \(body.count)\r\n\r\n")
         answer.writeBytes(body)
-        // The channel becomes active only after this future; the write waits in its queue until then.
+        // Defer the write, because the channel becomes active only after the returned future completes.
         let bytes = answer
         channel.eventLoop.execute {
             channel.writeAndFlush(bytes).whenComplete { _ in channel.close(promise: nil) }

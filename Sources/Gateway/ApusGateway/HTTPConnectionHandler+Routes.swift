@@ -95,7 +95,8 @@ extension HTTPConnectionHandler {
         }
     }
 
-    /// Runs `body` in a task and responds with its result. The client needs `scope` for all actors.
+    /// Runs `body` in a task and responds with its result. Rejects the request unless the caller has `scope`
+    /// for all actors.
     func respondInTask(
         needing scope: AccessScopes = [],
         _ body: @escaping @Sendable (any ActorService) async throws(ActorError) -> Payload

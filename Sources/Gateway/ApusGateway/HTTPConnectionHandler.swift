@@ -328,7 +328,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     // MARK: Events
 
-    /// Starts an event stream. If the event is unknown, responds with the description of the actor `other`.
+    /// Starts an event stream. If the kind has no such event, responds with the description of `other`, the
+    /// actor that the ambiguous path may also name.
     func startEventStream(
         _ exchange: HTTPExchange, _ asked: SubscriptionTable.SubscriptionRequest,
         unlessActor other: ActorAddress?
@@ -431,7 +432,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         if !canContinue { endStream() }
     }
 
-    /// Ends a streamed response. `EventSource` reconnects, and that request fails if the source is gone.
+    /// Ends a streamed response. Closes the connection if the body cannot report `error`, so that the client
+    /// can tell that the response is incomplete.
     private func endStream(_ error: ActorError? = nil) {
         guard case .streaming(let stream, let keepAlive) = phase else { return }
         let isComplete = error.map(stream.fail) ?? true

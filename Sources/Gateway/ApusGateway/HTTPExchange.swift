@@ -121,7 +121,8 @@ final class HTTPExchange {
         }
     }
 
-    /// The error for a body above `bodyBytesMax`. For a rejected form, the size is not the actual problem.
+    /// The error for a body that exceeds `bodyBytesMax`. A multipart request that was already rejected gets
+    /// that rejection instead, because it is more helpful.
     var oversizedBodyError: ActorError {
         if isMultipart, case .failure(let rejection) = route { return rejection.error }
         return .tooLarge("the body", limit: bodyBytesMax)
@@ -253,7 +254,8 @@ final class HTTPExchange {
     func response(for reply: ActorReply) -> GatewayResponse {
         var definition = isDatabaseRoute ? DatabaseRequest(.describe).definition : nil
         if case .success(.actor(_, let routed, _)) = route { definition = routed }
-        // The reader already has the final event. This status stops an `EventSource` from reconnecting.
+        // A stream read ends without any parts only if the client already has the final event. Status 204
+        // stops an `EventSource` from reconnecting.
         if definition == .readStream { return GatewayResponse(status: .noContent, body: []) }
         var answer = GatewayResponse(reply)
         if definition?.reply != .verbatim {

@@ -13,7 +13,8 @@ protocol StreamedBody: AnyObject {
     /// Whether all output has reached the socket.
     var isWritten: Bool { get }
 
-    /// The output since the last call, and a count to pass to `didWrite`. Returns nil if there is none.
+    /// Removes and returns the buffered output, or `nil` if there is none. Pass `units` to `didWrite` after
+    /// the write, for flow control.
     func takeOutput() -> (bytes: ByteBuffer, units: Int)?
     /// Records that output has reached the socket.
     /// - Returns: `false` if the body cannot continue.

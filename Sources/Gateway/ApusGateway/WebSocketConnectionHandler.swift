@@ -383,7 +383,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         outputFrames += 1
     }
 
-    /// Writes the buffered frames. During a read, they are deferred to its end and written together.
+    /// Writes the buffered frames. Does nothing during a read, because `channelReadComplete` flushes.
     private func flush() {
         guard let context, !isReading, phase != .closed else { return }
         sendStreams()

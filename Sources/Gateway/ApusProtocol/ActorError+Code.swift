@@ -26,7 +26,8 @@ extension ActorError {
         public let remedy: String?
         package let retry: Retry
 
-        /// Creates the code of an error that your actor throws, or looks up a code of another group.
+        /// Creates a code for an error that your actor throws. If the group and name match a built-in code,
+        /// the result is that code.
         public init(_ name: String, group: String = "user") {
             self = Self.byName["\(group).\(name)"] ?? Self(unlisted: name, group: group)
         }

@@ -6,7 +6,8 @@ import ApusBase
 /// ActorFilter(statuses: ["failed"], step: "charge", attributes: [AttributeCondition("customer", "c-42")])
 /// ```
 public struct ActorFilter: Hashable, Sendable {
-    /// The number of actors that one page examines in a cluster below format version 3, which has no index.
+    /// The maximum number of actors scanned for one page when the search index is unavailable, which is the
+    /// case below format version 3.
     public static let lookedAtMax = 500
 
     /// All run statuses, as they appear in actor lists and descriptions.
@@ -119,7 +120,8 @@ public struct ActorFilter: Hashable, Sendable {
         missing.filter { $0.hasPrefix("attr.") }.map { String($0.dropFirst(5)) }.sorted()
     }
 
-    /// Rejects empty attribute values, which only lists and counts accept as a short form of `missing`.
+    /// Validates the filter for a bulk command. An empty attribute value is an error here, although lists and
+    /// counts treat it as `missing`.
     package func validateForCommand() throws(ActorError) {
         guard let name = attributes.first(where: \.text.isEmpty)?.name else { return }
         throw .validation(

@@ -38,8 +38,8 @@ package struct ActorPage {
     /// Merges disjoint pages and keeps the first `limit` actors.
     package init(merging pages: [ActorPage], limit: Int) {
         var all = pages.flatMap(\.actors).sorted { $0.address < $1.address }
-        // Drop actors beyond the end of the earliest truncated page, because the actors that this page
-        // omitted could sort before them.
+        // Drop actors that sort after the earliest end of any truncated page. That page's next actors are not
+        // known yet, and could precede them.
         let horizon = pages.filter(\.hasMore).compactMap(\.actors.last?.address).min()
         if let horizon { all.removeAll { $0.address > horizon } }
         actors = Array(all.prefix(limit))

@@ -198,7 +198,7 @@ package protocol ActorService: Sendable {
     /// This node's actors and partitions with the highest recent load.
     func busiest(limit: Int) async -> LoadDocument
 
-    /// Whether the node's replicas have been in sync since the process started.
+    /// Whether the node's replicas have caught up at least once since the process started.
     var hasCaughtUp: Bool { get }
 
     /// Addresses and short descriptions of stored actors in address order, as a JSON object with an array

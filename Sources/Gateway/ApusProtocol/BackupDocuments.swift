@@ -4,7 +4,8 @@
 package struct BackupNode: Hashable, Sendable, Codable {
     package var cluster: String
     package var node: UInt64
-    /// The partition count. With `seed`, it maps actors to partitions, and is equal on all nodes.
+    /// The partition count. The count and `seed` determine the partition of each actor, and are the same on
+    /// all nodes.
     package var partitions: Int
     package var seed: String
 

@@ -12,7 +12,7 @@ package enum ClientWire {
     package static let mapWaitMillisMax: UInt64 = 30_000
     /// The WebSocket subprotocol of version 1 in JSON.
     package static let subprotocol = "apus.v1.json"
-    /// The same frames in CBOR, each in a binary message.
+    /// The WebSocket subprotocol that carries the same frames as CBOR, in binary messages.
     package static let subprotocolCBOR = "apus.v1.cbor"
     /// The WebSocket endpoint.
     package static let path = "/connect"
@@ -33,7 +33,7 @@ package enum ClientFrame: Hashable, Sendable {
     case unsubscribe(id: UInt64)
     /// Stops waiting for the reply to `id`.
     case cancel(id: UInt64)
-    /// Allows the node to send that many more values of the streamed reply to `id`.
+    /// Grants the node credit to send this number of additional values on stream `id`.
     case credit(id: UInt64, UInt64)
     /// Requests the routing map's changes since version `after`, or the whole map if it is `nil`. The node
     /// waits up to `waitMillis` for a change. Requires version 2.

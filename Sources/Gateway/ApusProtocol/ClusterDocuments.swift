@@ -187,7 +187,8 @@ package enum ClusterRequest {
     /// `POST /cluster/down`.
     package struct Down: Hashable, Sendable, Codable {
         package var node: UInt64
-        /// Whether to proceed even if the node is the only voter, which leaves the cluster unchangeable.
+        /// Whether to proceed even if the node is the only voter. Without a voter, the partition map cannot
+        /// change.
         package var onlyVoter: Bool?
 
         package init(node: UInt64, onlyVoter: Bool? = nil) {

@@ -7,7 +7,8 @@ package enum DateMarker {
     /// The suffix that marks a number as a date.
     static let mark = Array("E+000".utf8)
 
-    /// Returns the marked number, or `nil` if it needs an exponent (such as 1e20) or is not finite.
+    /// Encodes a date as a JSON number with the marker. Returns `nil` if the number already has an exponent
+    /// (such as 1e20) or is not finite.
     package static func json(secondsSince2001 seconds: Double) -> String? {
         let text = "\(seconds)"
         let digits = text.hasSuffix(".0") ? text.dropLast(2) : text[...]

@@ -36,7 +36,7 @@ struct Envelope {
         case destroyed, subscribed, error, delayMs, priority, dedupKey
         case timeLeftMs, epoch, after, waitMs, at, token, credit, value, traceparent, tracestate
 
-        /// The name on the wire is the name of the case.
+        /// The JSON member name, which equals the case name.
         var name: String {
             switch self {
             case .type: "type"

@@ -19,8 +19,8 @@ struct FrameHead {
 }
 
 extension ClientFrame {
-    /// The response to a request whose value nests too deeply or has a duplicate member; nil for other
-    /// faults, and if the request cannot be identified.
+    /// Returns an error frame for a request whose payload is nested too deeply or has a duplicate member.
+    /// Returns `nil` for other errors, or if the request cannot be identified.
     package static func rejectionFrame(for bytes: [UInt8], _ error: FrameError) -> ServerFrame? {
         guard case .malformed(let fault) = error else { return nil }
         let isInValue = fault.reason == .duplicateMember && (try? Envelope(bytes.span)) != nil
@@ -61,7 +61,7 @@ extension ServerFrame {
 }
 
 extension ActorReply {
-    /// The reply, or an error if a client could not read it.
+    /// The reply, or an error if its JSON is invalid or nested too deeply for clients to decode.
     public var readable: Result<ActorReply, ActorError> {
         let payload: Payload
         switch self {

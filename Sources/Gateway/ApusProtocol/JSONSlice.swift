@@ -89,7 +89,8 @@ package struct JSONSlice: Hashable, Sendable {
         return found
     }
 
-    /// Returns the members of a valid object, including those whose names are equal as Swift strings.
+    /// Returns the members of a valid object in order. Keeps duplicate names, including names that differ
+    /// only in Unicode normalization.
     package static func orderedMembers(of bytes: borrowing Span<UInt8>) -> [(name: String, value: JSONSlice)]
     {
         var found: [(name: String, value: JSONSlice)] = []

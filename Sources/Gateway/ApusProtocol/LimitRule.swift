@@ -2,7 +2,7 @@ import ApusBase
 
 /// The bounds that apply to the steps which share a limit key.
 package struct LimitRule: Hashable, Sendable {
-    /// At most `count` units of cost within any period.
+    /// A rate limit of `count` cost units in any window of `periodMicros`.
     package struct Rate: Hashable, Sendable {
         package var count: UInt64
         package var periodMicros: UInt64
@@ -123,7 +123,8 @@ package struct LimitRule: Hashable, Sendable {
     }
 }
 
-/// A limit has an address with a reserved kind, so that messages, requests and lists reach its partition.
+/// Each limit has an actor address with a reserved kind, so that ordinary routing delivers its messages and
+/// requests to its partition.
 extension ActorAddress {
     package static let limitKind = "apus-limit"
     /// The action that overrides a limit's rule. The input `null` removes the override.

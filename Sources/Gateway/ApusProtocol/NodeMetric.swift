@@ -4,7 +4,7 @@ package struct NodeMetric: Hashable, Sendable {
         /// A monotonic count since the process started.
         case counter
         case gauge
-        /// A distribution of durations, whose sum in seconds is the value.
+        /// A distribution of durations. The metric's `value` is their sum in seconds.
         case histogram
     }
 
@@ -37,7 +37,7 @@ package struct NodeMetric: Hashable, Sendable {
             labels: ["certificate": use])
     }
 
-    /// The media type of `text`.
+    /// The media type of the output of `prometheusText`.
     package static let mediaType = "text/plain; version=0.0.4; charset=utf-8"
 
     /// Renders the Prometheus text format, which requires samples to be grouped by name.

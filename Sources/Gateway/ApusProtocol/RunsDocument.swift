@@ -1,6 +1,7 @@
 import ApusBase
 
-/// A page of actors with their runs or schedules. State is not decoded, so it cannot fail the page.
+/// A page of actors with their runs or schedules. Actor state is skipped, so an unusual state cannot cause a
+/// decoding error.
 package struct RunsDocument<Run: Decodable & Sendable>: Decodable, Sendable {
     package struct Actor: Decodable, Sendable {
         package var kind: String

@@ -1,7 +1,7 @@
 /// Suggests corrections for misspelled names.
 package enum Spelling {
-    /// Returns the closest name within an edit distance of two, ignoring case, `_` and `-`. Returns `nil` if
-    /// there is none, or if `name` exceeds 40 bytes.
+    /// Returns the most similar name, ignoring case, `_` and `-`. The allowed edit distance grows from 0 to 2
+    /// with the length of `name`. Returns `nil` if no name is close enough, or if `name` exceeds 40 bytes.
     package static func nearest(to name: String, among names: some Sequence<String>) -> String? {
         let wanted = normalized(name)
         guard 1...40 ~= wanted.count else { return nil }

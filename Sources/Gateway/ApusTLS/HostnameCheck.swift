@@ -10,7 +10,7 @@ import NIOSSL
 /// every certificate that lists an IP address. If such a certificate also lists the host name, the caller
 /// uses a dedicated pool for that host.
 package enum HostnameCheck: Hashable, Sendable {
-    /// For plain HTTP and for direct connections to an IP address, which NIOSSL verifies correctly.
+    /// No check: the connection is plain HTTP, or goes directly to an IP address, which NIOSSL verifies.
     case unnecessary
     case anyHost
     case host(String)

@@ -37,7 +37,7 @@ extension AccessGate {
         return true
     }
 
-    /// Whether the `authorize` function of the actor's kind applies to this caller.
+    /// Whether the kind's `authorize` function must approve this caller's request.
     func needsKindAuthorization(of caller: Caller, for scope: AccessScopes, at actor: ActorAddress) -> Bool {
         policy.authorizers[actor.kind.name] != nil && !caller.bypassesAuthorize(for: scope)
     }

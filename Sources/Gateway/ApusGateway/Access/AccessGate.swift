@@ -70,7 +70,7 @@ final class AccessGate: Sendable {
     /// Checks a request's permissions and rate limits, and throws if it is rejected.
     ///
     /// `kind` is the kind to which a listing is restricted. `operation` is needed for the `call` scope, which
-    /// a JWT can restrict to certain operations.
+    /// a JWT can restrict to certain operations. `verdict` is the result of `authorizeKind`.
     @discardableResult
     func admit(
         _ credentials: ClientAuth, for scope: AccessScopes, at actor: ActorAddress? = nil,
@@ -88,7 +88,7 @@ final class AccessGate: Sendable {
             switch verdict {
             case .allowed: break
             case .refused(let error): throw error
-            // The token was not loaded yet when `authorizeKind` ran.
+            // `authorizeKind` skipped this request, because the node had not loaded the token yet.
             case .notEvaluated: throw .tokensNotLoaded
             }
         }
@@ -161,7 +161,6 @@ struct ClientAuth: Sendable {
 
     private var wasAccepted = false
 
-    /// Records that the node has accepted these credentials.
     mutating func markAccepted() { wasAccepted = true }
 
     mutating func markAccepted(ifValidAt gate: AccessGate) {
@@ -213,7 +212,8 @@ extension ClusterOperation {
         }
     }
 
-    /// Whether the operation is audited. Admissions are already recorded in the partition map.
+    /// Whether the operation is written to the audit log. `admit` is exempt, because the partition map
+    /// already records admitted nodes.
     var isAudited: Bool {
         switch self {
         case .describe, .nodes, .partitions, .map, .tokens, .admit: false

@@ -19,7 +19,6 @@ package final class AuditTrail: Sendable {
     /// One operator command and its result.
     struct Entry {
         var caller: String
-        /// The client's address.
         var clientAddress: String
         var command: String
         var actor: String?

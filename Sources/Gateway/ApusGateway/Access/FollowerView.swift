@@ -1,8 +1,8 @@
 import ApusProtocol
 
-/// Reduces an actor's description to the members that the `follow` scope allows.
+/// Reduces an actor's description to the JSON members that the `follow` scope allows.
 ///
-/// It lists the allowed members, so a member that is added to descriptions later stays hidden.
+/// The filter is an allowlist, so members that are added to descriptions later stay hidden.
 enum FollowerView {
     private static let actorMembers = ["kind", "key", "createdAt", "awake", "state"]
     private static let runMembers = ["status", "since", "startedAt", "waitingFor", "output", "failure"]
@@ -13,13 +13,14 @@ enum FollowerView {
         return .document(filterActor(document))
     }
 
-    /// Filters a `@filterChanges` event, and removes its history entries.
+    /// Filters the actor description in a change event, and removes the event's history entries.
     static func filterChanges(_ event: Payload) -> Payload {
         let (actor, none) = (filterActor(event["actor"] ?? .null).verbatim, [Int]())
         return .object(event.members(["at", "more"]) + ["actor": actor, "entries": none, "retained": none])
     }
 
-    /// Filters an actor in a search result. Search attributes are derived from the visible state.
+    /// Filters an actor in a search result. Search attributes are kept, because they are derived from the
+    /// state, which the caller may see.
     static func filterSearchHit(_ actor: Payload) -> Payload {
         .object(actor.members(actorMembers + ["attributes"]) + ["run": actor["run"]?.members(runMembers)])
     }

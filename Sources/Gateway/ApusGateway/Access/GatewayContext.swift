@@ -77,7 +77,8 @@ final class GatewayContext: Sendable {
         let asked = entry
         let progressMember: String? = Self.progressMember(of: request.operation)
         return requestMonitor.submit(request) { result in
-            // Only the last chunk of an import changes anything. The others would flood the audit log.
+            // Audit only the last chunk of a database import or blob upload. Earlier chunks have no visible
+            // effect, and would flood the log.
             if let progressMember, case .success(.output(let progress)) = result,
                 progress[progressMember] != nil
             {
@@ -95,7 +96,8 @@ final class GatewayContext: Sendable {
         }
     }
 
-    /// Returns the member of a response which shows that a chunked operation is not complete yet.
+    /// Returns the name of the JSON member that a response contains while a chunked operation is incomplete,
+    /// or `nil` if the operation is not chunked.
     private static func progressMember(of operation: ActorRequest.Operation) -> String? {
         switch operation {
         case .database(let use) where use.command == .replace: "remaining"

@@ -3,8 +3,8 @@ import ApusProtocol
 import NIOCore
 import NIOHTTP1
 
-/// Produces the streamed response to a download. It requests each chunk separately, so that the response
-/// continues when the actor moves to another node.
+/// Streams a blob to an HTTP client. Each chunk is a separate actor request, so the download continues if the
+/// actor moves to another node.
 package struct BlobDownload: Hashable, Sendable {
     var address: ActorAddress
     let id: String

@@ -10,7 +10,8 @@ struct BlobResponse {
         "audio/ogg", "audio/wav", "audio/webm", "audio/flac", "video/mp4", "video/webm", "video/ogg",
         "video/quicktime", "text/plain",
     ]
-    /// Further types that are sent as declared. Others might be loaded as scripts or style sheets.
+    /// Content types that are kept, but served as attachments. Any unlisted type is replaced with the
+    /// default, because a browser might load it as a script or style sheet.
     private static let attachmentTypes: Set<String> = [
         "application/pdf", "application/json", "application/zip", "text/csv",
     ]
@@ -68,7 +69,8 @@ struct BlobResponse {
         ]
     }
 
-    /// Parses a single byte range. The result is empty if it is beyond the blob, and nil if it is ignored.
+    /// Parses a `Range` header with a single byte range. Returns an empty range if it is unsatisfiable, and
+    /// `nil` if the header is malformed or unsupported and must be ignored.
     private static func range(_ header: String, size: Int) -> Range<Int>? {
         let text = header.lowercased().filter { $0 != " " }
         let bounds = text.dropFirst(6).split(separator: "-", omittingEmptySubsequences: false)

@@ -28,10 +28,11 @@ final class BlobUpload {
         part = BlobWrite(id: Blob.randomID(), name: name, contentType: type, from: .client)
     }
 
-    // However the request ends, its exchange and the part in flight release the upload.
+    // Deletes an incomplete blob after a failure or a disconnect, once no part is in flight.
     deinit { abort?() }
 
-    /// Sends the next part if it is complete. Called when more of the body has arrived, and at its end.
+    /// Sends the next part once it is fully buffered. Called when body data arrives, when the body ends, and
+    /// when the previous part has been stored.
     func sendNextPart(_ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
         let hasFullPart = exchange.body.readableBytes > BlobWrite.nodePartBytes
         guard !isBusy else { return setPaused(hasFullPart, handler) }

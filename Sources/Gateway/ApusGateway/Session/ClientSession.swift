@@ -11,7 +11,7 @@ package struct ClientSession: Sendable {
     package enum Directive: Sendable {
         case nothing
         case send(ServerFrame)
-        /// Submit the request, then call `submitted`.
+        /// Submit the request, then call `recordSubmission`.
         case submit(id: UInt64, ActorRequest)
         /// Subscribe, record the subscription and send `subscribed`, or send the error.
         case subscribe(SubscriptionTable.SubscriptionRequest)

@@ -8,8 +8,8 @@ package struct ConnectionDeadlines: Sendable {
         package var handshake: Duration = .seconds(10)
         /// The idle timeout in the middle of a message.
         package var partialMessage: Duration = .seconds(30)
-        /// The idle timeout between HTTP requests. It exceeds the 600 s for which load balancers reuse
-        /// connections, so that they never send a request on a closing one.
+        /// The idle timeout between HTTP requests. It exceeds the 600 s for which load balancers keep idle
+        /// connections, so that they never reuse a connection that the node is closing.
         package var keepAlive: Duration = .seconds(650)
         /// The idle time before a WebSocket is pinged. Proxies close connections that are idle for 60 s.
         package var ping: Duration = .seconds(25)

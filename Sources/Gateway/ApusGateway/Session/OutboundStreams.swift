@@ -7,7 +7,7 @@ import ApusProtocol
 package struct OutboundStreams: Sendable {
     /// A frame that is ready to be sent.
     package enum Output: Hashable, Sendable {
-        /// Send the frame, and return `cost` to the producer of request `id`.
+        /// Send the frame, and return `cost` bytes of credit to the producer of stream `id`.
         case value(id: UInt64, ServerFrame, cost: Int)
         /// All values have been sent, so the request can end.
         case end(id: UInt64, Result<ActorReply, ActorError>)

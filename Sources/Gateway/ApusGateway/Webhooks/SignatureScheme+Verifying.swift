@@ -58,14 +58,15 @@ extension SignatureScheme {
 
     /// Whether the body is the unsigned form with which Slack tests a command URL's certificate.
     func isCertificateCheck(_ body: [UInt8]) -> Bool {
-        // The text in a JSON event can contain the same characters as the form's field.
+        // Exclude JSON bodies, because the text of an event could contain `&ssl_check=1&`.
         guard case .slack = format, body.count <= 1_024, !body.contains(UInt8(ascii: "\"")) else {
             return false
         }
         return body.split(separator: UInt8(ascii: "&")).contains { $0.elementsEqual("ssl_check=1".utf8) }
     }
 
-    /// Returns the JSON response if a request that was signed with `key` is the provider's test of the URL.
+    /// Returns the JSON response to a Slack or Zoom URL verification challenge, or `nil` if the body is not a
+    /// challenge. `key` is the secret that signed the request.
     func challengeResponse(to body: [UInt8], key: [UInt8]) -> [UInt8]? {
         struct Slack: Decodable { var type: String, challenge: String }
         struct Zoom: Decodable {
@@ -120,7 +121,8 @@ extension SignatureScheme {
 
     private var keys: [[UInt8]] {
         guard case .standardWebhooks = format else { return secrets.map { Array($0.utf8) } }
-        // Supabase writes the version before the secret. A public key must never serve as a secret.
+        // Strip the `v1,` prefix of Supabase secrets. Skip public keys, which must never be used as HMAC
+        // secrets.
         return secrets.filter { !$0.contains("whpk_") }.compactMap {
             Self.base64Decoded($0.trimmingPrefix("v1,").trimmingPrefix("whsec_"))
         }

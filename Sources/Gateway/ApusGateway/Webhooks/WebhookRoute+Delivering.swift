@@ -38,7 +38,7 @@ extension WebhookRoute {
             operation: .send(queue: queue, body: message.body, options: options),
             identity: .session(session, sequence: UInt64(message.blobs.count + 1), acknowledged: 0))
         request.context = RequestContext(name: WebhookEventKey.senderPrefix + name)
-        // This deletes the blobs unless the message has published them. Otherwise they would expire.
+        // Delete any blobs that the message did not publish, instead of waiting for them to expire.
         defer {
             for (blob, _) in message.blobs {
                 _ = submit(ActorRequest(target: request.target, operation: .blob(.abort(id: blob.id)))) { _ in

@@ -29,9 +29,11 @@ public struct AccessRequest: Hashable, Sendable {
         /// Cancels the run with a token that has the `cancel` scope. This value is an `.action` with a
         /// reserved name, so match it before `.action` in a `switch` statement.
         public static let cancelRun = action("@cancel")
-        /// Uploads a blob. Match it before `.action`.
+        /// Uploads a blob. This value is an `.action` with a reserved name, so match it before `.action` in a
+        /// `switch` statement.
         public static let upload: Self = action("@upload")
-        /// Downloads a blob. Match it before `.action`.
+        /// Downloads a blob. This value is an `.action` with a reserved name, so match it before `.action` in
+        /// a `switch` statement.
         public static let download: Self = action("@download")
 
         /// The name that identifies this operation in a JWT's list of allowed operations, such as

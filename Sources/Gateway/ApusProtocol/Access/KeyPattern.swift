@@ -50,7 +50,7 @@ package struct KeyPattern: Hashable, Sendable, CustomStringConvertible {
         return ["\(root)", "\(root)/*"].compactMap { KeyPattern($0) }
     }
 
-    /// Returns the patterns for the keys that match this pattern, and are `root` or below it.
+    /// Returns patterns for the intersection of this pattern and the key subtree at `root`.
     package func narrowed(to root: ActorKey) throws(ActorError) -> [KeyPattern] {
         let subtree = try Self.subtree(of: root)
         guard zip(parts, root.parts).allSatisfy({ Self.matches(Array($1.utf8)[...], $0) }) else { return [] }

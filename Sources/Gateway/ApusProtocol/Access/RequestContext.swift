@@ -61,10 +61,10 @@ extension RequestContext {
         static let all = name | connection | trace | claims
     }
 
-    /// The form that is sent to other nodes and stored with messages. It omits the deadline, which nodes
-    /// exchange as a remaining time because their clocks differ.
+    /// Encodes the context for other nodes and for storage with messages. The deadline is omitted: node
+    /// clocks differ, so nodes send the remaining time separately.
     ///
-    ///     fields u8 | scopes u8 | [name string] | [connection u64] | [trace] | [subject string, JSON]
+    /// Layout: `fields u8 | scopes u8 | [name] | [connection u64] | [trace] | [subject, claims JSON]`
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 32)
         var fields: UInt8 = 0

@@ -20,7 +20,8 @@ public struct SearchPermission: Hashable, Sendable {
         Self(roots: keys.map { ActorKey(joining: [$0]) })
     }
 
-    /// Intersects the permission with a token's patterns. In both lists, no pattern means all keys.
+    /// Intersects the permission with a token's key patterns. An empty list, in `granted` or in the result,
+    /// allows all keys.
     /// - Throws: `access.forbidden` if the intersection is empty.
     package func patterns(within granted: [KeyPattern]) throws(ActorError) -> [KeyPattern] {
         guard let roots else { return granted }

@@ -57,8 +57,8 @@ public struct TraceContext: Hashable, Sendable {
         return number
     }
 
-    /// Removes whole entries from the end until the state fits. Drops a state that is not a valid header
-    /// value.
+    /// Truncates `tracestate` to `stateBytesMax` at an entry boundary. Returns `nil` if the result is empty
+    /// or is not a valid header value.
     private static func boundedState(_ state: String) -> String? {
         var bytes = Array(state.utf8.prefix(stateBytesMax + 1))[...]
         if bytes.count > stateBytesMax { bytes = bytes[..<(bytes.lastIndex(of: UInt8(ascii: ",")) ?? 0)] }

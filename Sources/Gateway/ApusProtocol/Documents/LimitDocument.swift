@@ -5,7 +5,7 @@ package struct LimitDocument: WireDocument {
     package var rate: UInt64?
     package var periodSeconds: Double?
     package var rateUsed: UInt64?
-    /// The rates after the first one.
+    /// Any rate limits in addition to `rate`.
     package var otherRates: [Rule]?
     package var declared: Rule = Rule()
     package var override: Rule?
@@ -32,7 +32,7 @@ package struct LimitDocument: WireDocument {
         package var cost: UInt64 = 0
         package var priority: Int?
         package var fairnessKey: String?
-        /// Set for a holder that has not started, because it needs another limit too.
+        /// Set if the step holds this limit but has not started, because it is waiting for another limit.
         package var awaitsOtherLimit: Bool?
         package init() {}
     }

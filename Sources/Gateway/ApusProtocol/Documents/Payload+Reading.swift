@@ -1,6 +1,7 @@
 /// Reads parts of JSON without decoding the rest. Each accessor returns `nil` for a value of another type.
 ///
-/// The accessors of objects validate the JSON. Use the others only on the members that those return.
+/// `members`, `allMembers` and the subscript validate the JSON. The other accessors assume valid JSON without
+/// surrounding whitespace, such as the value of a member.
 extension Payload {
     private var rootSlice: JSONSlice { JSONSlice(place: bytes.indices) }
 

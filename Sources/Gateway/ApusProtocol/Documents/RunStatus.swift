@@ -10,7 +10,7 @@ public struct RunStatus: RawRepresentable, Codable, Hashable, Sendable {
     public static let pending: RunStatus = RunStatus(rawValue: "pending")
     /// The run is executing code or a step.
     public static let running: RunStatus = RunStatus(rawValue: "running")
-    /// The run waits for a time.
+    /// The run is sleeping until a deadline.
     public static let sleeping: RunStatus = RunStatus(rawValue: "sleeping")
     /// The run waits for a message, another actor or a limit.
     public static let waiting: RunStatus = RunStatus(rawValue: "waiting")

@@ -2,7 +2,8 @@ import ApusBase
 
 /// A request to an actor's blobs. Every request can be repeated, so a transfer survives a failover.
 package enum BlobRequest: Hashable, Sendable {
-    /// Adds to an upload. The reply is the `Blob` if it is complete, and otherwise the next offset.
+    /// Appends a part to an upload. The reply is the `Blob` after the last part, and otherwise the next
+    /// offset.
     case write(BlobWrite)
     /// Deletes a blob unless it is published.
     case abort(id: String)
@@ -103,7 +104,8 @@ package struct BlobWrite: Hashable, Sendable {
     package var bytes: [UInt8] = []
     /// The size of the whole blob, if it is known. The part that reaches this size completes the blob.
     package var size: Int?
-    /// A running hash of the content, if a repeated upload should return the first upload's blob.
+    /// A running hash of the idempotency key and the content, or `nil` if the upload has no key. A repeated
+    /// upload with the same fingerprint returns the original blob.
     package var fingerprint: UInt64?
 
     package init(id: String, name: String?, contentType: String?, from origin: Origin) {
@@ -127,7 +129,7 @@ package struct BlobWrite: Hashable, Sendable {
     package var end: Int { offset + bytes.count }
     package var isLast: Bool { end == size }
 
-    /// Turns this part into the next one.
+    /// Advances the offset past the current bytes, replaces them with `next`, and updates the fingerprint.
     package mutating func advance(to next: [UInt8], isLast: Bool = false) {
         (offset, bytes) = (end, next)
         if isLast { size = end }

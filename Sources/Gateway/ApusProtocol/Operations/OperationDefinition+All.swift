@@ -2,7 +2,7 @@ extension OperationDefinition {
     package static let all: [OperationDefinition] =
         [getOrCreate, describe, history, destroy, action, send, request] + reserved
 
-    /// The operations that travel as reserved actions. The others have their own frames.
+    /// The operations that are sent as reserved actions (`apus:NAME`) instead of having their own frame type.
     package static let reserved: [OperationDefinition] =
         [
             awaitRun, readStream, delete, ReadPreviousHistory.definition, ReadSavedRun.definition,
@@ -69,7 +69,8 @@ extension ActorRequest.Operation {
         self = reserved ?? .action(action, input: input)
     }
 
-    /// Reads a call from another node or actor. An invalid call stays an action, which its shard rejects.
+    /// Parses a call from another node or actor. A reserved action with invalid input becomes an ordinary
+    /// `.action`, which the receiving shard rejects.
     package init(forwarded action: String, input: Payload) {
         self = (try? Self(calling: action, input: input)) ?? .action(action, input: input)
     }

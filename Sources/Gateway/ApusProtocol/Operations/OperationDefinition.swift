@@ -1,7 +1,9 @@
 import ApusBase
 
-/// Defines an operation on an actor. Routes, access checks, forwarding between nodes, the clients, the
-/// reference and the test of all operations derive from the definitions in `all`.
+/// Defines an operation on an actor: its route, required scope, idempotency and input parser.
+///
+/// The gateway, request forwarding, the clients, the generated reference and the tests all use the
+/// definitions in `all`.
 package final class OperationDefinition: Sendable, Hashable {
     /// The effect of the operation on an actor that is not in memory.
     package enum Activation: Sendable {

@@ -8,6 +8,7 @@ package protocol ReadOperation: Encodable, Sendable {
     static var definition: OperationDefinition { get }
 }
 
+/// Reads the history that the run had before its last restart.
 package struct ReadPreviousHistory: ReadOperation {
     package static let definition: OperationDefinition = .init(
         "previous-history", "GET /history?run=previous", "Read the history before the last restart"
@@ -17,6 +18,7 @@ package struct ReadPreviousHistory: ReadOperation {
     package init() {}
 }
 
+/// Exports the run in its stored form, for a replay check.
 package struct ReadSavedRun: ReadOperation {
     package static let definition: OperationDefinition = .init(
         "saved-run", "GET /history?form=stored", "Export the run for a replay check", reply: .verbatim

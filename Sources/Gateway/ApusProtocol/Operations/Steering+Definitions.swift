@@ -50,7 +50,7 @@ extension Steering {
 
     package var definition: OperationDefinition { .named(action: action) ?? .destroy }
 
-    /// The command's name, and the members of its input that other commands do not have.
+    /// The command's name and its command-specific JSON arguments.
     var encoding: (name: String, members: JSONMembers) {
         switch command {
         case .recover, .release, .keep, .unkeep, .resume: ("\(command)", [:])
@@ -79,8 +79,8 @@ extension Steering {
             activation: .wakes,
             repetition: repetition, reply: .verbatim, label: name
         ) { arguments in
-            // An older node forwards a command as an ordinary action, without checking its scope, if any of
-            // these members is invalid. Such a command must stay invalid.
+            // Validate even the members that this command does not use. If one is invalid, an older node
+            // forwards the command as an ordinary action without a scope check, so it must be rejected.
             _ = try ["reason", "step", "schedule", "queue", "to", "piece", "source"].map(arguments.string)
             _ = try (["rollback", "preview"].map(arguments.flag), arguments.integer("message"))
             var steering = try Steering(command(arguments), by: arguments.string("by") ?? "")

@@ -8,7 +8,7 @@ package final class ReplyChannel: ReplyStream {
     private struct State {
         var start: StreamStart
         var progress = StreamProgress.none
-        /// Credit that is held back so that the producer gets a few large grants.
+        /// Returned credit that has not been granted yet. Grants are batched to reduce signaling.
         var pendingCredit = 0
         var signal: (@Sendable (StreamSignal) -> Void)?
         var isClosed = false

@@ -56,7 +56,7 @@ extension ActorFilter {
         return true
     }
 
-    /// Parses `attention`, which a program can set to any text.
+    /// Validates and parses `attention`, which is a plain string in the public API.
     package func attentionReason() throws(ActorError) -> AttentionReason? {
         guard let attention else { return nil }
         var parsed = ActorFilter()

@@ -2,8 +2,8 @@ import ApusBase
 
 /// A condition on a search attribute.
 ///
-/// An actor must meet all conditions of a filter, but only one of several `equal` conditions on the same
-/// attribute.
+/// A filter combines its conditions with AND, except that `equal` conditions on the same attribute are
+/// combined with OR.
 public struct AttributeCondition: Hashable, Sendable {
     /// The comparison of an actor's value with the value of the condition.
     public enum Comparison: String, CaseIterable, Sendable {

@@ -108,7 +108,7 @@ package struct RequestLedger {
         return found
     }
 
-    /// Frees the sequence number of a pending request, so that it no longer holds back acknowledgements.
+    /// Removes the sequence number of a pending request, so that later requests can be acknowledged.
     mutating func releaseSequence(of id: UInt64) {
         if pending[id]?.frame.sequence.take() != nil { acknowledge() }
     }

@@ -57,8 +57,8 @@ extension RoutingCore {
         }
         links[id]?.providesMap = true
         requestMap(id, waits: false, now, &effects)
-        // Trust the first seed immediately. Other nodes must report their cluster first, because an
-        // advertised address can lead to a different cluster from this network.
+        // Before any map is known, trust a seed immediately. Other nodes must report their cluster first,
+        // because an advertised address may reach a different cluster from the client's network.
         if table == nil && isSeed { trust(id, now, &effects) }
     }
 

@@ -46,7 +46,8 @@ extension RoutingCore {
             effects.append(.value(receive, value, position: position))
         }
         ledger.pending[id] = request
-        // The node does not deduplicate a resumed stream, and the sequence would block acknowledgements.
+        // Release the sequence number after the first value. A resumed stream is not deduplicated, and a long
+        // stream would block the acknowledgement of later requests.
         if request.progress != .opened { ledger.releaseSequence(of: id) }
     }
 }
