@@ -31,7 +31,7 @@ package struct LoadTransfer: Hashable, Sendable {
 package enum LoadOperation: Hashable, Sendable {
     /// An action that increments a counter and returns the total.
     case increment(counter: Int, by: Int)
-    /// An increment through a completable message.
+    /// An increment that sends a message and awaits its reply.
     case request(counter: Int, by: Int)
     /// An increment over HTTP, with a unique idempotency key.
     case keyed(counter: Int, by: Int, number: Int)
@@ -58,8 +58,8 @@ package struct LoadSettings: Sendable {
     /// The number of accounts per bank. A new bank opens after 50 transfers per account, which bounds the
     /// size of each ledger.
     package var accountsPerBank = 50
-    /// The percentage of operations that increment a counter through a completable message. Operations that
-    /// no percentage covers increment a counter through an action.
+    /// The percentage of operations that increment a counter by sending a message and awaiting its reply. If
+    /// the four percentages total less than 100, the remaining operations call the `increment` action.
     package var requestsPercent = 20
     package var keyedPercent = 0
     package var ordersPercent = 0

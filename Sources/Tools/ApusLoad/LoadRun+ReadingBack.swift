@@ -136,7 +136,7 @@ extension LoadRun {
 
     // MARK: Orders
 
-    /// Waits for the end of an order's run.
+    /// Returns an order's state once its run has ended or the timeout has expired.
     private func finalState(of order: Int) async throws -> LoadModel.FinalOrderState? {
         let deadline = ContinuousClock.now + settings.timeout
         while true {

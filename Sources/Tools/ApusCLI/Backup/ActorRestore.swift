@@ -131,7 +131,7 @@ struct ActorRestore {
         return staysParked && image.head != nil
     }
 
-    /// Uploads the backup's blobs that the actor lacks. Newer blobs stay, because queued messages and the
+    /// Uploads the backup's blobs that the actor lacks. Newer blobs are kept, because queued messages and the
     /// image for `--undo` may refer to them.
     private func restoreBlobs(of image: ActorImage) async throws(OperatorFailure) {
         guard let backupFile, let head = image.head else { return }
@@ -168,7 +168,8 @@ struct ActorRestore {
         image.items.removeAll { $0.pendingCallTarget != nil }
         var parts = image.chunks
         if parts.count == 1 {
-            // The blobs are restored between the head, which creates the actor, and the last piece.
+            // Use at least two chunks, because blobs are uploaded after the first chunk has created the actor
+            // and before the last chunk completes the restore.
             parts[0].isLast = false
             parts.append(ActorImage())
         }

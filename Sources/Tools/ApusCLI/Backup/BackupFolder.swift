@@ -122,7 +122,7 @@ struct BackupFolder: Sendable {
     /// - Returns: The name of the backup.
     func save(_ manifest: BackupManifest) async throws(OperatorFailure) -> String {
         try await store.sync(PartitionArchive.directory)
-        // Another command's `--pruneToNewest`, or a lifecycle rule, can delete files while a backup is running.
+        // Another command's `--keep`, or a bucket lifecycle rule, can delete files during a backup.
         let stored = try await store.list(PartitionArchive.directory)
         if let file = manifest.files.first(where: { stored[$0] == nil }) {
             throw .ended("the backup failed: \(file) disappeared from \(path); try again")

@@ -97,7 +97,7 @@ final class BackupRun: Sendable {
     }
 
     /// Releases the backup locks on the nodes. `word` is the endpoint to call: `done` after a complete
-    /// backup, and `releaseLocks` otherwise.
+    /// backup, and `end` otherwise.
     private func releaseLocks(_ word: String = "end") async {
         let held = lockedNodes.withLock { held in
             defer { held = [] }

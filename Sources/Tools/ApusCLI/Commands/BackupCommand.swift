@@ -74,8 +74,9 @@ struct BackupCommand: AsyncParsableCommand {
             }
         }
 
-        /// Returns the delay until the next backup, measured from the last one's start or failure. Failures
-        /// are retried sooner, so that a restart or failover does not cost a whole period.
+        /// Returns the delay until the next backup, measured from the start of a successful backup or the end
+        /// of a failed one. Failures are retried sooner, so that a restart or failover does not skip a
+        /// period.
         static func nextDelay(every period: Duration, failures: Int) -> Duration {
             failures == 0 ? period : min(period, .seconds(5 << min(failures, 8)))
         }

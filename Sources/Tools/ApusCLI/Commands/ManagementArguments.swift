@@ -18,8 +18,8 @@ struct ManagementArguments: ParsableArguments {
         named ?? ProcessInfo.processInfo.environment["USER"] ?? ""
     }
 
-    /// Sends the command to each selected actor in turn, and prints the results.
-    /// - Parameter previewed: The only runs that the command may change.
+    /// Sends the command to each selected actor in turn, and prints the results. If `previewed` is given, the
+    /// command applies only to those runs.
     func sendCommand(_ command: Steering.Command, previewed: [ActorSelection.Target]? = nil) async throws {
         var steering = Steering(command, by: Self.operatorName(by))
         if let address = try actors.singleAddress {

@@ -105,7 +105,7 @@ struct RunSnapshot: Sendable {
     var json: [UInt8]
 
     init(_ node: NodeConnection, _ address: ActorAddress) async throws(OperatorFailure) {
-        // Read the history second, so that a finished run is never shown without its last entries.
+        // Read the history after the description, so that a finished run is shown with all its entries.
         let document = try await node.fetchActor(address)
         let history = try await node.fetchHistory(address)
         let actor = try node.decode(ActorDocument.self, from: document)

@@ -41,7 +41,7 @@ struct SQLCommand: AsyncParsableCommand {
     /// Whether the first argument has the form `KIND/KEY`.
     private var hasCombinedAddress: Bool { kind.contains("/") }
 
-    /// The target actor. A single argument after the kind is the key, and requests the schema.
+    /// The target actor. If only one argument follows a plain kind, it is the key rather than SQL.
     private var address: ActorAddress {
         get throws(AddressError) {
             try ActorAddress(

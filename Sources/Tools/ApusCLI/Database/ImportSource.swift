@@ -9,7 +9,7 @@ final class ImportSource {
 
     private let workspace = NSTemporaryDirectory() + "apus-import-\(UUID().uuidString)"
     private let name: String
-    /// The file that is uploaded: the original if it already has the right layout, or else a copy.
+    /// The file to upload: the original, or a temporary database if the original had to be converted.
     private var path: String
     private var initialModificationDate: Date?
     private var file: FileHandle?

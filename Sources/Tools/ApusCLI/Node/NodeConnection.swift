@@ -70,8 +70,8 @@ package struct NodeConnection: Sendable {
 
     static let responseTimeout = Duration.seconds(30)
 
-    /// Retries a request after transient failures, unless the node has never been reached. `key` is the
-    /// idempotency key, which an idempotent request does not need.
+    /// Sends a request, and retries it after transient failures if the node has ever been reached. `key` is
+    /// the idempotency key, which an idempotent request does not need.
     func sendWithRetries(
         _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil
     ) async throws(OperatorFailure) -> [UInt8] {
@@ -133,9 +133,9 @@ package struct NodeConnection: Sendable {
     }
 
     /// Performs an operation through its HTTP route, and returns the response body.
-    /// - Parameters:
-    ///   - key: The idempotency key, with which a change takes effect once even if it is retried.
-    ///   - time: The timeout of a single attempt, or `nil` to retry after transient failures.
+    ///
+    /// `key` is the idempotency key. If `time` is set, the request is sent once with that timeout. Otherwise
+    /// it is retried after transient failures.
     package func perform(
         _ operation: ActorRequest.Operation, on address: ActorAddress, key: String? = nil,
         onceWithin time: Duration? = nil

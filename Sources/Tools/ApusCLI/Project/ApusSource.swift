@@ -50,7 +50,7 @@ package enum ApusSource: Hashable, Sendable {
         return NSString(string: path).lastPathComponent.lowercased()
     }
 
-    /// The arguments of `.package` that locate Apus.
+    /// The arguments of the `.package(...)` dependency on Apus in the generated manifest.
     var requirement: String {
         switch self {
         case .path(let path):

@@ -10,7 +10,7 @@ package enum ActorText {
         "\(kind)/\((try? ActorKey(key))?.description ?? key.joined(separator: "/"))"
     }
 
-    /// The actor details that `actors detailLines` and `runs detailLines` have in common.
+    /// The actor details that `apus actors show` and `apus runs show` have in common.
     static func details(_ actor: ActorDocument) -> [(String, String)] {
         var facts = [("created", Phrases.time(actor.createdAt))]
         facts.append(("in memory", actor.awake ? "yes" : "no (hibernating)"))

@@ -9,7 +9,8 @@ struct AwaitGraph {
     private var awaitedRuns: [ActorAddress: [ActorAddress]] = [:]
 
     mutating func add(_ actor: ActorAddress, _ run: RunDocument?) {
-        // A run that also executes a step or sleeps can still continue without the awaited run.
+        // Count only runs in the `waiting` status. A run with a running or sleeping branch can still
+        // progress.
         let others = run?.status == .waiting ? run?.awaits ?? [] : []
         awaitedRuns[actor] = others.compactMap { ActorAddress(path: $0) }
     }

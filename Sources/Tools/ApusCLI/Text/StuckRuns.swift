@@ -36,7 +36,7 @@ package struct StuckRuns {
         ages[Self.operationKey(actor.kind, run), default: []].append(now - run.since)
     }
 
-    /// Returns the stuck runs, longest first.
+    /// Returns the stuck runs, starting with the run whose status has been unchanged the longest.
     package func stuckRuns() -> [(actor: ActorAddress, run: RunDocument)] {
         let medians = ages.mapValues { ages in
             ages.count > 1
