@@ -209,7 +209,8 @@ enum BranchCancellation {
 }
 
 extension HistoryPath {
-    /// The path's components, or nil unless one contains a slash and so makes the joined path ambiguous.
+    /// The path's components if any of them contains a slash, which makes the joined path ambiguous.
+    /// Otherwise nil.
     fileprivate var segments: [String]? {
         let names = components.map(\.description)
         return names.contains { $0.utf8.contains(UInt8(ascii: "/")) } ? names : nil

@@ -8,7 +8,7 @@ package struct HostSettings: Sendable {
     package var shards: Int
     /// The number of actors that a shard keeps in memory before it hibernates idle ones early.
     package var liveActorsMax: Int
-    /// The limit on unapplied record bytes. Above it, new requests fail with `node.overloaded`.
+    /// The maximum total size of unapplied records. Above it, new requests fail with `node.overloaded`.
     package var backlogBytesMax: Int
     /// The maximum number of requests per actor that wait for their queued message to complete.
     package var waitersMax: Int

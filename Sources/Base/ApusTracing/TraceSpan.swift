@@ -13,7 +13,7 @@ package final class TraceSpan: Sendable {
     /// The trace context to propagate to child operations.
     package let trace: TraceContext?
     private let recording: (tracer: any Tracer, span: any Tracing.Span)?
-    /// The parent context of spans that start below this span.
+    /// The context in which child spans start.
     private let context: ServiceContext
     private let hasEnded = Atomic(false)
 
@@ -31,8 +31,8 @@ package final class TraceSpan: Sendable {
         return tracer.trace(of: context) ?? current?.trace
     }
 
-    /// Starts a span below a stored or received trace context, or a new trace if there is none.
-    /// - Returns: `nil` if there is neither a tracer nor a trace context to pass on.
+    /// Starts a child span of a stored or received trace context, or a new trace if `parent` is nil.
+    /// - Returns: `nil` if there is neither a tracer nor a trace context to propagate.
     package static func start(
         _ name: @autoclosure () -> String, kind: SpanKind = .internal, tracer: (any Tracer)?,
         parent: TraceContext?, attributes: (inout SpanAttributes) -> Void = { _ in }
@@ -42,8 +42,9 @@ package final class TraceSpan: Sendable {
         return TraceSpan(span, of: tracer, parent: parent, attributes)
     }
 
-    /// Starts a span below the current task's span, which may be one that user code has started.
-    /// - Parameter elapsed: For how long the operation has already run.
+    /// Starts a child of the current task's span, which user code may have started.
+    /// - Parameter elapsed: How long the operation has already been running. The span's start is backdated by
+    ///   this duration.
     package static func startChild(
         _ name: @autoclosure () -> String, kind: SpanKind = .internal, elapsed: Duration = .zero,
         attributes: (inout SpanAttributes) -> Void = { _ in }
@@ -124,7 +125,7 @@ extension TraceSpan? {
         }
     }
 
-    /// Runs code as the current span, and ends the span with the code's outcome.
+    /// Runs `body` with this span as the current span, and then ends the span, recording any error.
     package func enclosing<Value>(_ body: () async throws -> Value) async throws -> Value {
         defer { self?.end() }
         do { return try await asCurrent(body) } catch {

@@ -7,7 +7,8 @@ import ApusProtocol
 package struct ConnectionCursor: Sendable {
     private enum Presence {
         case ignored
-        /// The snapshot is sent after this flush, so that it includes the client's own presence.
+        /// A snapshot is due once the feed's `flushCount` reaches `afterFlush`. The delay ensures that the
+        /// snapshot includes the client's own presence.
         case snapshot(afterFlush: UInt64)
         case batch(UInt64)
     }

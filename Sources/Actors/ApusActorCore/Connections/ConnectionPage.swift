@@ -8,7 +8,8 @@ package struct ConnectionPage: Sendable {
     private var afterOrdinal: UInt64 = 0
     private var limit: UInt64 = 100
 
-    /// Parses `{"afterOrdinal": …, "limit": …}`, whose members are numbers or, from a query string, text.
+    /// Parses `{"after": …, "limit": …}`. The values are numbers, or strings if they come from a query
+    /// string.
     package init(_ document: Payload) throws(ActorError) {
         let arguments = OperationArguments(document, acceptsQuotedValues: true)
         afterOrdinal = try arguments.integer("after") ?? afterOrdinal

@@ -64,8 +64,8 @@ package struct ConnectionRecord: Hashable, Sendable {
 
     // MARK: Coding
 
-    ///     1 | id u64 | number | subject? | ordinal | start | since | user | tags | state | presence?
-    ///       | presence revision | ending?
+    /// Encodes the record as `1 | id u64 | number | subject? | ordinal | start event | connection time | user
+    /// | tags | state | presence? | presence revision | disconnect reason?`.
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 64 + state.count + (presence?.count ?? 0))
         writer.byte(1)

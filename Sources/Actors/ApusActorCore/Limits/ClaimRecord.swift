@@ -11,7 +11,7 @@ package struct ClaimRecord: Hashable, Sendable {
         case running
     }
 
-    /// A slot that the step was granted before it requested `limit`.
+    /// A slot that the step was granted before it requested the limit `limitKey`.
     package struct Slot: Hashable, Sendable {
         package let key: String
         package let number: UInt64
@@ -28,7 +28,7 @@ package struct ClaimRecord: Hashable, Sendable {
     package var number: UInt64
     /// The slots that a step with several limits has acquired so far. Requires format version 4.
     package private(set) var heldSlots: [Slot] = []
-    /// The limits that the step requests after `limit`. Requires format version 4.
+    /// The limits that the step requests after `limitKey` is granted. Requires format version 4.
     package var remainingLimits: [LimitRequest] = []
 
     /// The keys of all limits in the order of acquisition; empty if the step waits only for node capacity.

@@ -24,8 +24,8 @@ package struct LimitEntry: Hashable, Sendable {
 
     /// The limit that the step declared, or nil if the step arrived before format version 4.
     package var demand: LimitDemand?
-    /// The group's position in the round-robin order, if this step is its first and it differs from
-    /// `sequence`.
+    /// The round-robin position of the step's group, which only the group's first step stores. If nil, the
+    /// position is `sequence`.
     var groupPosition: UInt64?
 
     var group: LimitDemand.Group { demand?.group ?? LimitDemand.Group() }

@@ -22,7 +22,8 @@ package struct LimitHeader: Hashable, Sendable {
     var windows: [RateWindow] = []
     var receipts: [Receipt] = []
 
-    /// The bounds in effect. An override replaces the declared rate with the same period, or else the first.
+    /// The bounds in effect. An overriding rate replaces the declared rate with the same period, or the first
+    /// declared rate if no period matches.
     var rule: LimitRule {
         var rule = override.fallingBack(to: declaredRule)
         if let rate = override.rate, let index = declaredRule.indices(matching: [rate])[0] {

@@ -32,7 +32,8 @@ package struct LimitQueue: Sendable {
     private var waiters: [LimitEntry.ID: [UInt8]] = [:]
     private var order: WaitingOrder = WaitingOrder()
     private(set) var reservedCosts: ReservedCosts = ReservedCosts()
-    /// The number of entries that declare each type of bound. A bound that none declares delays no step.
+    /// The number of entries that declare each type of bound. A declared bound is not enforced while its
+    /// count is zero.
     private var declarationCounts: (concurrency: Int, rate: Int) = (0, 0)
     private var nextSequence: UInt64 = 0
     private var nextAuditTime: UInt64?

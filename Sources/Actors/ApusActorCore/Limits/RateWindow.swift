@@ -39,7 +39,7 @@ struct RateWindow: Hashable, Sendable {
     /// grant.
     mutating func cancelDebt(at now: UInt64) {
         for index in buckets.indices where buckets[index].lastGrantTime > now {
-            // In data written by earlier releases, `first` can also be in the future.
+            // In data written by earlier releases, `firstGrantTime` can also be in the future.
             buckets[index].firstGrantTime = min(buckets[index].firstGrantTime, now)
             buckets[index].lastGrantTime = buckets[index].firstGrantTime
         }

@@ -8,7 +8,8 @@ import HeapModule
 struct WaitingOrder: Sendable {
     private struct GroupQueue {
         var position: UInt64
-        /// The first step is always waiting. Later steps may be in `removed`.
+        /// The group's steps in arrival order. The first is always waiting. Later steps are removed lazily,
+        /// and may be listed in `removedSequences`.
         var steps: Deque<(sequence: UInt64, id: LimitEntry.ID)> = []
         var removedSequences: Set<UInt64> = []
     }
@@ -24,7 +25,8 @@ struct WaitingOrder: Sendable {
     }
 
     private var groups: [LimitDemand.Group: GroupQueue] = [:]
-    /// The minimum is always current. Other places may belong to groups that have become empty.
+    /// The groups in grant order. The minimum is always valid. Other ranks may be stale, because their groups
+    /// have moved or become empty.
     private var ranks: Heap<GroupRank> = []
 
     var first: LimitEntry.ID? { ranks.min.flatMap { groups[$0.group]?.steps.first?.id } }
@@ -54,7 +56,7 @@ struct WaitingOrder: Sendable {
             members.steps.removeAll { removed.contains($0.sequence) }
         }
         guard let next = members.steps.first else { return nil }
-        // A single group precedes all later groups whatever its position is.
+        // The only group needs no new position, because it precedes any group that arrives later.
         let hasRivals = !groups.isEmpty
         if let end, hasRivals {
             members.position = end

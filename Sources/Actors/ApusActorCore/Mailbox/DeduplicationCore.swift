@@ -151,7 +151,8 @@ package struct DeduplicationCore: Sendable {
         return key.hasPrefix(RequestIdentityID.callKeyPrefix)
     }
 
-    /// Whether a key that is older than the usual retention is still needed.
+    /// Returns whether a key must be kept beyond the usual retention period, because a run awaits it or it
+    /// identifies a recent webhook event.
     private static func outlivesRetention(_ identity: RequestIdentityID, _ entry: Entry, at time: UInt64) -> Bool {
         guard case .message(_, let key, _) = identity else { return isAwaitedByRun(identity, entry.outcome) }
         return key.hasPrefix(WebhookEventKey.prefix) && time - entry.recordedAt <= WebhookEventKey.retentionMicros

@@ -2,9 +2,9 @@ import ApusBase
 
 /// A message that waits in a queue of an actor.
 package struct QueuedMessage: Hashable, Sendable {
-    /// Version 2 adds the delay, priority and delivery count, version 3 the key hash, version 4 the sender's
-    /// request context, and version 5 the origin. A message is written in the oldest version that can
-    /// represent it.
+    /// The newest encoding version. Version 2 adds the delay, priority and delivery count, version 3 the key
+    /// hash, version 4 the sender's request context, and version 5 the original number. A message is written
+    /// in the oldest version that can represent it.
     package static let version: UInt8 = 5
     /// The number of message numbers reserved for each log position. Deriving message numbers from the
     /// position ensures that they never repeat at an address.

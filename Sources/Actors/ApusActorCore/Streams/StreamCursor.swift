@@ -12,7 +12,7 @@ package struct StreamCursor: Sendable {
     private static let pageEventsMax: UInt64 = 128
 
     /// - Returns: nil if the reader has already received the final event.
-    /// - Throws: `streamNumber.expiredError` if the stream does not contain the position.
+    /// - Throws: `stream.expired` if the stream does not contain the position.
     package init?(at position: StreamPosition, in log: StreamLog, _ fetch: StreamLog.Fetch) throws {
         guard let offset = try log.resolve(position, fetch) else { return nil }
         (self.offset, index, streamNumber) = (offset, offset.index, log.header.number)
@@ -20,7 +20,7 @@ package struct StreamCursor: Sendable {
 
     /// Delivers committed events while the reader has credit.
     /// - Returns: whether the final event was delivered.
-    /// - Throws: `streamNumber.expiredError` if the next event was deleted.
+    /// - Throws: `stream.expired` if the next event was deleted.
     package mutating func advance(
         in log: StreamLog, _ fetch: StreamLog.Fetch, hasCredit: () -> Bool, deliver: (StreamEntry) -> Void
     ) throws -> Bool {

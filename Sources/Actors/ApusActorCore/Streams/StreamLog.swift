@@ -123,7 +123,7 @@ package struct StreamLog: Sendable {
 
     /// Finds the offset after which a reader starts.
     /// - Returns: nil if the reader has already received the final event.
-    /// - Throws: `stream.expiredError` if the stream does not contain that position.
+    /// - Throws: `stream.expired` if the stream does not contain that position.
     package func resolve(_ start: StreamPosition, _ fetch: Fetch) throws -> StreamOffset? {
         let isOpen = header.state == .open
         switch start {

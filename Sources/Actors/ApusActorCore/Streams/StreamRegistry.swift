@@ -33,7 +33,8 @@ package struct StreamRegistry: Sendable {
     /// The last offset of each stream that a record changes.
     package typealias Marks = [ExactString: StreamOffset]
 
-    /// The maximum number of streams per actor. Beyond it, a new stream evicts the stream that ended first.
+    /// The maximum number of streams per actor. At the limit, a new stream evicts the stream that ended
+    /// earliest.
     package static let streamsMax = 256
     package static let nameBytesMax = 128
     package static let valueBytesMax = 256 << 10

@@ -7,7 +7,8 @@ import ApusProtocol
 struct KindAdmission {
     let shard: Shard
 
-    /// Throws if the kind requires explicit creation, and the operation is not one or lacks the input.
+    /// Throws if the kind requires explicit creation, and the operation is not an explicit creation or lacks
+    /// a required input. A webhook event may still create an actor that needs no input.
     func checkCreation(of address: ActorAddress, by operation: ActorRequest.Operation?) throws(ActorError) {
         let kind = try shard.kind(address)
         guard kind.options.creation == .explicit else { return }
@@ -18,7 +19,7 @@ struct KindAdmission {
         }
         var isWebhook = false
         if case .request(let caller)? = shard.caller { isWebhook = caller.request.isWebhookEvent }
-        // The blobs of an event precede its message.
+        // A webhook uploads an event's blobs before it sends the message, so the upload may create the actor.
         if case .blob(.write(let write))? = operation, case .webhook = write.origin { isWebhook = true }
         if isWebhook, !needsInput { return }
         var error = ActorError.notFound(address)
@@ -32,7 +33,8 @@ struct KindAdmission {
             throw ActorError(
                 .forbidden, "action \"\(name)\" is internal; only schedules and other actors can call it")
         }
-        // Before format version 3, a forwarded request of a client has no context.
+        // Before format version 3, forwarded client requests have no context, so they look like calls from
+        // actors.
         guard request.isStoredCall || shard.store.formatVersion >= .v3 else {
             throw .upgradePending("calling an internal action", needs: .v3)
         }

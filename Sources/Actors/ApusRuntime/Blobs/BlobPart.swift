@@ -25,7 +25,8 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     /// How long an upload may pause before it is deleted.
     static let uploadIdleTimeout: Duration = .hours(1)
     static let pendingBlobsMax: Int = 10_000
-    /// The limit for clients, which is lower so that they cannot block the actor's steps and webhooks.
+    /// The maximum number of unfinished client uploads. It is below `pendingBlobsMax`, so that clients cannot
+    /// block the uploads of steps and webhooks.
     static let clientUploadsMax: Int = 256
 
     private let sharedState: Mutex<SharedState> = Mutex(SharedState())
@@ -195,8 +196,8 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         return ids.map { id in record.map { .put(.blob, id: id, $0.encoded()) } ?? .delete(.blob, id: id) }
     }
 
-    /// Forgets the changes that the state store has. This runs between turns, when every change is either in
-    /// the log or among the pending operations.
+    /// Schedules the removal of applied changes from `unappliedItems`. The removal runs between turns, when
+    /// every change is either in the log or among the pending operations.
     private func scheduleTrim(_ host: any BlobHost) {
         guard !isTrimScheduled else { return }
         isTrimScheduled = true

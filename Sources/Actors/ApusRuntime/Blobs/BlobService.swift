@@ -95,7 +95,8 @@ struct BlobService {
         actor.record(operations) {
             guard shard.store.backlogBytes > Self.backlogBytesMax else { return done(result) }
             let applied = shard.store.appliedPosition(of: partition.id)
-            // Any progress suffices, so that the next part is committed while this one is applied.
+            // Unless the backlog is very large, wait for only one more record, so that committing and
+            // applying overlap.
             let next = min(partition.committedPosition, LogPosition(rawValue: applied.rawValue + 1))
             let isFarBehind = shard.store.backlogBytes > 2 * Self.backlogBytesMax
             partition.whenApplied(isFarBehind ? partition.committedPosition : next) { done(result) }
@@ -124,7 +125,7 @@ struct BlobService {
         }
         if case .list(let after) = use { return try list(after: after, of: actor, at: address) }
         let id = use.readID ?? ""
-        // A blob moves from the pending items to the published ones, possibly between these two reads.
+        // Read the pending item first, because the blob may be published between the two reads.
         let stored =
             try item(BlobRecord.Prefix.pending.itemID(id), .blob)
             ?? item(BlobRecord.Prefix.published.itemID(id), .blob)

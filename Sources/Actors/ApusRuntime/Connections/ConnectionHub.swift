@@ -73,7 +73,8 @@ final class ConnectionHub {
     }
 
     private func resume(_ call: ConnectionCall) {
-        // Confirm ownership first: a stale owner would mistake its successor's position for a gap.
+        // Confirm ownership first. A former owner would report a gap for a position that the new owner
+        // issued.
         shard.store.confirmRead(partition.id) { [partition] isOwner in
             partition.shard.executor.post {
                 isOwner ? partition.connections.attach(call) : call.request.reply(.failure(.moved))

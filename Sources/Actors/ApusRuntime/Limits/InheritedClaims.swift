@@ -2,7 +2,7 @@ import ApusActorCore
 import ApusBase
 import DequeModule
 
-/// Wakes the runs that were already waiting for a limit when the epoch began, so that they pick up limits
+/// Wakes the runs that were already waiting for a limit when the epoch began, so that they use any limits
 /// that a deployment has changed.
 ///
 /// Most epochs do not follow a deployment, so only a few runs are woken per second. The batch size grows when

@@ -7,9 +7,11 @@ import ApusWorkflowCore
 
 /// The claims of a partition's steps (`docs/internals/decisions/0030-flow-control.md`).
 ///
-/// A slot cannot leak, because every claim that has one is in one of four phases. It waits for a later limit,
-/// or for the node's capacity; or it is offered, and is removed unless its step starts soon; or its attempt
-/// runs in this epoch.
+/// A slot cannot leak, because a claim that holds a slot is always in one of these phases:
+/// - It waits for another limit.
+/// - It waits for node capacity.
+/// - It is offered, and is removed unless its step starts soon.
+/// - Its attempt is running in this epoch.
 final class StepClaims {
     /// How long an offer remains valid while the run replays up to the claimed step.
     private static let offerTimeoutMicros: UInt64 = 10_000_000

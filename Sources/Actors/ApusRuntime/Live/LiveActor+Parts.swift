@@ -40,7 +40,7 @@ extension LiveActor: TurnHost {
 
     var overflowTarget: ActorAddress? { partition.outbox.overflowTarget(of: id) }
 
-    /// Whether the queues are closed because the run has ended. They stay open for a kind without a workflow.
+    /// Whether the queues are closed because the run has ended. A kind without a workflow keeps them open.
     var rejectsMessages: Bool {
         get throws(ActorError) {
             guard run.record.status == .completed else { return hasRunEnded }

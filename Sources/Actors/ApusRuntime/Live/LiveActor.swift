@@ -116,8 +116,8 @@ final class LiveActor: @unchecked Sendable {
 
     /// Whether user code is disabled in this activation.
     var isParked: Bool { lifecycle.rejection != nil }
-    /// Set if an operator parked the actor or it is quarantined. Format version 1 cannot store a quarantine,
-    /// which then lasts until the upgrade or the next restart.
+    /// The parking by an operator or by a quarantine, if any. In format version 1, a quarantine is not
+    /// stored, and lasts only until the upgrade or the next restart.
     var explicitParking: Parking? { run.record.parking ?? shard.upgradeWaitlist.actors[timerKey]?.quarantine }
     /// Like `explicitParking`, but also set if this process cannot use some of the actor's data.
     var parking: Parking? { explicitParking ?? partition.actors.statusOverride(of: id) }

@@ -253,7 +253,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     func isMigrated(_ count: Int) throws -> Bool { try ActorDatabase.isMigrated(pages.page(1), to: count) }
 
     /// Commits or rolls back the turn's transaction.
-    /// - Parameter isKept: false if the turn failed or was read-only.
+    /// - Parameter isKept: whether to commit. Pass false if the turn failed or was read-only.
     /// - Returns: the encoded `DatabaseChange`; nil if nothing changed.
     func endTransaction(committing isKept: Bool) throws -> [UInt8]? {
         turnCounter.add(1, ordering: .relaxed)

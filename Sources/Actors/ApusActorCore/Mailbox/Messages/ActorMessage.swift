@@ -3,8 +3,9 @@ import ApusProtocol
 
 /// A message from one actor to another, or the response to such a message (W60).
 package struct ActorMessage: Hashable, Sendable {
-    /// Version 2 appends the trace context, and version 3 the work hash. Version 4 has the layout of version
-    /// 3, and marks a one-way call. A message is written in the oldest version that can hold it.
+    /// The newest encoding version. Version 2 appends the trace context, and version 3 the work hash. Version
+    /// 4 has the layout of version 3, and marks a one-way call. Version 5 marks `hasUnregisteredTarget`. A
+    /// message is written in the oldest version that can represent it.
     package static let version: UInt8 = 5
     /// The maximum size of a body, input or output.
     package static let payloadBytesMax = 1 << 20

@@ -47,7 +47,7 @@ package struct OutboxCore: Sendable {
         var lastAcknowledged: UInt64 = 0
         /// The highest message number that has been deleted from storage.
         var lastTrimmed: UInt64 = 0
-        /// The messages after `acknowledged`, in order.
+        /// The messages after `lastAcknowledged`, in order.
         var entries: [Entry] = []
         var bytes = 0
         var attempt: (number: UInt64, until: UInt64)?

@@ -14,7 +14,7 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     case history = 1
     /// Messages that wait in queues; identifier: message number.
     case message = 2
-    /// Replies of completed messages; identifier: message number.
+    /// The staged parts of a `SplitRecord`; identifier: the part's index.
     case completion = 3
     /// Recorded replies by client session and sequence, or by idempotency key.
     case deduplication = 4
