@@ -108,7 +108,8 @@ final class Inbox {
             return message.isResponse ? try receiveResponse(message, place) : try receiveRequest(message, place)
         } catch let error as ActorError {
             if error == .storeUnavailable { return .failed }
-            // No caller can repeat a creation whose `onCreate` found the outbox full.
+            // If `onCreate` found the outbox full, hold the message, because a one-way call has no caller
+            // that could retry.
             if message.isOneWay, error.is(.outboxFull), mayBlock(place) { return .held }
             guard !message.isResponse else { return recordResponseWithoutLoading(message, place) }
             if error.awaitedVersion != nil {
@@ -138,7 +139,7 @@ final class Inbox {
         return core.markApplied(place.number, from: place.source, place.flow)
     }
 
-    /// Reverts `add`, because the record was rejected.
+    /// Reverts `markApplied` after the message's record was rejected.
     func revertApplied(_ place: InboxPosition) { _ = core.markApplied(place.number - 1, from: place.source, place.flow) }
 
     // MARK: Requests
@@ -148,7 +149,8 @@ final class Inbox {
         let kind = try shard.kind(address)
         if waitsForBacklog(message, place) { return .held }
         if message.isOneWay, let actor = partition.actors[address] {
-            // The sender does not wait, so its next message would overtake a call that waits in the slot.
+            // Wait for a busy actor. The sender of a one-way call does not await it, so the sender's next
+            // message could overtake the call.
             guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
             if actor.overflowTarget != nil, mayBlock(place) { return .held }
         }
@@ -208,14 +210,16 @@ final class Inbox {
         do {
             return try partition.actors.create(address, input: input, for: operation, replacing: tombstone)
         } catch let error as ActorError where error.isTypeMismatch {
-            // A message of another type waits in its queue, so that later messages do not overtake it.
+            // Create the actor despite the type mismatch, so that the message is queued and later messages do
+            // not overtake it.
             guard case .send = operation else { throw error }
             return try create(address, for: nil, replacing: tombstone)
         }
     }
 
-    /// Whether a message would create an actor while the backlog is full. It is admitted after
-    /// `fullQueueTimeout`, because the backlog may depend on the messages behind it.
+    /// Returns whether a message must wait because it would create an actor while the step backlog is full.
+    /// The message is admitted after `fullQueueTimeout`, because draining the backlog may require the
+    /// messages behind it.
     private func waitsForBacklog(_ message: ActorMessage, _ place: InboxPosition) -> Bool {
         guard shard.liveActors.capacity.roomForChildren <= 0, !message.destroysTarget else { return false }
         // The start of a child run waits in `DeferredStarts` instead.

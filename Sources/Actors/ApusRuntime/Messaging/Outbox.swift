@@ -82,7 +82,8 @@ final class Outbox {
         return (destination, number, operation)
     }
 
-    /// Posts the outcome of an incoming message to its sender, except for a success that nobody awaits.
+    /// Posts the outcome of an incoming message to its sender. A successful send or one-way call gets no
+    /// response.
     func postResponse(
         _ message: ActorMessage, at place: InboxPosition, _ result: Result<ActorReply, ActorError>
     ) -> [TurnOperation] {

@@ -6,11 +6,12 @@ import ApusStorage
 import ApusWorkflowCore
 import Logging
 
-/// Calls from other actors that cannot finish in one turn: calls of asynchronous actions, of runs, and of
-/// parked actors (W60, A11). Calls and messages that wait for other code are stored in the same way.
+/// Calls from other actors that cannot finish in one turn: calls to asynchronous actions, to runs and to
+/// parked actors (W60, A11). Calls and messages that the deployed code cannot handle are stored in the same
+/// way.
 ///
 /// A call is stored with the partition until it has a response, so it does not block its stream. A new owner
-/// repeats it as a client would, and committed turns do not run again (A13).
+/// retries the call as a client would, and committed turns do not run again (A13).
 final class StoredCalls {
     private static let retryMicros: UInt64 = 1_000_000
 
@@ -22,7 +23,7 @@ final class StoredCalls {
     /// The actors whose stored calls could not be read and are reread when the timer fires. A nil element
     /// means all actors.
     private var targetsToReload: Set<ActorAddress?> = []
-    /// The IDs of the calls whose action or queue the deployed code does not declare.
+    /// The IDs of the calls and messages that wait for a deployment that can handle them.
     private var undeliverableIDs: Set<[UInt8]> = []
     /// Calls that failed with a temporary error, and are retried when the timer fires.
     private var retries: [(message: ActorMessage, source: PartitionID, number: UInt64)] = []
@@ -31,7 +32,8 @@ final class StoredCalls {
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
-    /// Whether a new message would overtake a stored message.
+    /// Whether stored messages are being redelivered. New messages must wait, so that they do not overtake
+    /// them.
     var isRepeatingMessages: Bool { postedMessageCount > 0 }
 
     func begin(_ message: ActorMessage, _ place: InboxPosition) {
@@ -45,8 +47,8 @@ final class StoredCalls {
         ])
     }
 
-    /// Stores a call or a message that failed because its sender runs other code.
-    /// - Returns: false if the sender must receive the error.
+    /// Stores a call or a message that failed because the sender runs a different version of the program.
+    /// - Returns: false if nothing was stored, and the sender must receive the error.
     func storeIfIncompatible(_ message: ActorMessage, _ place: InboxPosition, after error: ActorError) -> Bool {
         // Earlier releases neither deliver stored messages nor mark unregistered targets.
         guard shard.store.formatVersion >= .v4,
@@ -191,18 +193,21 @@ final class StoredCalls {
         if case .getOrCreate = operation { shard.liveActors.capacity.deferredStarts.trackCreation(in: partition) }
     }
 
-    /// Explains an error that other code would not return; nil for any other error.
+    /// Describes the incompatibility if an unknown kind or a type mismatch caused the error, so that a
+    /// deployment could fix it. Returns nil for any other error.
     private func incompatibility(of message: ActorMessage, after error: ActorError) -> String? {
         let name = message.target.kind.name
         guard let kind = shard.kinds[name] else {
             return message.hasUnregisteredTarget ? nil : ReplayChecker.missingKindMessage(kind: name)
         }
         guard error.isTypeMismatch else { return nil }
-        // The action itself may have thrown the error. Its decoder has just returned, so it does not trap.
+        // Decode the input again, because the action itself may have thrown the error. This needs no trap
+        // handling, because the same decoder has just returned.
         return PendingWork(message)?.problem(in: kind)
     }
 
-    /// Leaves a call or a message stored if there is a reason. The next owner repeats it.
+    /// If `reason` is not nil, leaves the call or message in storage for the next owner to retry. Returns
+    /// false if there is no reason, or if too many calls are already deferred.
     private func deferIfUndeclared(
         _ message: ActorMessage, _ place: InboxPosition, because reason: String?
     ) -> Bool {

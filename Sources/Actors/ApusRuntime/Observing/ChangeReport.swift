@@ -74,8 +74,8 @@ struct ChangeReport {
         removeHiddenEntries()
     }
 
-    /// Removes iteration entries, which observers never see, from `retained`. Such an entry may reuse the
-    /// sequence number of a deleted entry that an observer still has.
+    /// Removes iteration entries, which observers never see, from `retainedSequences`. Such an entry may
+    /// reuse the sequence number of a deleted entry that an observer still has.
     mutating func removeHiddenEntries() {
         for entry in entries where entry.operation.kind.isHidden {
             retainedSequences.remove(contentsOf: entry.sequence..<entry.sequence + 1)

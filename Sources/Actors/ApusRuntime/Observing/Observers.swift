@@ -73,8 +73,8 @@ final class Observers {
     private func send(_ delivery: EventDelivery, to observers: [Subscriber]) {
         let release = Release.callback { isCommitted in
             for observer in observers {
-                // If the epoch ends, subscribed observers are notified elsewhere. Partial readers are not
-                // subscribed.
+                // When the epoch ends, `Subscriptions` notifies its observers. The recipient of a partial
+                // delivery is not among them.
                 if isCommitted {
                     observer.deliver(delivery)
                 } else if delivery.isPartial {

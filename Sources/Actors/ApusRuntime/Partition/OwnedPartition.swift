@@ -18,7 +18,7 @@ final class OwnedPartition: @unchecked Sendable {
     enum Phase {
         /// This node owns the epoch, but turns may not run until the `serve` event.
         case leading
-        /// Turns may run as soon as the state store has applied `start`.
+        /// Turns may run as soon as the state store has applied `startPosition`.
         case catchingUp
         case serving
         /// The actors are unloaded. New requests wait until the epoch ends or the handover is cancelled.

@@ -25,7 +25,8 @@ final class PartitionTimers {
         registerDeadline()
     }
 
-    /// Removes the earliest timer if it is due. Call this after the shard has removed the reported deadline.
+    /// Removes the earliest timer if it is due. Call this after the shard has removed `registeredDeadline`
+    /// from its own timers.
     func popDue(_ now: UInt64) -> ActorID? {
         registeredDeadline = nil
         defer { registerDeadline() }

@@ -101,7 +101,7 @@ final class ActionPart: ActorPart, ActionOwner {
         let request = action.requests[0]
         do {
             if action.identity != nil { try loadTurnResults(host) }
-            // As for other actions, invalid input does not use up the key.
+            // Validate the input first, so that an invalid request does not consume its idempotency key.
             if request.request.clientKey != nil || request.isStoredCall, action.httpRequest == nil {
                 try host.turns.validate { try host.kind.validate(input: input.bytes, of: action.name) }
             }

@@ -185,7 +185,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             isRefused = waits ? host.hasRunEnded : try host.rejectsMessages
         } catch { return request.reply(.failure(error)) }
         if request.request.isWebhookEvent {
-            // Some providers never repeat a rejected event, so it waits for room or for a restart of the run.
+            // Accept the event even if the queue is full or the run has ended, because some providers never
+            // retry.
             if mailbox.count(in: queue) == rules.capacity {
                 logWaitingEvents(in: queue, "the queue is full", host)
             }
@@ -241,7 +242,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             : try validate(body, for: queue, options, decodes: false, host)
         if !host.isQuarantined, let declaration = host.kind.queues[queue] {
             do throws(ActorError) { try host.turns.validate { try declaration.validate(body: body) } } catch {
-                // A body of another type is queued. The run stalls on it until its code can decode it.
+                // Queue the message despite a type mismatch. The run stalls on it until compatible code is
+                // deployed.
                 guard error.isTypeMismatch else { throw error }
             }
         }
@@ -294,7 +296,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         mailbox.take(from: queues, upTo: limit, at: time)
     }
 
-    /// Makes the delayed messages that are due available for `mailbox.ready`.
+    /// Makes a queue's delayed messages available if they are due.
     func promoteDue(in queue: String, at time: UInt64) { mailbox.promoteDue(in: queue, at: time) }
 
     func remove(_ message: QueuedMessage) { mailbox.remove(message) }
@@ -386,7 +388,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
     }
 
     /// Fails messages that will not be delivered again, and moves them to their dead-letter queues.
-    /// - Returns: the operations to record, and a closure that answers the senders after the commit.
+    /// - Returns: the operations to record, and a closure that notifies the senders after the commit.
     func fail(
         _ messages: [TakenMessage], _ error: any Error, _ host: any QueueHost
     ) -> (operations: [TurnOperation], notify: () -> Void) {

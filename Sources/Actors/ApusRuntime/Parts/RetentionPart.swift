@@ -26,7 +26,7 @@ final class RetentionPart: ActorPart {
         lastUse = now
         guard storedUse.map({ $0 < now }) ?? true else { return }
         host.record([store(use: now + min(period / 16, .hours(1)))]) {}
-        // An actor that is read constantly never hibernates, but its period still ends.
+        // Schedule the expiry now, because an actor that is read constantly never hibernates.
         if host.kind.retention.start == .endOfRun, let actor = host as? LiveActor, actor.hasRunEnded {
             actor.partition.sweeper.scheduleExpiry(actor)
         }

@@ -123,7 +123,8 @@ final class SchedulePart: ActorPart {
         table.isEmpty || !host.mayFireSchedules ? nil : table.timerDeadline.map { max($0, postponedUntil ?? $0) }
     }
 
-    /// Prevents hibernation while a firing is postponed, because it would wake the actor again at once.
+    /// Prevents hibernation while a firing is postponed, because the overdue firing would wake the actor
+    /// immediately.
     func isBusy(at time: Timestamp) -> Bool { postponedUntil.map { $0 >= time } ?? false }
 
     /// Blocks due schedules whose actions the deployed code cannot run, stopping at the first that it can
