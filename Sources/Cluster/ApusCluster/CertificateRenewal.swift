@@ -4,8 +4,9 @@ import ApusMesh
 import ApusRuntime
 import Logging
 
-/// Renews this member's key and certificate. If this node holds the authority's key, it also issues renewed
-/// certificates to other members. Every voter obtains that key, so a cluster with a majority can admit nodes.
+/// Renews this member's key and certificate. If this node holds the certificate authority's key, it also
+/// issues renewed certificates to other members. Each voter fetches that key from its peers, so that any
+/// voter can admit nodes.
 ///
 /// The connection authenticates the requester, so a member can only renew its own certificate. This actor
 /// does not run on the mesh event loop, because it blocks on disk I/O.

@@ -263,8 +263,8 @@ package final class ClusterMember: Sendable {
         return try ControlDriver(setup, store: consensus, transport: transport)
     }
 
-    /// Returns the routing changes after `version`, waiting up to `limit` for a change. Returns the full
-    /// routing map if `version` is nil, and nil if this node has no map yet.
+    /// Returns the routing changes after `version`, or the full routing map if `version` is `nil`. Waits up
+    /// to `limit` for a change. Returns `nil` if this node has no map yet.
     package func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap? {
         await control.maps.routes(after: version, within: limit, sourceNode: service.localNode)
     }

@@ -38,8 +38,8 @@ extension ClusterService {
         ]
     }
 
-    /// Merges the listings of all owners. It fails instead of omitting a partition that has no owner or that
-    /// moved during the request.
+    /// Merges the actor listings of all owners. To avoid an incomplete result, it fails if a partition has no
+    /// owner, or if ownership changes during each of three attempts.
     package func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload {
         let limit = min(max(1, limit), PeerCall.listMax)
         for _ in 0..<3 {

@@ -5,7 +5,7 @@ import ApusMesh
 /// Graceful shutdown. The process hands over its partitions before it exits
 /// (`docs/internals/decisions/0016-owners-hand-over.md`).
 extension ControlDriver {
-    /// Signals in subsequent heartbeats that this process wants to give up its partitions.
+    /// Signals in subsequent heartbeats that this process is stopping and must hand over its partitions.
     ///
     /// - Returns: The process's incarnation, or nil if it is not registered.
     func beginLeaving() -> NodeIncarnation? {

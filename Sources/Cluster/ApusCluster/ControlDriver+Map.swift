@@ -18,8 +18,8 @@ extension ControlDriver {
         // Include the Raft configuration, because the map's voter list lags behind it.
         let members = Set(map.voters.voters + server.raft.configuration.voters).sorted()
         client.setVoters(members.map { ControlPeer(rawValue: $0.node.rawValue) })
-        // Older maps do not record removed node IDs. A voter can use its count of issued IDs instead,
-        // provided that its Raft state is not newer than `map`.
+        // The mesh rejects a node ID that was issued but is no longer a member. Older maps do not record
+        // removed IDs, so also use the Raft state's last issued ID, unless that state is newer than `map`.
         let isCovered = server.state.map.map { $0.version <= map.version } ?? false
         let issued = max(map.highestRemovedNode, NodeID(rawValue: isCovered ? server.state.lastNodeID : 0))
         transport.assumeIsolated { $0.update(members: map.nodes.map(\.id), issued: issued) }

@@ -14,7 +14,7 @@ import Synchronization
 ///
 /// Effects must be performed in the same order as in the simulator (`Simulation+Processes.swift`).
 package actor ControlDriver: ControlPlane {
-    /// The tick interval of the state machines. The election timeout is at least ten ticks.
+    /// The tick interval of `ControlServer` and `ControlClient`. The election timeout is at least ten ticks.
     static let tickInterval = Duration.milliseconds(50)
     /// The Raft settings. An idle leader sends three heartbeats per minimum election timeout, and sends new
     /// entries immediately.

@@ -9,8 +9,8 @@ extension MapCache {
     /// later.
     static let routeWaitersMax = 20_000
 
-    /// Returns the routing changes after `version`, waiting up to `limit` for a change. Returns the full
-    /// routing map if `version` is nil, and nil if there is no map yet.
+    /// Returns the routing changes after `version`, or the full routing map if `version` is `nil`. Waits up
+    /// to `limit` for a change. Returns `nil` if there is no map yet.
     func routes(after version: UInt64?, within limit: Duration, sourceNode: NodeID) async -> RoutingMap? {
         if limit > .zero {
             let id = registerRouteWaiter()

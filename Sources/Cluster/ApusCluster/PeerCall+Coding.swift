@@ -60,7 +60,7 @@ extension ByteWriter {
             byte(11)
             string(id)
             varint(offset)
-        // Other operations are encoded as actions, which an older node rejects immediately as unknown.
+        // Other operations are sent as reserved actions, so that an older node can decode and reject them.
         default: self.operation(.action(operation.definition.action, input: operation.input))
         }
     }
@@ -156,7 +156,8 @@ extension ActorRequest {
     /// Returns the request without the fields that nodes at `version` cannot decode.
     func downgraded(to version: FormatVersion) -> ActorRequest {
         var request = self
-        // Every node rejects this action as unknown, and `mappingUpgradeErrors` reports the pending upgrade.
+        // Before version 4, send a placeholder action that every node rejects as unknown.
+        // `mappingUpgradeErrors` then converts that rejection to `upgradePending`.
         if version < .v4, case .blob = operation { request.operation = .action("apus:blob", input: .null) }
         guard version < .v3 else { return request }
         (request.caller, request.context, request.actorTrace, request.stream) = (nil, nil, nil, nil)

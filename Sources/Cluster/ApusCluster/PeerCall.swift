@@ -117,8 +117,8 @@ package struct PeerCall: Sendable {
 
 /// The event position after which a subscription starts.
 ///
-/// It is encoded as a prefix of the event name, which no declared event can have. A node that does not
-/// support positions rejects the unknown name, and the caller retries without the prefix.
+/// It is encoded in the event name as `@POSITION NAME`, which cannot match a declared event. A node that does
+/// not support positions rejects that name, and the caller retries with the plain name.
 package struct EventStart: Hashable, Sendable {
     /// The last position received, or nil to start with all retained events.
     package var lastPosition: String?

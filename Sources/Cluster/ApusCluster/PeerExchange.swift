@@ -201,8 +201,8 @@ actor PeerExchange {
         for node in map.nodes where !node.isUp { dropPeer(node.id) }
     }
 
-    /// Ends all calls to and from a node. It also notifies the node, which may still be connected, for
-    /// example while it joins.
+    /// Ends all calls to and from a node. The node's own calls fail with `moved`, because it may still be
+    /// connected, for example while it joins.
     private func dropPeer(_ node: NodeID) {
         let loss = callTable.dropPeer(node)
         streams.dropPeer(node)

@@ -46,7 +46,7 @@ actor ReplicaLoop {
     /// The batches that the journal has not synced yet, with their submission times.
     private var unsyncedBatches: [(batch: UInt64, since: Duration)] = []
     private var lastTickTime: Duration?
-    /// The number of ticks so far, which also identifies the latest release request.
+    /// The number of ticks so far. `releaseRound` is derived from it.
     private(set) var ticks: UInt64 = 0
     /// The responsiveness of the disk and the event loop.
     private(set) var health = HealthMeter()

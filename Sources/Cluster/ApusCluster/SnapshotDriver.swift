@@ -13,9 +13,10 @@ import Logging
 actor SnapshotDriver {
     /// Callbacks into this node's replicas. All are called on the loop.
     struct ReplicaCallbacks: Sendable {
-        /// Returns whether the local replica needs the snapshot, and whether its current data is damaged.
+        /// Returns whether the local replica needs the snapshot, and whether the replica's data is damaged.
         var checkOffer: @Sendable (SnapshotHeader) -> (isWanted: Bool, isDamaged: Bool)
-        /// Reports a complete, verified snapshot. The replica must then call `install` or `discard`.
+        /// Reports a complete, verified snapshot. The receiver of this call must then call `install` or
+        /// `discard`.
         var onComplete: @Sendable (SnapshotHeader) -> Void
         /// Reports whether `install` succeeded.
         var onInstallFinished: @Sendable (SnapshotHeader, Bool) -> Void
@@ -28,8 +29,8 @@ actor SnapshotDriver {
         var outgoingMax = 2
         /// The maximum number of concurrent incoming snapshots. Others are rejected as busy.
         var incomingMax = 4
-        /// How long the journal retains the records after an installed snapshot, so that the replica can
-        /// catch up.
+        /// The number of ticks for which the journal retains the records that follow an installed snapshot,
+        /// so that the replica can catch up.
         var pinTicks = 1_200
         /// The delay before a failed transfer is retried.
         var retryDelay = Duration.seconds(1)

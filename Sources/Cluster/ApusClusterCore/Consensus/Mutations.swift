@@ -7,7 +7,7 @@ package struct Mutations: OptionSet, Hashable, Sendable {
     package static let respondsBeforeWrite = Mutations(rawValue: 1 << 0)
     /// A leader counts itself toward the quorum for entries that it has not synced.
     package static let countsUnsyncedEntries = Mutations(rawValue: 1 << 1)
-    /// Entries of older terms are committed by counting (Raft, figure 8).
+    /// A leader commits an entry of an older term as soon as a quorum has it (Raft paper, figure 8).
     package static let commitsOlderTerms = Mutations(rawValue: 1 << 2)
     /// A voter forgets that it voted in the term.
     package static let votesTwice = Mutations(rawValue: 1 << 3)

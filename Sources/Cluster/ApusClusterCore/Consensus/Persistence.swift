@@ -87,8 +87,8 @@ struct Persistence: Sendable {
 
     mutating func hold(_ message: Raft.Message) { newlyHeldMessages.append(message) }
 
-    /// Returns the held messages whose writes are durable. Drops new messages if `heldMax` are already
-    /// waiting.
+    /// Returns the held messages whose writes are durable. While a write is pending, new messages beyond
+    /// `heldMax` are dropped.
     mutating func releaseMessages(heldMax: Int) -> [Raft.Message] {
         for message in newlyHeldMessages where heldMessages.count < heldMax || lastCompletedWrite == lastIssuedWrite {
             heldMessages.append(HeldMessage(requiredWrite: lastIssuedWrite, message: message))

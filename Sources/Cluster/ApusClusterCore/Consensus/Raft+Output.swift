@@ -13,8 +13,8 @@ extension Raft {
         package var committedEntries: [Entry] = []
         /// The tokens of the reads that can be served after `committedEntries` is applied.
         package var reads: [UInt64] = []
-        /// The log positions of accepted proposals and changes. Each succeeds if the entry committed at its
-        /// index has its term, and fails otherwise.
+        /// The log positions of accepted proposals and changes. A request has succeeded only if the entry
+        /// that is eventually committed at its position's index has that position's term.
         package var acceptances: [Acceptance] = []
         package var rejections: [RejectedRequest] = []
         /// Whether the driver should send `compact` with the state after applying `committedEntries`.

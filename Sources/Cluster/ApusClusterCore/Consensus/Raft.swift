@@ -11,8 +11,8 @@ import ApusBase
 ///
 /// - A term has at most one leader. A voter votes once per term, and syncs its vote before it responds.
 /// - Two logs that have an entry with the same index and term are identical up to that entry.
-/// - An entry is committed when a majority of the voters has synced it, or a later entry, in the term in
-///   which that entry was created. A committed entry is never replaced.
+/// - A leader commits an entry of its own term once a majority of the voters has synced it. This also commits
+///   all earlier entries. A committed entry is never replaced.
 /// - A leader has every committed entry, because voters reject a candidate whose log is behind their own.
 /// - All replicas apply the same entries in the same order, and only once they are committed and locally
 ///   durable.
@@ -26,7 +26,7 @@ import ApusBase
 ///    handled in between.
 /// 2. Send `messages` immediately. They may be lost, duplicated or reordered. This type holds back any
 ///    message that depends on an unfinished write.
-/// 3. Pass `restore`, `committedEntries` and `reads` to the state machine, in that order.
+/// 3. Pass `snapshotToRestore`, `committedEntries` and `reads` to the state machine, in that order.
 /// 4. Stop the process if `fault` is set or a write fails (R14). Other replicas may already have the entries
 ///    of a failed write, and a leader that continued could replace them within the same term.
 ///

@@ -34,9 +34,9 @@ struct HandoverProgress {
 /// The owner then proposes the grant to its successor. Each stage has a timeout, after which the host resumes
 /// or the leader forces the change.
 extension ControlClient {
-    /// The default grace period for running steps.
+    /// The default grace period for running steps, in ticks.
     static let gracePeriodTicks = 100
-    /// The longest grace period that steps can request.
+    /// The longest grace period that steps can request, in ticks.
     package static let gracePeriodTicksMax = 2_400
     /// The timeout in ticks for each stage after the grace period: writing the host's final records, and
     /// committing the grant. The partition serves no requests during these stages.

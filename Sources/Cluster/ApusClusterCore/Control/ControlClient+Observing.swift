@@ -1,8 +1,8 @@
 import ApusBase
 
 extension ControlClient {
-    /// How long a node must be disconnected before it is reported as unreachable. A normal reconnect takes
-    /// less time.
+    /// The number of ticks for which a node must be disconnected before it is reported as unreachable. A
+    /// normal reconnect takes less time.
     static let unreachableAfterTicks: UInt64 = 10
 
     /// Collects this process's observations of other nodes for the next heartbeat.

@@ -74,8 +74,8 @@ package struct ControlClient: Sendable {
     /// The ticks after which a request times out and the client switches to another voter.
     static let replyTimeoutTicks = 30
     static let mapTimeoutTicks = 60
-    /// The ticks without a successful reply after which this node considers itself cut off. This allows for
-    /// an election and for timeouts at several voters.
+    /// The number of ticks without a successful reply after which this node considers itself isolated. This
+    /// allows for an election and for timeouts at several voters.
     static let isolationTicks = 200
     /// The heartbeat interval in ticks. Clusters with more than `largeClusterThreshold` nodes use
     /// `largeClusterHeartbeatTicks` instead, to limit the load on the voters.

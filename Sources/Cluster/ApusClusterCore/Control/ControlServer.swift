@@ -39,7 +39,7 @@ package struct ControlServer: Sendable {
     static let watchersMax = ClusterMap.nodesMax
     /// The ticks after which a map request gets an empty reply.
     static let watchTicks = 20
-    /// How long a heartbeat's reports about other nodes remain valid.
+    /// The number of ticks for which a heartbeat's reports about other nodes remain valid.
     static let reportLifetimeTicks: UInt64 = 30
 
     package private(set) var raft: Raft
@@ -159,8 +159,8 @@ package struct ControlServer: Sendable {
         return nextToken
     }
 
-    /// Returns whether the sender may issue this request. A rejected sender retries, because a new leader's
-    /// applied state can lag behind the sender's map.
+    /// Returns whether the sender may issue this request. The caller reports a rejection as retryable,
+    /// because a new leader's map can lag behind the sender's.
     private func isSenderAllowed(_ request: ControlRequest, from peer: ControlPeer) -> Bool {
         let sender = NodeID(rawValue: peer.rawValue)
         guard checksSenders, sender != raft.id.node, let map = state.map else { return true }

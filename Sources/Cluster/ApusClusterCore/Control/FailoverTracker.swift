@@ -88,7 +88,7 @@ package struct FailoverTracker: Sendable {
         return OwnerFailure(owner: owner, cause: cause, lastContact: contact ?? now, detectedAt: now)
     }
 
-    /// Notes that this node has begun to serve a partition.
+    /// Records that this node has begun to serve a partition.
     package mutating func recordServing(_ partition: PartitionID, at now: Duration) {
         guard let loss = ownerFailures.removeValue(forKey: partition) else { return }
         let first = Failover(
@@ -98,7 +98,8 @@ package struct FailoverTracker: Sendable {
         unreportedFailovers[loss.owner]?.failover.duration = now - loss.lastContact
     }
 
-    /// Removes and returns the failovers that are complete, or that have waited too long for a partition.
+    /// Removes and returns the failovers that have no partition left to take over, or whose `reportDelay` has
+    /// passed.
     package mutating func takeFailovers(at now: Duration) -> [Failover] {
         guard !unreportedFailovers.isEmpty else { return [] }
         let due = unreportedFailovers.filter { owner, entry in

@@ -39,7 +39,7 @@ package struct Heartbeat: Hashable, Sendable {
 
         /// The health score, from 0 (healthy) to 8.
         package var health: UInt8
-        /// Whether the process is shutting down and wants to give up its partitions.
+        /// Whether the process is shutting down and must hand over its partitions.
         package var isLeaving: Bool
         /// Whether a handover is waiting for long-running steps. Requires format version 3.
         package var isDelayingHandover: Bool

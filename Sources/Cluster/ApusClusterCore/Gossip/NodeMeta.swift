@@ -12,7 +12,7 @@ package struct NodeMeta: Hashable, Sendable {
     package var health: UInt8 { didSet { health = min(health, Self.healthMax) } }
     /// The size of the records that wait to be synced, replicated or applied, in KiB.
     package var backlogKiB: UInt32
-    /// Whether the node's probes get no responses. It may be cut off, so its view of others is unreliable.
+    /// Whether the node's probes get no responses, in which case its view of other nodes is unreliable.
     package internal(set) var isIsolated = false
 
     package init(mapVersion: UInt64 = 0, health: UInt8 = 0, backlog: UInt32 = 0) {

@@ -30,8 +30,8 @@ extension Swim {
     // MARK: Applying updates
 
     /// Applies a membership update. `fromExchange` is true if the update is part of a full state exchange.
-    /// Such an update may be stale, so `unreachable` is downgraded to `suspect`, which gives the member time
-    /// to refute it.
+    /// Such an update may be stale, so `unreachable` is downgraded to `suspect`, which the member can still
+    /// refute.
     mutating func apply(_ rumour: GossipUpdate, fromExchange: Bool) {
         if rumour.node == localNode { return refute(against: rumour) }
         guard var member = members[rumour.node] else { return addUnlistedMember(rumour) }

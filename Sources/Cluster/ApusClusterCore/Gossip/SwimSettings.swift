@@ -1,6 +1,6 @@
 /// The timeouts and limits of the failure detector. The defaults assume a low-latency network.
 package struct SwimSettings: Hashable, Sendable {
-    /// How often the driver sends `tickInterval`.
+    /// The interval at which the driver sends `Swim.Event.tick`.
     package var tickInterval: Duration = .milliseconds(100)
     /// The interval at which a node probes one other node.
     package var probePeriod: Duration = .seconds(1)
@@ -10,7 +10,8 @@ package struct SwimSettings: Hashable, Sendable {
     package var indirectProbeCount = 3
     /// The minimum suspicion timeout, in probe periods. It is multiplied by max(1, log10(cluster size)).
     package var suspicionMultiplier = 4
-    /// The factor by which the timeout is longer while no other node confirms the suspicion.
+    /// The ratio of the maximum suspicion timeout to the minimum. The maximum applies until another node
+    /// confirms the suspicion.
     package var suspicionMaxFactor = 6
     /// The interval at which pending updates are sent to `gossipFanOut` nodes.
     package var gossipPeriod: Duration = .milliseconds(200)
@@ -29,8 +30,8 @@ package struct SwimSettings: Hashable, Sendable {
     package var fullViewMax = 64
     /// The gap between two events above which the process assumes that it was suspended.
     package var stallThreshold: Duration = .milliseconds(500)
-    /// The number of probe periods without a response, including two failed probes, after which a node
-    /// considers itself cut off.
+    /// The number of probe periods without a response after which a node considers itself isolated, provided
+    /// that at least two probes have failed.
     package var isolationPeriods = 3
     /// The maximum number of concurrent probes. The periodic probe is always allowed.
     package var probesMax = 16

@@ -78,11 +78,11 @@ extension MeshCore {
         }
     }
 
-    /// Returns whether an established connection takes precedence over this one.
+    /// Returns whether an established connection takes precedence over the connection `id`.
     ///
-    /// After simultaneous dials, both nodes keep the connection that the lower node ID dialled. A new
-    /// connection wins if the same side dialled again or the peer has a new incarnation, because the old one
-    /// is then dead.
+    /// After simultaneous dials, both nodes keep the connection that the node with the lower ID opened. The
+    /// new connection wins if the same side dialed again or the peer has a new incarnation, because the
+    /// established connection is then dead.
     private func isDuplicateLink(_ id: LinkID, as peer: MeshPeer) -> Bool {
         guard let other = establishedLinks[LinkKey(node: peer.node, lane: peer.lane)], other != id,
             let rival = links[other], let known = rival.peer, let link = links[id]

@@ -40,8 +40,8 @@ extension MeshCore {
         establishedLinks[LinkKey(node: node, lane: lane)].flatMap { links[$0]?.queue.pendingBytes } ?? 0
     }
 
-    /// Copies a link's queued bytes into `buffer`. The driver sends `recordWrite` once the socket has accepted
-    /// them.
+    /// Copies a link's queued bytes into `buffer`, and returns their count. The driver reports
+    /// `MeshInput.wrote` once the socket has accepted them.
     package mutating func fill(_ buffer: UnsafeMutableRawBufferPointer, for id: LinkID, now: Duration) -> Int
     {
         let count = links[id]?.queue.fill(buffer) ?? 0

@@ -47,7 +47,6 @@ package struct MeshCore: Sendable {
     let settings: MeshSettings
     var directory = PeerDirectory()
     var links = LinkTable()
-    /// The established connections.
     var establishedLinks: [LinkKey: LinkID] = [:]
     var targets: [NodeID: Target] = [:]
     var handshakeCount = 0

@@ -3,7 +3,7 @@ package struct QueueLimits: Hashable, Sendable {
     /// The maximum queued size. An empty queue accepts a frame of any size.
     package var bytesMax: Int
     package var framesMax: Int
-    /// The high watermark, at which back pressure starts. It ends at `lowBytes`.
+    /// The pending size in bytes at which back pressure starts. Back pressure ends at `lowWatermark`.
     package var highWatermark: Int
     package var lowWatermark: Int
 

@@ -28,7 +28,8 @@ package struct PeerDirectory: Sendable {
         records[node] = record
     }
 
-    /// Sets the members from the partition map. All IDs up to `issued` were assigned by the time of that map.
+    /// Sets the members from the partition map. `issued` is the highest node ID known to have been assigned
+    /// as of that map.
     package mutating func update(members nodes: some Sequence<NodeID>, issued: NodeID? = nil) {
         members = Set(nodes)
         highestIssuedID = max(highestIssuedID, issued ?? highestIssuedID, members.max() ?? highestIssuedID)

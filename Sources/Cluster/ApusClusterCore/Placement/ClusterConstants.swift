@@ -1,7 +1,7 @@
 import ApusBase
 
 /// The values that are set when a cluster is bootstrapped. The ID and the ring never change, and every
-/// handshake compares them (R16).
+/// handshake compares them (R16). An upgrade raises `formats`.
 package struct ClusterConstants: Hashable, Sendable {
     package var cluster: ClusterID
     /// Partition count and hash seed.

@@ -85,8 +85,8 @@ extension ActorError {
         .nodeUnavailable,
         "the actor's partition is currently unavailable; the request was not executed, try again")
 
-    /// The owner accepted a change and cannot commit it. The code is `moved`, which clients of every release
-    /// treat as an unknown outcome that may be retried under the same identity.
+    /// The owner accepted a change but cannot commit it. The code is `moved`, which clients of every release
+    /// treat as an unknown outcome that they may retry with the same request identity.
     package static let uncommitted = ActorError(
         .actorMoved,
         """
