@@ -142,7 +142,8 @@ struct CodeCompatibility: ActorProcedure {
                 if let problem { check.add("a queued message cannot be delivered: \(problem)") }
             }
         }
-        // The replay must not take a message, because its record would never commit.
+        // Remove the messages from memory. If the replay took one, it would wait for a commit that never
+        // happens.
         for message in messages { parts.queues.remove(message) }
     }
 }

@@ -179,8 +179,8 @@ struct Deactivation: ActorProcedure {
     /// Destroys an actor that was loaded because its retention period has ended, unless it is in use again.
     func expire() { if parts.retention.lastUse == nil { destroyExpired() } }
 
-    /// Destroys an actor in memory whose fixed period has ended. The stored data may lack its latest changes,
-    /// so this method checks for pending work again.
+    /// Destroys an actor in memory whose retention period, counted from the end of its run, has expired. The
+    /// state store may lack the actor's latest changes, so this method checks for pending work again.
     func expireWhileInUse() {
         guard let end = actor.kind.retention.fixedExpiry(of: run.record), end <= actor.now,
             !parts.isBusy(at: actor.now), parts.schedules.table.wakeTime == nil,

@@ -79,8 +79,8 @@ struct ImageRestore: ActorProcedure {
         unloadWhenCommitted()
     }
 
-    /// Applies the head of an image, and deletes the items that the image replaces. Later messages stay if
-    /// they are queued, or if the run is still processing them.
+    /// Applies the head of an image, and deletes the items that the image replaces. Messages that arrived
+    /// after the backup are kept if they are queued, or if the run is still processing them.
     private func replace(with head: ActorImage.Head) throws -> [TurnOperation] {
         var restored = try head.runRecord(at: actor.createdAt)
         let origin = restored.lineage.origin ?? head.id.rawValue

@@ -6,7 +6,7 @@ import ApusWorkflowCore
 
 /// Performs the management commands that cancel and redeliver queued messages, each as one record.
 ///
-/// Each command returns nil if it has confirmed a change, or else the reason why it changed nothing.
+/// Each method returns nil if it recorded a change, or a message that explains why nothing changed.
 struct MessageCommands {
     /// The maximum number of messages that one command redelivers.
     static let batchMax = 500

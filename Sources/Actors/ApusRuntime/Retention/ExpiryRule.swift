@@ -58,7 +58,7 @@ struct ExpiryRule {
     }
 
     private func hasPendingWork(_ actor: StoredActor, _ run: RunRecord) throws -> Bool {
-        // Connected clients use their actor without waking it.
+        // Check for connections, because connected clients use an actor without waking it.
         let marker = TurnOperation.itemID(actor.id.rawValue)
         if try store.item(marker, of: .partition, in: partition, space: .connectedActor) != nil {
             return true
@@ -82,16 +82,18 @@ extension RetentionPolicy {
         }
     }
 
-    /// Returns the end of a run's period if requests do not extend it, and nil otherwise.
+    /// Returns the expiry time of an ended run if the policy counts from the end of the run, and nil
+    /// otherwise.
     func fixedExpiry(of run: RunRecord) -> Timestamp? {
         start == .endOfRun ? period(after: run.status).map { Timestamp(rawValue: run.statusChangedAt) + $0 } : nil
     }
 }
 
 extension ActorKindDefinition {
-    /// Returns when the last unread webhook event outlives its queue's retention; nil if one never does.
+    /// Returns the time by which all unread webhook events have exceeded their queues' retention periods, or
+    /// nil if an event is in a queue without such a period.
     ///
-    /// The provider was told that these events are stored, and does not send them again.
+    /// The actor must be kept until then, because providers do not resend acknowledged events.
     func expiryOfWebhookEvents(in messages: [QueuedMessage]) -> UInt64? {
         let deadLetters = Set(queues.values.compactMap(\.rules.deadLetterQueue))
         var expiry: UInt64 = 0

@@ -29,7 +29,8 @@ final class ExpirySweep {
     private var kindsToScan: [String] = []
     private var cursor: ActorAddress?
     private var nextScan: UInt64?
-    /// The earliest next attempt for each actor whose `onDestroy` has failed after a fixed period.
+    /// The earliest next attempt to destroy each actor that was postponed, for example because its
+    /// `onDestroy` failed.
     private var retryTimes: [ActorID: UInt64] = [:]
     private var eventWarnings: LogThrottle = LogThrottle(every: .seconds(60))
 
@@ -94,7 +95,8 @@ final class ExpirySweep {
             return nil
         }
         let time = try rules?[actor.address.kind.name]?.expiry(of: actor, exactUntil: horizon) {
-            // A description has no horizon, and its actor may be far from expiring.
+            // Warn only during a sweep. A call without a horizon may merely describe an actor that is far
+            // from expiring.
             guard horizon != .max else { return }
             eventWarnings.logIfDue(shard.reading.monotonic) { [shard] _ in
                 shard.logger.warning(
@@ -107,7 +109,7 @@ final class ExpirySweep {
         return time.map { max($0, retryTimes[actor.id] ?? 0) }
     }
 
-    /// Delays the next attempt to destroy an actor whose use does not restart its period.
+    /// Delays the next attempt to destroy an actor whose retention period counts from the end of its run.
     func postpone(_ id: ActorID, by period: Duration) {
         retryTimes[id] = (now + min(period, Self.horizon)).rawValue
     }

@@ -3,8 +3,8 @@ import ApusStorage
 
 /// The item IDs and encoding of the `.retention` item space. Every value is a timestamp.
 ///
-/// An actor stores up to two items, under `lastUseID` and `retentionExemptionID`. A partition stores one item for each kind
-/// that has a retention policy, keyed by kind name, with the time at which usage tracking began.
+/// An actor stores up to two items, under `lastUseID` and `exemptionID`. A partition stores one item for each
+/// kind that has a retention policy, keyed by kind name, with the time at which usage tracking began.
 package enum RetentionItem {
     private static let version: UInt8 = 1
 

@@ -19,7 +19,8 @@ final class Sweeper {
         armTimer()
     }
 
-    /// Call this when an actor has left memory, or is in use although its period may end.
+    /// Schedules an actor's expiry. Call it when the actor is unloaded, or when it can expire while still in
+    /// memory.
     func scheduleExpiry(_ actor: LiveActor) {
         guard actor.kind.shortestRetention != nil else { return }
         expirySweep.scheduleExpiry(actor.id)

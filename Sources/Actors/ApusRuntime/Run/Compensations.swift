@@ -112,11 +112,12 @@ struct Compensations {
 
     // MARK: Running
 
-    /// Compensates the steps of a scope, the last one first (W51). A compensation that fails is logged, and
-    /// the older ones still run (W52).
+    /// Compensates the steps of a scope in reverse order (W51). A compensation that fails is logged, and the
+    /// remaining ones still run (W52).
     /// - Parameters:
     ///   - selection: the sequence numbers of the compensations to run; nil for all.
-    ///   - inCode: whether the run's code is the caller, which may be replaying only.
+    ///   - inCode: whether workflow code is the caller. If so, a replay-only scope throws `RunClosed`
+    ///     instead.
     @concurrent func compensate(
         _ scope: WorkflowCore.Node, among selection: Set<UInt64>? = nil, inCode: Bool
     ) async throws {

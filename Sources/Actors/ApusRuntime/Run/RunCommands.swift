@@ -50,7 +50,7 @@ struct RunCommands {
         }
     }
 
-    /// Confirms the command together with `change`, and replays the run.
+    /// Records the command together with `operations` and `change`, and replays the run.
     private func replay(
         _ detail: String, with operations: [TurnOperation] = [], _ change: RunChange = RunChange()
     ) {
@@ -245,7 +245,7 @@ struct RunCommands {
         return summary(for: steps) + (skipsRollbacks ? "; a stalled run cannot compensate these steps" : "")
     }
 
-    /// Tells the operator what happens to child runs if a `start` among these entries is executed again.
+    /// Describes, for the command's response, how child runs are affected if the discarded entries run again.
     private func childRunSummary(for discarded: [HistoryEntry]) -> String {
         guard discarded.contains(where: { $0.operation.kind == .call }) else { return "" }
         return run.host.formatVersion >= .v3

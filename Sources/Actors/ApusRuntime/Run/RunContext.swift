@@ -164,7 +164,7 @@ struct RunContext: Sendable {
         return TurnOperation(entry)
     }
 
-    /// Notes that the code has left a scope whose end is already recorded.
+    /// Advances the replay position past a scope whose end is already recorded.
     func leaveRecordedScope(_ scope: Node) {
         state.core.history.advancePast(scope)
         publishPosition(at: scope)

@@ -235,13 +235,13 @@ struct RunExecution {
         host.armTimer()
     }
 
-    /// Calls `runFailureHook`, whose turn commits with the failure.
+    /// Calls `onFailure`, whose turn commits with the failure.
     func runFailureHook(_ subject: RunFailure.Subject, _ failure: FailureRecord) -> RecordableTurn {
         let failure = RunFailure(subject, type: failure.type, message: failure.message)
         return performHook("onFailure") { try host.instance.handleFailure(failure, now: run.now) }
     }
 
-    /// Calls `runCancelHook`, whose turn commits with the end of the run.
+    /// Calls `onCancel`, whose turn commits with the end of the run.
     private func runCancelHook() -> RecordableTurn? {
         guard host.kind.handlesCancellation else { return nil }
         let cancellation = RunCancellation(

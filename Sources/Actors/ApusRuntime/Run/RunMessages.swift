@@ -54,7 +54,7 @@ struct RunMessages {
         // After downtime, let the catch-up decide whether the timeout or the message came first.
         let isInOrder =
             run.catchUp.isAheadOfOtherEvents && (run.state.catchUp == nil || recorded == nil || !isOverdue)
-        // A stop takes effect before all overdue events.
+        // A stop message takes effect before all overdue events.
         if isInOrder || stoppable != nil, !isCollecting(batch, at: run.now) {
             let messages = take(from: request.queues, upTo: request.limit, selector, at: run.now, for: node)
             try run.requireOpen(node)
@@ -146,8 +146,8 @@ struct RunMessages {
         }
     }
 
-    /// Returns the wait that will take a queue's next message; nil if there is none or it may leave the
-    /// message.
+    /// Returns the oldest wait on a queue. Returns nil if there is none, or if that wait has a condition or
+    /// collects a batch and so may not take the next message.
     func firstWait(on queue: String) -> RunCore.Ticket? {
         waits.first { $0.queues.contains(queue) }.flatMap {
             $0.selector == nil && run.state.waits.batches[$0.ticket] == nil ? $0.ticket : nil
