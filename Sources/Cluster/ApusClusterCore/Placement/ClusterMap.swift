@@ -43,8 +43,8 @@ package struct ClusterMap: Hashable, Sendable {
     package internal(set) var partitions: [PartitionState]
     /// The access tokens of clients and operators. Always empty if the map's format predates them.
     package internal(set) var access = AccessTable()
-    /// The highest ID of a node that was removed at format version 4 or later, or 0. Without it, a restarted
-    /// member could not distinguish that node from one that has just joined.
+    /// The highest ID of a node that was removed at format version 4 or later, or 0. A restarted member needs
+    /// this value to distinguish a removed node from a new node that its map does not show yet.
     package internal(set) var highestRemovedNode: NodeID = NodeID(rawValue: 0)
 
     /// The newest formats that members may write and send. It never decreases.

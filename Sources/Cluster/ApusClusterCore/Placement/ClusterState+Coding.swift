@@ -3,7 +3,7 @@ import ApusBase
 extension ClusterState {
     static let formatVersion: UInt8 = 1
 
-    /// Encodes the state as a Raft snapshot. `disabled` is not included.
+    /// Encodes the state as a Raft snapshot. `disabledRules` is not included.
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 1024 + 96 * (map?.partitions.count ?? 0))
         writer.byte(Self.formatVersion)

@@ -20,8 +20,8 @@ extension Controller {
         /// only two nodes are up.
         package var reportersMin = 2
         /// A circuit breaker: the maximum percentage of nodes (but at least one node) that can be declared
-        /// down within `breakerTicks` without returning. If more appear to have failed, the leader itself is
-        /// probably at fault (D33).
+        /// down within `breakerTicks`. Nodes that are up again do not count. If more nodes appear to have
+        /// failed, the leader itself is probably at fault (D33).
         package var breakerPercent = 20
         package var breakerTicks: UInt64 = 600
 

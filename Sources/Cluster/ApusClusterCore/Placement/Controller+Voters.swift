@@ -65,8 +65,8 @@ extension Controller {
         return nextRemoval(map, group, staying: voters, makesRoom: makesRoom)
     }
 
-    /// Spreads the voters across zones. If two voters share a zone and another zone has none, it adds a voter
-    /// in that zone. `nextRemoval` then removes one of the two.
+    /// Spreads the voters across zones. If two voters share a zone, this adds a voter in a zone that has
+    /// none. `nextRemoval` then removes a voter from the shared zone.
     private func spreadAcrossZones(_ map: ClusterMap, _ group: Group, _ learners: [ReplicaID]) -> Decision? {
         let countsByZone = countsByZone(group.voters, map)
         func isInUnusedZone(_ member: ReplicaID?) -> Bool {

@@ -15,7 +15,8 @@ package struct FormatStatus: Hashable, Sendable {
     package var automaticVersion: FormatVersion
     /// The version that the node's data directory is marked with; `.v1` if it has no mark.
     package var markedVersion: FormatVersion
-    /// The version that every node should mark its directory with; `.v1` if this node requests nothing.
+    /// The version with which this node asks all members to mark their data directories, or `.v1` if it is
+    /// not coordinating an upgrade.
     package var requestedVersion: FormatVersion
     /// Whether the node's free disk space is below its reserve. It is encoded only if it is true.
     package var isLowOnDisk = false

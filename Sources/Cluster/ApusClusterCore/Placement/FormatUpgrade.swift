@@ -1,15 +1,17 @@
 import ApusBase
 
-/// One node's part in raising the cluster's format version.
+/// The state machine with which a node takes part in raising the cluster's format version. `FormatDriver`
+/// runs it on the mesh event loop.
 ///
 /// Members exchange their `FormatStatus` directly, because older members could not read it in the control
 /// log. When every member is up and supports a newer version, the coordinator (the leader, or the node that
 /// received `apus cluster upgrade`) raises the version in two phases:
 ///
-/// 1. It requests that every member marks its data directory. A marked node cannot be rolled back.
+/// 1. It asks every member to mark its data directory with the new version. Older releases cannot open a
+///    marked directory.
 /// 2. When all members report the mark, it proposes `Command.raiseFormatVersion`.
 ///
-/// So no directory that an older program can open ever receives a newer record or log entry.
+/// Data in the new format is therefore never written to a directory that an older release can open.
 package struct FormatUpgrade: Sendable {
     /// The process at the other end of a connection.
     package struct Link: Hashable, Sendable {

@@ -20,8 +20,8 @@ struct Placement {
 
     /// Each partition's target nodes, with the intended owner first.
     private(set) var targets: [[Int]]
-    /// Whether each partition has an owner and its in-sync set equals its targets. Rebalancing moves replicas
-    /// only of such partitions.
+    /// Whether each partition has an owner, no learners, and an in-sync set that equals its targets.
+    /// Rebalancing moves only the replicas of settled partitions.
     private(set) var isSettled: [Bool]
     /// Whether each partition is offline, which excludes it from planning.
     let isOffline: [Bool]

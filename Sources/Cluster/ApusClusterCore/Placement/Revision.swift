@@ -1,6 +1,7 @@
 import ApusBase
 
-/// Counts the changes of one partition's entry in the map, or of the settings, or of the voters.
+/// A change counter for compare-and-set updates. Each partition entry, the settings and the voter list have
+/// their own revision.
 package struct Revision: RawRepresentable, Hashable, Comparable, Sendable {
     package var rawValue: UInt64
     package init(rawValue: UInt64) { self.rawValue = rawValue }

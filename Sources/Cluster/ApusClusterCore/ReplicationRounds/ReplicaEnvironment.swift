@@ -8,7 +8,7 @@ import ApusReplicationCore
 package protocol ReplicaEnvironment {
     // MARK: Journal and state store
 
-    /// Writes a batch to the journal, and reports `persisted(batch:)` after the sync.
+    /// Writes a batch to the journal, and calls `ProcessReplicas.didPersist` after the sync.
     func write(_ writes: [(partition: PartitionID, write: LogWrite)], batch: UInt64)
     /// Reads records for a lagging replica, and reports `logRead`.
     func readLog(
@@ -25,14 +25,15 @@ package protocol ReplicaEnvironment {
     /// Sends a snapshot of the partition, and reports `snapshotEnded` on success or failure.
     func sendSnapshot(
         of partition: PartitionID, to replica: ReplicaID, in epoch: Epoch, epochs: [EpochStart])
-    /// Installs the received snapshot, and reports `installed` or `snapshotFailed`.
+    /// Installs the received snapshot, and reports `snapshotInstalled` or `snapshotFailed`.
     func installSnapshot(of partition: PartitionID)
     /// Discards the received snapshot.
     func discardSnapshot(of partition: PartitionID)
 
     // MARK: Control plane
 
-    /// Proposes in-sync set changes in one log entry, and reports `proposed` with the same requests.
+    /// Proposes in-sync set changes in one log entry, and passes `requests` and their outcomes to
+    /// `ProcessReplicas.handleOutcomes`.
     func propose(_ commands: [Command], for requests: [MembershipRequest])
     /// Proposes a replica whose log is ahead as the owner (R20). The result arrives as a map change.
     func handOver(_ partition: PartitionID, to instance: NodeIncarnation, by command: Command)

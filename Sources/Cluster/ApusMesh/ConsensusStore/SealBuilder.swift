@@ -39,7 +39,7 @@ struct SealBuilder {
 
     init(replica: ReplicaID) { seal = Seal(replica: replica) }
 
-    /// Creates an empty ledger at a transaction number. Add the stored records with `apply`.
+    /// Creates an empty builder at a transaction number. Add the stored records with `apply`.
     init(replica: ReplicaID, sequence: UInt64) {
         self.init(replica: replica)
         seal.sequence = sequence
@@ -75,7 +75,7 @@ struct SealBuilder {
         seal.entryCount = UInt64(hashes.count)
     }
 
-    /// Returns the ledger after one more transaction.
+    /// Returns a copy of the builder that includes `write` as the next transaction.
     func applying(_ write: EncodedRaftWrite) throws(ConsensusStoreError) -> SealBuilder {
         var next = self
         try next.apply(write)

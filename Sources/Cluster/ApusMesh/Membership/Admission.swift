@@ -2,8 +2,8 @@ import ApusBase
 import ApusClusterCore
 import ApusProtocol
 
-/// Admits new nodes and manages join tokens. It works only on a node that holds the cluster authority's key,
-/// which includes every voter.
+/// Admits new nodes and manages join tokens. It requires the cluster authority's key, which every voter holds
+/// from format version 4.
 struct Admission: Sendable {
     let directory: MemberDirectory
     let control: any ControlPlane

@@ -40,7 +40,7 @@ package struct ClusterRecovery: Sendable {
         for directory in directories { sources.append(try examine(directory)) }
         if let map {
             // A cluster that was restored from a backup has the same ID as the original cluster, so compare
-            // store IDs to verify that all directories belong to one of them.
+            // store IDs to detect a mix of directories from both.
             for (directory, source) in zip(directories, sources) {
                 guard let identity = source.identity, map[identity.node]?.store != identity.store else {
                     continue
@@ -56,7 +56,7 @@ package struct ClusterRecovery: Sendable {
         choices = (0..<(origin?.ring.partitionCount ?? 0)).map { choose(PartitionID($0), from: sources) }
     }
 
-    /// Stages the chosen copies in an empty data directory.
+    /// Stages the chosen replicas in an empty data directory.
     package func write(to directory: String) throws(StoreError) {
         guard let origin else { throw .configuration("specify at least one data directory") }
         let staged = StagedBackup(directory: directory)

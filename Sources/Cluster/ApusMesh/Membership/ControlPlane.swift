@@ -13,15 +13,15 @@ package protocol ControlPlane: Sendable {
     /// - Throws: An error if the outcome is unknown. The commands can safely be proposed again.
     func propose(_ commands: [Command]) async throws -> [Outcome]
 
-    /// Returns how long this node has been cut off from a majority of the voters, or nil if it is not cut
-    /// off.
+    /// Returns how long this node has been unable to reach a majority of the voters, or `nil` if it can reach
+    /// one.
     func timeWithoutMajority() async -> Duration?
 
     /// The leader, as far as this node knows.
     func leader() async -> NodeID?
 
-    /// Returns the routing changes after `version`, waiting up to `limit` for a change. Returns the full
-    /// routing map if `version` is nil, and nil if this node has no map yet.
+    /// Returns the routing changes after `version`, or the full routing map if `version` is `nil`. Waits up
+    /// to `limit` for a change. Returns `nil` if this node has no map yet.
     func routes(after version: UInt64?, within limit: Duration) async -> RoutingMap?
 
     /// Returns the failure detector's view of the other members, which is empty before registration.
@@ -40,7 +40,8 @@ extension ControlPlane {
     package func formatUpgrade() async -> FormatUpgrade? { nil }
     package func requestFormatUpgrade() async {}
 
-    /// Proposes idempotent commands until their outcome is known, for long enough to outlast an election.
+    /// Proposes idempotent commands, and retries while their outcome is unknown. The retry period is longer
+    /// than a leader election.
     func proposeWithRetries(_ commands: [Command]) async throws(ActorError) -> [Outcome] {
         // The last attempt must end before a joining node's request times out after ten seconds.
         let deadline = ContinuousClock.now + .seconds(7)
