@@ -8,7 +8,7 @@ import DequeModule
 package struct NodeReplication: Sendable {
     /// The effects of one round of events. Perform the writes, the frames and the actions in that order.
     package struct Round: Sendable {
-        /// The number of the atomic journal batch for `writes`. Pass it to `persisted(batch:)` after the
+        /// The number of the atomic journal batch for `writes`. Pass it to `didPersist(batch:now:)` after the
         /// sync.
         package var batch: UInt64 = 0
         package var writes: [(partition: PartitionID, write: LogWrite)] = []

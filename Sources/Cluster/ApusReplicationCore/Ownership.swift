@@ -6,8 +6,8 @@ package struct Ownership: Sendable {
     /// The end of the log when this process became the owner (R9).
     let start: LogPosition
     var hasStartedEpoch = false
-    /// Whether all required replicas have synced the log through the epoch's first record (R9). That record
-    /// is still uncommitted if they are fewer than `inSyncMin`.
+    /// Whether all required replicas have synced the log through the epoch's first record (R9). The record
+    /// stays uncommitted while the in-sync set is smaller than `inSyncMin`.
     var isEpochStartReplicated = false
     package internal(set) var isServing = false
     /// The incarnations whose addition to the in-sync set is pending. Commits wait for them until the

@@ -12,8 +12,8 @@ import ApusBase
 extension Replica {
     /// A position that no log contains. An append after it makes the receiver report where its log ends.
     static let logCheckPosition = LogPosition(rawValue: 1 << 62)
-    /// The probe number of the log check. Regular probes never use it, so a late response cannot be mistaken
-    /// for theirs.
+    /// The probe number of the log check. Regular probes never use this number, so a late response to the
+    /// check cannot be mistaken for a probe response.
     static let logCheckProbe: UInt64 = 1 << 62
 
     /// Whether this process owns the epoch but has not completed the log check.

@@ -153,7 +153,8 @@ extension Replica {
         acknowledge(&effects)
     }
 
-    /// Returns whether this replica needs the snapshot. An intact log that contains `mark` does not.
+    /// Returns whether this replica needs a snapshot that ends at `mark`. A replica whose log is intact and
+    /// contains `mark` needs none.
     package func wantsSnapshot(_ mark: LogMark, epoch: Epoch) -> Bool {
         guard epoch == promisedEpoch, owner == nil else { return false }
         return isDamaged || mark.position > log.end.position || !containsRecord(mark)

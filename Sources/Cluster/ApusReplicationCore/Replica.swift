@@ -70,15 +70,15 @@ package struct Replica: Sendable {
     /// The last epoch that this process has owned.
     var lastOwnedEpoch = Epoch(rawValue: 0)
     package internal(set) var isDamaged = false
-    /// Whether this process has observed that its log contains every committed record. That remains true
-    /// while it is in sync, so it can take over without a log check (R20).
+    /// Whether this process has observed that its log contains every committed record. The log stays complete
+    /// while the replica is in sync, so a takeover needs no log check (R20).
     package internal(set) var isLogKnownComplete = false
     /// Whether a snapshot is being installed. Appends are dropped meanwhile, and the owner resends them.
     package internal(set) var isInstalling = false
 
     /// The last position at which this log is known to match the current owner's.
     package internal(set) var matchPosition = LogPosition.zero
-    /// The owner of the `promised` epoch, once it has sent an append.
+    /// The owner of `promisedEpoch`, once it has sent an append.
     var leader: NodeIncarnation?
     /// An append whose mismatch response must wait until the epoch is durable.
     var deferredMismatch: Append?

@@ -79,7 +79,8 @@ package final class MemberDirectory: Sendable {
         }
     }
 
-    /// Saves the map for an offline recovery, unless this node has it in its control log. Blocks on disk I/O.
+    /// Saves the map for offline recovery. Does nothing on a Raft member, whose control log already contains
+    /// the map. Blocks on disk I/O.
     package func saveMap(_ map: ClusterMap) throws(MembershipError) {
         guard let node = membership?.record.node, !map.voters.includes(node) else { return }
         try mappingStoreError { () throws(StoreError) in

@@ -141,7 +141,7 @@ package actor MeshTransport {
     }
 
     /// Closes all connections gracefully, and returns when libuv has released every socket.
-    /// `DeadlineSettings.farewell` limits the wait.
+    /// `DeadlineSettings.close` limits the wait.
     package func close() async {
         if isClosed { return }
         await withCheckedContinuation { continuation in

@@ -73,7 +73,7 @@ package struct JoinResponse: Hashable, Sendable {
     package let details: [UInt8]
     let proof: [UInt8]
 
-    /// Creates the response to `request`, which must have passed `JoinRequest.check`.
+    /// Creates the response to `request`, which must have passed `JoinRequest.verify`.
     package init(
         _ certificate: Certificate, from authority: Certificate, to request: JoinRequest,
         details: [UInt8] = [], memberKey: [UInt8]
