@@ -72,7 +72,7 @@ package struct FanOutItems: Hashable, Sendable {
         return order
     }
 
-    /// Compares the recorded items with the first of the current items, member by member.
+    /// Compares the recorded items with the first `count` current items, member by member.
     func placement(of items: [[UInt8]], values: [[UInt8]]) -> Placement {
         guard values.count >= count else { return .unknown }
         let rows = values.prefix(count).map(Self.row)

@@ -34,7 +34,8 @@ package struct FanOutReplay: Sendable {
 }
 
 extension WorkflowCore {
-    /// Names the entry with the items of a fork. No branch can have an empty name.
+    /// The path component of the entry that stores a fork's items. It cannot collide with a branch, because
+    /// branch names are never empty.
     static let itemsComponent: PathComponent = .name("")
 
     /// Returns the recorded items of a `forEach` that the code is about to visit.

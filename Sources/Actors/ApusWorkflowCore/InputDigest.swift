@@ -17,7 +17,7 @@ package struct InputDigest: Hashable, Sendable {
         InputDigest(rawValue: max(1, XXH64.hash(bytes, seed: rawValue)))
     }
 
-    /// Returns the bytes that name a run, extended by this digest.
+    /// Appends this digest to the bytes that identify a run. An empty digest appends nothing.
     package func qualifying(_ runName: [UInt8]) -> [UInt8] {
         self == .empty ? runName : runName + Array("input".utf8) + bytes
     }

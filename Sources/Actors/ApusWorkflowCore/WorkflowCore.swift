@@ -250,7 +250,7 @@ package struct WorkflowCore: Sendable {
         return entry
     }
 
-    /// The operation of that name in a scope, if the code or the history has one.
+    /// Returns the node of the named operation in a scope, if it has been visited or recorded.
     package func node(named name: String, in scope: Node) -> Node? {
         isValid(scope) ? items[Int(scope.index)].children[.name(name)].map(node) : nil
     }
@@ -261,7 +261,7 @@ package struct WorkflowCore: Sendable {
     /// Returns the recorded operation at a node, if any.
     package func recordedOperation(at node: Node) -> HistoryOperation? { items[Int(node.index)].entry?.operation }
 
-    /// The loop that an iteration belongs to; nil for another scope.
+    /// Returns the loop that contains an iteration, or nil if the node is not an iteration.
     package func loop(of iteration: Node) -> Node? {
         let item = items[Int(iteration.index)]
         guard case .iteration = item.component else { return nil }

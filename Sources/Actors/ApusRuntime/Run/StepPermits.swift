@@ -115,8 +115,8 @@ struct StepPermits {
             if let limit { claims.redeclare(known, limit) }
             return known.phase == .offered ? .granted(known) : .queued(known)
         }
-        // Replace a claim that lacks the step's limit, because the limit was added or lost the request.
-        // Remove the old claim last, so that the step has a stored claim at all times.
+        // Replace a claim that lacks the step's limit, because the limit is new or its partition lost the
+        // request. Remove the old claim last, so that the step always has a stored claim.
         defer { if let known { claims.remove(known) } }
         guard limit != nil || !claims.capacity.hasRoom else { return .granted(nil) }
         guard run.host.formatVersion >= .v3 else {

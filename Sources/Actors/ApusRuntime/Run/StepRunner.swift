@@ -151,7 +151,7 @@ struct StepRunner {
 
     // MARK: Starting an attempt
 
-    /// Starts an attempt when a record is committed, unless the step is held or closed by then.
+    /// Starts an attempt after `commit` calls back, unless the step is held or closed by then.
     private func launch(_ step: StepExecution, after commit: (@escaping () -> Void) -> Void) {
         run.state.core.markCommitting(step.ticket)
         commit {

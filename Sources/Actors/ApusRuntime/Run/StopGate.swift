@@ -28,7 +28,7 @@ struct StopGate {
 
     func remove(_ fork: Node) { run.state.stopGate.blockedForks.remove(fork) }
 
-    /// Resumes the blocked operations of a fork that now waits for its stop.
+    /// Resumes the blocked operations of a fork once it is waiting for its stop message.
     func unblock(_ fork: Node) {
         remove(fork)
         // Each operation checks the gate again, because forks can be nested.

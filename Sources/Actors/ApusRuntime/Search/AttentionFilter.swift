@@ -12,7 +12,8 @@ struct AttentionFilter: Sendable {
         guard reason == .deadLetters else {
             return Set(try index.postings(in: .attention(reason.itemID, of: name)).map(\.actor))
         }
-        // The code determines which queues hold dead letters, so the index cannot have a term for them.
+        // Scan the messages, because only the kind's code declares which queues hold dead letters. The index
+        // has no term for them.
         guard let kind = kinds[name], kind.queues.values.contains(where: { $0.rules.deadLetterQueue != nil })
         else { return [] }
         var found: Set<ActorID> = []

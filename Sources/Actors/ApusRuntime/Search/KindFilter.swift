@@ -3,8 +3,8 @@ import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
 
-/// A filter that is compiled for one kind. It decides whether an actor matches, and names the ranges of the
-/// index that contain all matches.
+/// A search filter compiled for one kind. It tests whether an actor matches, and provides the index ranges
+/// that contain all matches.
 struct KindFilter {
     let kind: String
     let schema: AttributeSchema

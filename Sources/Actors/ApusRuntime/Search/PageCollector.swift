@@ -3,9 +3,9 @@ import ApusProtocol
 import ApusStorage
 import ApusWorkflowCore
 
-/// Keeps the first matches of a search, and one more to tell whether another page follows.
+/// Collects one page of matches, plus one extra match to detect whether another page follows.
 ///
-/// Once it is full, its last match bounds the part of each further partition that must be read.
+/// Once the page is full, its last match limits how much of each remaining partition must be read.
 struct PageCollector {
     let sort: ActorSort
     let capacity: Int

@@ -8,7 +8,8 @@ extension Shard {
         guard let service else { throw ActorError.stopping }
         var search = search
         search.now = now
-        // The executor of an actor's code stops running its jobs when that code is abandoned.
+        // Search in a detached task, because the caller's executor stops running jobs if its code is
+        // abandoned.
         return try await Task.detached { [search] in try await service.searchIndex.search(search) }.value
     }
 }

@@ -40,7 +40,8 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
         replyHandler = reply
     }
 
-    /// Whether a parked actor cannot perform the request. Only operators can destroy it without `onDestroy`.
+    /// Whether the request needs user code, which a parked actor cannot run. Only an operator's `destroy` may
+    /// skip `onDestroy`.
     var needsCode: Bool {
         if case .destroy = request.operation { isStoredCall } else { request.operation.definition.runsUserCode }
     }

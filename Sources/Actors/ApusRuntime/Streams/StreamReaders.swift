@@ -112,7 +112,7 @@ final class StreamReaders {
 
     private func advance(_ some: [Reader], of address: ActorAddress) {
         guard !partition.hasEnded else { return }
-        // `destroyed` ends these readers when the destruction is committed.
+        // `didDestroy` ends these readers when the destruction is committed.
         let isBeingDestroyed = partition.actors[address]?.run.record.status == .destroyed
         let source = Result { try self.source(of: address) }
         for reader in some where !isBeingDestroyed || reader.output.progress == .none {

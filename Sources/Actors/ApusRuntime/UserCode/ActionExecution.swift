@@ -14,7 +14,8 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     private let actor: LiveActor
     private let action: RunningAction
     private var task: Task<Void, Never>?
-    /// How often this execution has stored each content, so that equal blobs stay separate.
+    /// The number of blobs that this execution has stored, by content hash. It gives identical blobs distinct
+    /// fingerprints.
     private var blobCounts: [UInt64: Int] = [:]
 
     init(_ action: RunningAction, input: [UInt8], of actor: LiveActor) {
@@ -105,7 +106,7 @@ final class ActionExecution: ActionDriver, ActionTask, UserCode, @unchecked Send
     @concurrent func perform(_ request: BlobRequest, at address: ActorAddress?) async throws -> Payload {
         try await onShard { [self] (call: OpenOperation<Payload>) in
             actor.whenOutsideTurn { [self] in
-                // An upload is aborted after its failure, which may have ended the action.
+                // Allow an abort after the action has ended, because a failed upload may have ended it.
                 let isAbort = if case .abort = request { true } else { false }
                 guard isAbort || !action.hasEnded else { return call.failAtEpochEnd() }
                 BlobService.perform(withStableID(request), at: address, for: actor, call)

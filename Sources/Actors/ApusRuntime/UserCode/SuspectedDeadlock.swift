@@ -12,10 +12,9 @@ struct SuspectedDeadlock {
 
     private var suspectedAt: UInt64?
 
-    /// Examines a thread that has exceeded its time limit, and ends the process once the suspicion is
-    /// confirmed.
+    /// Examines a thread that has exceeded its time limit, and ends the process if a deadlock is confirmed.
     /// - Parameter initialTrapCount: the number of traps in the process when the shard was created.
-    /// - Returns: whether the thread may be a victim.
+    /// - Returns: whether the thread may be waiting for a lock that a trapped thread holds.
     mutating func examine(
         _ thread: UnsafePointer<apus_guest_thread>, initialTrapCount: UInt64, now: UInt64
     ) -> Bool {

@@ -4,7 +4,7 @@ import ApusBase
 package struct CommandRecord: Hashable, Sendable {
     /// The maximum number of entries in a run record.
     package static let countMax = 16
-    /// The maximum UTF-8 length of `by` and `command`. Longer values are truncated.
+    /// The maximum UTF-8 length of `requester` and `command`. Longer values are truncated.
     package static let textBytesMax = 500
     /// The limit for the outcome, which can list the idempotency keys of interrupted steps.
     package static let outcomeBytesMax = 32 << 10

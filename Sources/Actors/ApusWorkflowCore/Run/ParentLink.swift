@@ -10,8 +10,8 @@ package struct ParentLink: Hashable, Sendable {
     package var executionHash: UInt64
 
     /// - Parameters:
-    ///   - actor: bytes that name the parent actor.
-    ///   - run: bytes that name the current execution of its run.
+    ///   - actor: the bytes that identify the parent actor.
+    ///   - run: the bytes that identify the current execution of its run.
     package init(actor: [UInt8], run: [UInt8], path: HistoryPath) {
         self.actorHash = XXH64.hash(actor)
         operationHash = StableNames.seed(run: [], path: path, count: 0)

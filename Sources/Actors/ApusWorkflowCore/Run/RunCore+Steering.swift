@@ -9,7 +9,6 @@ extension RunCore {
         case cancelByRun(rollback: Bool)
     }
 
-    /// The decision on a command.
     package enum CommandDecision: Hashable, Sendable {
         case perform
         /// The cancellation must compensate steps first.

@@ -307,7 +307,7 @@ extension RunCore {
         steps.filter { history.isUnder($0.value.scope.index, scope.index) }.keys.sorted()
     }
 
-    /// The record of an interrupted step; nil if its stored entry is still correct.
+    /// Returns the operation to record for an interrupted step, or nil if its stored entry is still correct.
     private func interruption(
         of step: StepProgress, at time: Timestamp, _ isFinal: Bool
     ) -> HistoryOperation? {

@@ -62,7 +62,7 @@ package struct RunRecord: Hashable, Sendable {
     package var links = RunLinks()
     package var inputDigest = InputDigest.empty
     package var pendingCommand: PendingCommand?
-    /// The structure of unfinished joins and races when the run was last described.
+    /// The operations of unfinished joins and races, as of the last `RunCore.updateStatus` call.
     package var openOperations: [ActiveOperation] = []
     package var diagnosis = RunDiagnosis()
 
