@@ -14,7 +14,7 @@ struct BatchWindow {
     init(_ window: Duration, size: Int, in queue: String, of host: any RunHost) {
         let rules = host.kind.queues[queue]?.rules
         self.queue = queue
-        // Do not wait until the queue rejects messages or lets them expire.
+        // End the batch before the queue overflows or its messages expire.
         self.size = max(1, min(size, rules?.capacity ?? size))
         windowMicros = UInt64(
             clamping: min(window, rules?.retention.map { $0 / 2 } ?? window).wholeMicroseconds)

@@ -35,7 +35,7 @@ public struct Blob: Codable, Hashable, Sendable {
         self.contentType = isValid ? type.prefix(bytes: 255) : Self.defaultContentType
     }
 
-    /// Returns an identifier that cannot be guessed, so that nobody can forge a reference to the blob.
+    /// Returns an identifier that cannot be guessed, so that clients cannot forge a reference to the blob.
     package static func randomID() -> String {
         SessionID(high: .random(in: 0 ... .max), low: .random(in: 0 ... .max)).description.filter {
             $0 != "-"
