@@ -1,6 +1,6 @@
 import Apus
 
-/// A short run with a chosen outcome, which `make soak` creates and retention deletes.
+/// A short run whose input selects its outcome. `make soak` creates these runs, and retention deletes them.
 public struct SoakRun: DurableActor {
     public struct Input: Codable, Sendable {
         public enum Outcome: String, Codable, Sendable { case completed, failed, waiting }

@@ -6,7 +6,7 @@ import ExampleActors
 
 /// An account with a ledger of all balance changes. Only account creation adds money to the system.
 public struct VerifyAccount: DurableActor {
-    /// The tests of the JavaScript client upload blobs to this kind.
+    /// Allows large uploads, because the tests of the JavaScript client upload blobs to this kind.
     public let options: ActorOptions = ActorOptions(uploadBytesMax: 1 << 30)
 
     /// The opening balance.
@@ -94,7 +94,7 @@ extension Turn<VerifyAccount> {
     }
 }
 
-/// A workflow that transfers money by calling two accounts, and then completes the request.
+/// A workflow that serves each transfer order by debiting one account and crediting another.
 public struct VerifyTeller: DurableActor {
     public struct Order: Codable, Sendable {
         public var transfer: Int

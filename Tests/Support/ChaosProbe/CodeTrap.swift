@@ -42,7 +42,8 @@ package struct CodeTrap: Sendable {
         throw OperatorFailure.ended("\(actor) is not quarantined after \(Self.requestsMax) requests")
     }
 
-    /// Returns the counter with the highest value. Only a positive value overflows when `Int.max` is added.
+    /// Returns the load's counter with the highest positive value, if any. Only a positive value overflows
+    /// when `Int.max` is added.
     private func findTargetCounter() async throws -> ActorAddress? {
         let list: ListDocument
         do throws(OperatorFailure) {

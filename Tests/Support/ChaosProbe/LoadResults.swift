@@ -23,7 +23,7 @@ package struct LoadResults: Decodable, Hashable, Sendable {
     package var acknowledged: Int
     package var errors: Int
     package var unknown: Int
-    /// The number of calls to actors that were parked or trapped. Nil for older versions of the tool.
+    /// The number of calls to actors that were parked or trapped, or nil if `apus-load` does not report it.
     package var halted: Int?
     package var lost: Int
     package var doubled: Int

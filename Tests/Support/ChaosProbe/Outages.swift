@@ -12,7 +12,7 @@ package struct Outages: Hashable, Sendable {
     package private(set) var waits: [Int64] = []
     /// The longest duration, including retries, of any call that overlapped such a fault.
     package private(set) var longestCall: Int64 = 0
-    /// The number of actors that never responded again.
+    /// The number of times that an actor never responded again after the fault.
     package private(set) var unserved = 0
 
     package init(fault: String) { self.fault = fault }

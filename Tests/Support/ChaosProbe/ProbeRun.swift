@@ -18,7 +18,8 @@ package struct ProbeSettings: Sendable {
     package var attempt: Duration = .seconds(1)
     /// How long a call is retried before its outcome counts as unknown.
     package var timeout: Duration = .seconds(120)
-    /// How long the same counters are used. The checker's memory grows with the calls of one counter.
+    /// How long the probe uses one set of counters. This limits the linearizability checker's memory, which
+    /// grows with the number of calls to a counter.
     package var round: Duration = .seconds(120)
 
     package init(nodes: [NodeLocation]) { self.nodes = nodes }

@@ -89,7 +89,7 @@ struct ChaosReportTests {
     }
 
     /// A13: a call without a response may have taken effect, at most once.
-    @Test("An unknown outcome may explain one total and not two")
+    @Test("A call with an unknown outcome may take effect once, but not twice")
     func anUnknownOutcomeMayExplainOneTotalAndNotTwo() {
         let unknown = healthyCalls + [call(0, 5, nil, began: 3, ended: 9, client: 1)]
         let once = unknown + [call(0, 1, 8, began: 10, ended: 10.1)]

@@ -268,7 +268,8 @@ package final class FakeActorService: ActorService {
 }
 
 extension RequestIdentity {
-    /// The identity for deduplication. A retry may carry a higher acknowledgement than the original.
+    /// The identity without its acknowledgement, used as the deduplication key. A retry may carry a higher
+    /// acknowledgement than the original request.
     fileprivate var withoutAcknowledgement: RequestIdentity {
         guard case .session(let session, let sequence, _) = self else { return self }
         return .session(session, sequence: sequence, acknowledged: 0)

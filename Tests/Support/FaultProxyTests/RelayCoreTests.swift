@@ -178,7 +178,7 @@ struct RelayCoreTests {
         #expect(harness.effects == [.close(resets: [])] && harness.core.isClosed)
     }
 
-    @Test("The swallow fault discards data and closes, and healing it resets the connection")
+    @Test("The swallow fault discards data and the end of the stream, and healing resets the connection")
     func swallow() throws {
         var harness = RelayHarness.open(try Self.fault("swallow"))
         harness.handle(.received(.forward, [1, 2, 3]))

@@ -40,7 +40,8 @@ private struct LinearizationSearch<Model: SequentialModel> {
     private var visits: Set<Visit> = []
     /// The number of completed operations that are not linearized yet.
     private var missing: Int
-    /// The latest return that blocked the search, and the longest order that reached it.
+    /// The timeline index of the latest return that blocked the search. `furthestOrder` is the longest order
+    /// that reached that return.
     private var furthest = Timeline.head
     private var furthestOrder: [Int] = []
 
@@ -71,7 +72,8 @@ private struct LinearizationSearch<Model: SequentialModel> {
         return .linearizable
     }
 
-    /// Linearizes the operation next. Returns false if its output differs or the result was already explored.
+    /// Appends the operation to the order. Returns false if the model's output differs from the observed
+    /// output, or if the resulting state need not be explored.
     private mutating func tryLinearizing(_ number: Int) -> Bool {
         var next = state
         let answer = Model.apply(operations[number].input, to: &next)

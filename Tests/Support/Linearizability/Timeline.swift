@@ -11,7 +11,7 @@ struct Timeline {
     private(set) var events: [Event] = [Event(operation: -1, isReturn: true)]
     private var next: [Int]
     private var previous: [Int]
-    /// For each operation, the indices of its call and its optional return.
+    /// The index in `events` of each operation's call. `returns` contains the index of its return, if any.
     private var calls: [Int]
     private var returns: [Int?]
 

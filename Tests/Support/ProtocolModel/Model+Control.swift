@@ -38,7 +38,8 @@ extension Model {
         world.control.change(isr: isr)
     }
 
-    /// R13 and R15: a damaged or outdated disk is not trusted, and the node starts with an empty one.
+    /// Returns whether the node's disk is damaged (R13) or outdated (R15). Such a node starts with an empty
+    /// disk.
     private func isRefused(_ node: NodeIndex, in world: World) -> Bool {
         if rules.contains(.logEndIsNoProof), world.damaged.contains(node) { return true }
         let disk = world[node].disk

@@ -35,7 +35,8 @@ extension Model {
         }
     }
 
-    /// Each responding member adopts the new epoch and flushes its log, so that its response remains valid.
+    /// Makes each other member adopt the new epoch and flush its log, so that the log end that it reports
+    /// remains valid.
     func requestLogEnds(of node: NodeIndex, in world: inout World) {
         for other in nodes where other != node && isInLogCheck(other, in: world) {
             if world[other].epoch < world.control.epoch {

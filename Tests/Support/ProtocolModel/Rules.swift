@@ -7,7 +7,7 @@ package struct Rules: OptionSet, Hashable, Sendable {
 
     private init(number: UInt32) { rawValue = 1 << number }
 
-    /// R1: an entry is committed once every member of ISR and pending additions has it on disk.
+    /// R1: an entry is committed once it is durable on every ISR member and every node that is being added.
     package static let commitNeedsEveryMember = Rules(number: 1)
     /// R2: an owner removes a member only through the control plane.
     package static let isrThroughControlPlane = Rules(number: 2)

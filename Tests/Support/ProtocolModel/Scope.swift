@@ -13,7 +13,8 @@ package struct Scope: Hashable, Sendable {
     /// The maximum number of messages in flight, up to `MessageBag.capacity`.
     package var messages: UInt8 = 2
 
-    /// The maximum number of requests to add a member. Without it, members could leave and rejoin forever.
+    /// The maximum number of requests to add a member. Without this limit, members could leave and rejoin
+    /// forever.
     package var additions: UInt8 = 1
 
     // The maximum number of each fault, over all nodes.

@@ -14,7 +14,7 @@ struct World {
     var rolledBackNode: NodeIndex = ControlPlane.noNode
     var lostEnd = LogEnd()
     var used = Used()
-    /// An image of the disk of node `imageOf`.
+    /// The node whose disk is saved in `image`, or `ControlPlane.noNode`.
     var imageOf: NodeIndex = ControlPlane.noNode
     var image = Disk()
     var messages = MessageBag()

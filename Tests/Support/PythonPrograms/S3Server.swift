@@ -4,7 +4,7 @@ import Foundation
 package final class S3Server: Sendable {
     /// The server's URL.
     package let endpoint: String
-    /// Keeps the program's standard input open. The program exits with this process.
+    /// Retained to keep the server's standard input open. The server exits when this process does.
     private let program: PythonProgram
 
     private static let starting = Task { try await S3Server() }

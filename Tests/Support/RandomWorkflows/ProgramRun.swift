@@ -20,7 +20,7 @@ package struct ProgramRun: Hashable, Sendable {
     /// The number of records that each successive process stores before it crashes. The final process does
     /// not crash.
     package var crashes: [Int] = []
-    /// Management commands, keyed by the number of times the host has become idle.
+    /// Management commands. The command with key N is sent when the host becomes idle for the Nth time.
     package var commands: [Int: Command] = [:]
     /// The host rules to disable.
     package var broken: HostRules = []
@@ -58,7 +58,7 @@ package struct ProgramRun: Hashable, Sendable {
     /// Runs the scenario, and throws a `Difference` if the outcome is unexpected.
     ///
     /// Whenever the run is idle, `saved` receives the stored run, and `inspected` receives a JSON object with
-    /// `now`, `actor` and `history`.
+    /// the members `now`, `actor` and `history`.
     package func check(saved: ((String) -> Void)? = nil, inspected: ((String) -> Void)? = nil) throws {
         let world = OutsideWorld()
         var node = try RandomNode(self, world)

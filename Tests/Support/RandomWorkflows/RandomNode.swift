@@ -36,7 +36,8 @@ struct RandomNode {
         var command: ProgramRun.Command
         /// The target of a rewind. Empty for a cancellation.
         var place = ""
-        /// The counts of successful effects when the command was sent, and when its response arrived.
+        /// The successful effects by path when the command was sent. `after` contains the counts when the
+        /// response arrived.
         var before: [String: Int]
         var after: [String: Int] = [:]
         var compensationCountAfter = 0
@@ -172,7 +173,8 @@ struct RandomNode {
         return run.text
     }
 
-    /// The time, description and history that the inspector would receive; nil after a crash.
+    /// Returns the time, actor description and history that the inspector would receive, or nil after a
+    /// crash.
     mutating func inspect() -> String? {
         var documents: [String] = []
         for operation in [ActorRequest.Operation.describe, .history] {

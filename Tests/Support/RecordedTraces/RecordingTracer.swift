@@ -93,7 +93,7 @@ package final class RecordingTracer: Tracer {
         (spans.first { $0.id == span.parentID }.map(path) ?? []) + [span.name]
     }
 
-    /// A trace ID that no recorded root span has.
+    /// Returns a trace ID that cannot collide with the IDs that this tracer generates.
     package static func traceID(_ number: UInt64) -> String { "a" + hexadecimal(number, digits: 31) }
     package static func traceparent(_ number: UInt64) -> String {
         "00-\(traceID(number))-ffffffffffffffff-01"

@@ -57,7 +57,7 @@ struct Generation {
     }
 }
 
-/// Signs content, so that the server can verify without state that a client has returned it.
+/// Signs content, so that the server can statelessly verify that a client sent the content back unchanged.
 struct Signer: Sendable {
     /// Whether a signature must match byte for byte, including JSON escapes that re-encoding would change.
     var comparesBytes: Bool

@@ -3,8 +3,8 @@ import Foundation
 import StubHTTPServer
 import Synchronization
 
-/// A model server that speaks both OpenAI protocols and Anthropic messages, and rejects malformed
-/// conversations as the real APIs do.
+/// A mock language model server for the OpenAI Chat Completions, OpenAI Responses and Anthropic Messages
+/// APIs. It rejects malformed conversations as the real APIs do.
 package final class ScriptedModelServer: Sendable {
     package struct Configuration: Sendable {
         /// The key that requests must carry, or `nil` to accept any.

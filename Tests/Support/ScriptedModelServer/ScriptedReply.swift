@@ -19,7 +19,7 @@ package struct ScriptedReply: Codable, Sendable {
         case cut
         /// Sends nothing more until the client disconnects.
         case stall
-        /// Sends an error event under the status 200.
+        /// Sends an error event in a response whose HTTP status is 200.
         case error
         /// Ends the HTTP response normally, but without a finish reason.
         case end
@@ -79,7 +79,7 @@ func require(_ condition: Bool, _ message: @autoclosure () -> String) throws(Rej
     if !condition { throw Rejection(message: message()) }
 }
 
-/// Whether a tool name or call ID matches `^[a-zA-Z0-9_-]+$`.
+/// Returns whether a tool name or call ID matches `^[a-zA-Z0-9_-]+$` and has at most `lengthMax` characters.
 func isIdentifier(_ text: String?, lengthMax: Int) -> Bool {
     guard let text, 1...lengthMax ~= text.count else { return false }
     return text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "_" || $0 == "-") }

@@ -21,7 +21,7 @@ struct Checker {
 
     mutating func fail(_ reason: String) { if failure == nil { failure = reason } }
 
-    /// I9: decided map versions only increase. I4, I10: each map is valid.
+    /// Records a decided map if it is the newest so far (I9), and checks that it is valid (I4, I10).
     mutating func decide(_ map: ClusterMap) {
         guard map.version > decided?.version ?? MapVersion(rawValue: 0) else { return }
         if let breach = map.firstViolation() { fail("the map breaks a rule: \(breach)") }
@@ -38,7 +38,7 @@ struct Checker {
         leaders[server.raft.term] = server.raft.id
     }
 
-    /// I3: one process serves a partition in an epoch.
+    /// I3: at most one process serves a partition in each epoch.
     mutating func serve(_ partition: PartitionID, _ epoch: Epoch, by machine: Int, _ process: Int) {
         if let other = servers[partition]?[epoch], other != process {
             fail("I3: two processes serve p\(partition.rawValue) in epoch \(epoch.rawValue)")

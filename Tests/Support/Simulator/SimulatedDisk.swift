@@ -13,7 +13,7 @@ struct SimulatedDisk {
     var raft = Raft.PersistentState()
     var partitions: [SimulatedPartition]
 
-    /// - Parameter keepsRows: Whether the disk stores real actors instead of counters.
+    /// Creates an empty disk. If `keepsRows` is true, it stores real actors instead of counters.
     init(store: StoreID, founder: Int?, partitions: Int, keepsRows: Bool) {
         self.store = store
         self.founder = founder
@@ -60,7 +60,8 @@ struct SimulatedPartition {
         return records[Int(position.rawValue - base.position.rawValue - 1)]
     }
 
-    /// Returns records up to `bytesMax`, which the first record may exceed. Returns nil if they were trimmed.
+    /// Returns at most `bytesMax` bytes of records after `position`, except that the first record is always
+    /// included. Returns nil if the records were trimmed.
     func records(after position: LogPosition, bytesMax: Int) -> [LogRecord]? {
         guard position >= base.position else { return nil }
         var records: [LogRecord] = []

@@ -100,7 +100,8 @@ extension Simulation {
         sendCall(index)
     }
 
-    /// Sends the call to the owner in a random machine's map, which may be stale.
+    /// Sends the client's call to the partition's owner according to a random machine's map, which may be
+    /// stale.
     func sendCall(_ index: Int) {
         guard var call = clients[index].call else { return }
         clients[index].attempt += 1

@@ -16,7 +16,8 @@ struct Order {
 
 /// Cluster bootstrap, for scripts that start with empty machines and may create two clusters.
 ///
-/// A cluster is identified by the machine that bootstrapped it, and numbers its nodes from that machine on.
+/// A cluster is identified by the machine that bootstrapped it. That machine is node 1, and the following
+/// machines get consecutive node IDs.
 extension Simulation {
     func cluster(of founder: Int) -> ClusterID { ClusterID(high: UInt64(founder + 1), low: settings.seed) }
 
@@ -86,7 +87,7 @@ extension Simulation {
         members[index] = [machine.disk.store]
         if index != 0 { others[index] = Checker() }
         withChecker(index) { $0.decided = state.map }
-        // Each cluster has its own callers.
+        // Distribute the clients evenly over the clusters.
         let founders = members.keys.sorted()
         for client in clients.indices { clients[client].founder = founders[client % founders.count] }
         try start(index)

@@ -31,8 +31,8 @@ package final class Simulation {
     var whole: WholeRun?
     private var processCount = 0
     private var nextStore: UInt64 = 1
-    /// Fault times and fault choices use separate random streams, so removing a fault during shrinking does
-    /// not change the others.
+    /// The random stream for fault times. It is separate from `random`, so removing a fault during shrinking
+    /// does not move the other faults.
     private var faultTimes: SplitMix64
     private var nextFault = 0
     private var happened: [Int] = []
@@ -239,8 +239,8 @@ package final class Simulation {
 
     var time: Timestamp { Timestamp(rawValue: SimulatedClock.start + now) }
 
-    /// Returns the event's process if it is running. If it is paused, reschedules the event for when it
-    /// resumes.
+    /// Returns the event's process if it is running. If the process is paused, postpones the event until the
+    /// pause ends.
     func running(_ machine: Int, _ number: Int, _ event: EventQueue.Event) -> SimulatedProcess? {
         guard let process = machines[machine].process, process.number == number else { return nil }
         guard process.pausedUntil <= now else {

@@ -22,7 +22,7 @@ package struct SimulationSettings: Hashable, Sendable {
     package var hasOperator = true
     /// The plan for real hosts and actors, or nil to simulate only counters.
     package var whole: WholePlan?
-    /// The faults that may happen, by their numbers; nil for all of them.
+    /// The numbers of the faults to inject, or nil to inject all faults. Used for shrinking.
     package var keptFaults: Set<Int>?
     /// Whether to record an event log.
     package var traces = false
@@ -58,13 +58,13 @@ package struct FaultRates: Hashable, Sendable {
 
 /// Network behavior, and limits that are set low to exercise rare code paths.
 package struct Extremes: Hashable, Sendable {
-    /// The byte limits for one append, for data in flight to one replica, and for the in-memory log tail.
+    /// The byte limit for one append. `windowBytesMax` limits the data in flight to one replica, and
+    /// `tailBytesMax` limits the in-memory log tail.
     package var appendBytesMax = 1_000
     package var windowBytesMax = 4_000
     package var tailBytesMax = 2_000
     package var expandAfterMicros: UInt64 = 300_000
-    /// The Raft log size that triggers a snapshot, the snapshot chunk size, and the number of entries
-    /// retained after compaction.
+    /// The Raft log size that triggers a snapshot and compaction.
     package var compactionBytes = 4 << 20
     package var snapshotChunkBytes = 256 << 10
     package var retainedEntries = 1024

@@ -10,7 +10,7 @@ struct DeliveryPacer {
     /// The time at which a rate-limited link finishes transmitting its queued data.
     private var linkIdleAt: Duration = .zero
 
-    /// Returns the maximum chunk size.
+    /// Returns the maximum chunk size in bytes under the fault's bandwidth limit.
     static func pieceBytesMax(_ fault: LinkFault) -> Int {
         guard let rate = fault.bytesPerSecond else { return .max }
         return max(1, Int(Double(rate) * (chunkDurationMax / .seconds(1))))

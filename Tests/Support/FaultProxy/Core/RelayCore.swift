@@ -108,7 +108,7 @@ package struct RelayCore {
     /// Returns the number of bytes buffered in a direction.
     package func heldBytes(_ way: RelayDirection) -> Int { streams[way.rawValue].heldBytes }
 
-    /// When `tick` is due.
+    /// The time of the next `tick` event, or nil if the relay is closed.
     package var nextDeadline: Duration? {
         if isClosed { return nil }
         var deadline = lastActivity + Self.idleMax
@@ -167,7 +167,7 @@ package struct RelayCore {
         return advance(now: now)
     }
 
-    /// Marks the direction's sender as disconnected. Data for it is discarded from now on.
+    /// Marks the direction's sender as disconnected. Data addressed to that peer is discarded from now on.
     private mutating func markBroken(
         _ way: RelayDirection, now: Duration, random: inout some RandomNumberGenerator
     ) {

@@ -43,7 +43,7 @@ package actor ProxyServer {
     private var lastID = 0
     private var openHandles = 0
     private var closeWaiters: [CheckedContinuation<Void, Never>] = []
-    /// The number of connections rejected at the connection limit.
+    /// The number of connections that exceeded the connection limit or could not be accepted.
     private var refused = 0
 
     /// Creates a proxy and applies the initial `commands`. `control` is the numeric address of the optional
@@ -64,7 +64,7 @@ package actor ProxyServer {
         }
     }
 
-    /// Where the proxy listens, with the ports that the system chose.
+    /// The proxy's listening addresses, including the ports that the system chose.
     package struct Addresses: Hashable, Sendable {
         package var nodes: [String: MeshAddress] = [:]
         package var control: MeshAddress?

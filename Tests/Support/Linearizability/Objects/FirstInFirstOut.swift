@@ -1,4 +1,4 @@
-/// A queue.
+/// The sequential specification of a FIFO queue.
 package enum FirstInFirstOut: SequentialModel {
     package enum Input: Hashable, Sendable {
         case enqueue(Int)

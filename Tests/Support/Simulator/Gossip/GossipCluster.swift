@@ -83,8 +83,8 @@ struct GossipCluster {
 
     mutating func run(for duration: Duration) { run(until: micros + UInt64(duration.wholeMicroseconds)) }
 
-    /// Runs until `end`, or until `shouldStop` returns true. It is evaluated after each instant with a
-    /// change.
+    /// Runs until `end`, or until `shouldStop` returns true. `shouldStop` is called after each instant at
+    /// which a member's status changed.
     mutating func run(until end: UInt64, shouldStop: (borrowing Self) -> Bool = { _ in false }) {
         var checkedChangeCount = changes.count
         while let next = heap.min, next.micros <= end {

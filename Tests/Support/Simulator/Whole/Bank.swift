@@ -83,7 +83,7 @@ struct Account: DurableActor {
     }
 }
 
-/// Moves money from one account to another, by calls.
+/// A workflow that transfers money by calling the source account and then crediting the destination.
 struct Teller: DurableActor {
     struct State: DurableState { var served = 0 }
     struct Order: Codable, Sendable {

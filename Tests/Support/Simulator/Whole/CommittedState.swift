@@ -13,10 +13,11 @@ struct CommittedState {
         var epoch = Epoch(rawValue: 0)
         var hash: UInt64 = 0
         var rows = PartitionRows()
-        /// The positions of the incoming and the outgoing message streams.
+        /// The last message number applied from each incoming stream. `posted` is the equivalent for outgoing
+        /// streams.
         var performed: [[UInt8]: UInt64] = [:]
         var posted: [[UInt8]: UInt64] = [:]
-        /// Each actor's last history sequence number, and the sequence number of each path.
+        /// Each actor's last history sequence number. `paths` maps each history path to its sequence number.
         var sequences: [ActorID: UInt64] = [:]
         var paths: [ActorID: [HistoryPath: UInt64]] = [:]
         /// The highest message number enqueued for each actor.

@@ -1,15 +1,16 @@
 import ApusBase
 import ApusWorkflowCore
 
-/// Tracks the damage that the trapping actor has caused (I21).
+/// Checks that the actor that traps terminates only a limited number of processes and threads (I21).
 struct FaultingActor {
     /// The maximum number of processes or threads that the actor may terminate.
     static let strikesMax = 3
 
     let address = WholeRun.address("poison", 0)
-    /// The processes that exited after the actor's strike was committed.
+    /// The number of processes that exited after the actor's strike was committed.
     private(set) var ends = 0
-    /// The processes that exited before the strike was committed, which do not count against the limit.
+    /// The number of processes that exited before the strike was committed. They do not count against the
+    /// limit.
     private(set) var earlyEnds = 0
 
     /// Checks a trap and returns any violation. `strikes` is the number of earlier committed strikes, which

@@ -5,7 +5,7 @@ import ApusStorage
 import FaultyDisk
 
 /// Simulation with real stores. The `SimulatedDisk` serves as a model of the confirmed writes. After a crash,
-/// the store must contain exactly those, plus possibly a prefix of the writes in flight.
+/// the store must contain all confirmed writes, optionally followed by a prefix of the writes in flight.
 extension Simulation {
     /// Creates the files of a new disk, if the plan uses real files.
     func emptyFiles() -> MachineFiles? {
@@ -83,7 +83,7 @@ extension Simulation {
         files.disk.setLying(settings.without?.disksSkipSyncs ?? false)
     }
 
-    /// Writes the queued journal batches, and returns how many are now durable.
+    /// Writes the queued journal batches, and returns the number of batches that are now durable.
     func writeJournal(_ index: Int, _ process: SimulatedProcess, through count: Int) -> Int {
         guard let files = machines[index].files, let store = files.store, count > 0 else { return count }
         let wanted = process.journalWrites[min(count, process.journalWrites.count) - 1].batch

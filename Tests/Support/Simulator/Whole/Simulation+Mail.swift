@@ -4,7 +4,7 @@ import ApusClusterCore
 import ApusReplicationCore
 import ApusRuntime
 
-/// Messages between partitions of different nodes, as `MeshCarrier` carries them.
+/// Delivers messages between partitions on different nodes, in place of `MeshCarrier`.
 extension Simulation {
     func sendPendingBatches(_ index: Int, _ process: SimulatedProcess, _ node: WholeNode) {
         for (batch, done) in node.carrier.take() {

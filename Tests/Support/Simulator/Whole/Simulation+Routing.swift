@@ -125,7 +125,7 @@ extension Simulation {
         return (0..<settings.partitions).map { table[PartitionID($0)] }
     }
 
-    /// A60: there are no redirect loops. A redirect leads to a newer entry, or the request waits.
+    /// A60: checks that a client follows at most `redirectsMax` consecutive redirects.
     private func checkRedirectLimit(_ request: RequestFrame, _ client: Int, to machine: Int) {
         guard let whole, var call = whole.callers[client].call else { return }
         if call.redirectedAt == now {

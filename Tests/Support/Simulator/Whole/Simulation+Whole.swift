@@ -128,7 +128,8 @@ extension Simulation {
         }
     }
 
-    /// Runs one round of the shards, randomly skipping some, and of the replica loop.
+    /// Runs one round of the host's shards, randomly skipping some shards, and then collects the host's
+    /// output.
     func hostRound(_ index: Int, _ number: Int, _ event: EventQueue.Event) {
         guard let process = running(index, number, event), let node = process.node, let plan = whole?.plan
         else { return }
