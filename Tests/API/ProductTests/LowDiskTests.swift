@@ -12,7 +12,8 @@ struct LowDiskTests {
     }
 
     private func runScenario(_ deployment: Deployment) async throws {
-        /// Repeats a request until it has the status, because the members exchange their status periodically.
+        /// Repeats a request until it returns `status`, because members learn each other's disk status only
+        /// periodically.
         func expect(_ status: Int, _ method: HTTPMethod, _ path: String) async throws {
             let caller = HTTPCaller(
                 host: "127.0.0.1", port: deployment.ports[0], token: Deployment.operatorToken)

@@ -55,7 +55,8 @@ struct ProductTests {
         print("Ran seeds \(finished) on \(nodes) node(s): \(lines) operations")
     }
 
-    /// These sequences are too rare for the fixed seeds, so the test searches for a script that has them.
+    /// The fixed seeds do not generate these rare operation sequences, so the test searches for a script that
+    /// contains them.
     @Test(
         "A cluster keeps all invariants through a restore to a time and through the loss of its majority",
         arguments: [("Backups", ["markTime", "restoreAll"]), ("Recoveries", ["loseMajority"])])
@@ -69,7 +70,7 @@ struct ProductTests {
         if let finding = try await ScriptRunner.run(try #require(match)) { Issue.record("\(finding)") }
     }
 
-    /// A new feature changes the script of every seed, so the failure suggests seeds to add.
+    /// Adding a feature changes the script of every seed, so the failure message suggests seeds to add.
     @Test("The fixed seeds use every feature, and crash a cluster")
     func fixedSeedsUseEveryFeature() throws {
         let covered = try Self.fixedSeeds(nodes: 1).flatMap { try Self.featureNames(seed: $0) }

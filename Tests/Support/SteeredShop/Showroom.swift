@@ -72,7 +72,7 @@ struct Shipment: DurableActor {
     }
 }
 
-/// Sends receipts. Those that the mail service rejects become dead letters.
+/// Sends receipts. A receipt that the mail service rejects becomes a dead letter.
 struct Mailer: DurableActor {
     struct Queues: Declarations {
         let outgoing = Queue<String>(deadLetter: "bounced")

@@ -8,7 +8,7 @@ package struct TestCertificate: Sendable {
     package let file = NSTemporaryDirectory() + "authority-\(UUID().uuidString).pem"
     package var keyFile: String { file + ".key" }
 
-    /// - Parameter names: The subject alternative names, in OpenSSL's notation.
+    /// Creates the files. `names` contains the subject alternative names, in OpenSSL's notation.
     package init(names: String = "IP:127.0.0.1") throws {
         guard let key = apus_generate_ed25519(), let certificate = X509_new() else { throw Failure() }
         defer {

@@ -170,7 +170,7 @@ package final class HarnessNode<R: Registry>: Sendable {
             identity: identity ?? .session(session, sequence: number, acknowledged: 0))
         while true {
             let instance = current
-            // Let recovery start before the request observes the actor.
+            // Wait until the host has started, so that the request does not overtake recovery.
             var looks = 0
             while instance.host.isStarting, current.number == instance.number, looks < 1_000_000 {
                 looks += 1

@@ -5,7 +5,8 @@ import ApusRuntime
 import ArgumentParser
 import Logging
 
-/// Executes steps on one thread, without a disk or real clock, so that the instruction count is reproducible.
+/// Executes steps on one thread, without a disk or real clock, so that a profiler's instruction count is
+/// reproducible.
 @main
 struct CountSteps: ParsableCommand {
     struct TenSteps: DurableActor {

@@ -9,7 +9,7 @@ struct Actions: Feature {
         case appendAsync(Int)
         case appendAsTool(Int)
         case appendAndThrow(Int)
-        /// Grows the state past the size from which the host stores edits in place of whole values.
+        /// Pads the state. Above a size threshold, the host stores edits instead of the whole state.
         case pad(bytes: Int)
     }
 

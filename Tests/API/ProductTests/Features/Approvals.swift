@@ -8,7 +8,7 @@ struct Approvals: Feature {
         case approve, stop
         /// An approval that no job waits for.
         case approveOther(Int)
-        /// The job of the actor that replies.
+        /// The job in which another actor replies to the request.
         case reply
         /// A job that collects the approvals which no job has taken.
         case collect
@@ -35,7 +35,7 @@ struct Approvals: Feature {
         return dice.pick([.start(id), .start(id), .approve, .approve, .stop, .approveOther(id), .collect])
     }
 
-    /// Lets the last job end. Earlier jobs were stopped when the next one started.
+    /// Approves the last job, so that it ends. Each earlier job was stopped when the next job started.
     static var closingOperations: [Operation] { [.approve] }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {

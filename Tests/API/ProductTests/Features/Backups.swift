@@ -3,7 +3,7 @@ import ApusRuntime
 import Foundation
 import PythonPrograms
 
-/// `runCLI backup create`, the continuous backup, `runCLI backup restore` and `runCLI actors restore`.
+/// `apus backup create`, the continuous backup, `apus backup restore` and `apus actors restore`.
 struct Backups: Feature {
     enum Operation: Codable {
         case create, restoreAll
@@ -22,7 +22,7 @@ struct Backups: Feature {
         /// The options that select the S3 server, or the time and key of the continuous backup.
         let options: [String]
         let models: [String: ActorModel]
-        /// The actors that can be restored alone.
+        /// The keys of the actors that can be restored individually.
         let actors: [String]
 
         init(of world: World, in folder: String, options: [String]) {

@@ -73,7 +73,7 @@ struct Blobs: Feature {
             "\(found)")
     }
 
-    /// Restoring one actor adds the backup's blobs, and keeps newer ones.
+    /// Updates the model after a restore. Restoring one actor adds the backup's blobs, and keeps newer blobs.
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         isUsed = isUsed || backup.isUsed
         blobNumbers = scope == .actor ? blobNumbers.union(backup.blobNumbers) : backup.blobNumbers

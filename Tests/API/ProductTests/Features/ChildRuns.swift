@@ -12,7 +12,8 @@ struct ChildRuns: Feature {
         case child(Int)
     }
 
-    /// Whether a command has replaced the parent alone, so that the child may belong to another execution.
+    /// Whether the parent was destroyed or restored without its child, so that the child may belong to
+    /// another execution.
     private var isDetached = false
 
     static var targets: [String] { [ActorKeys.parent] }

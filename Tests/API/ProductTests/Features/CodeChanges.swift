@@ -104,7 +104,8 @@ struct CodeChanges: Feature {
         }
     }
 
-    /// Reads a document until it meets a condition, for a limited time, and returns its last version.
+    /// Polls a document until it meets a condition or about 15 seconds pass, and returns the last version
+    /// read.
     static func eventually(
         _ path: String, _ world: World, _ condition: (JSONValue) -> Bool
     ) async throws -> JSONValue {

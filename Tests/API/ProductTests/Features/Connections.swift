@@ -7,7 +7,7 @@ import ApusRuntime
 /// Clients that connect, receive events and presence, and disconnect. After every script line, each client
 /// loses its socket and resumes from its last position on the actor's current owner.
 struct Connections: Feature {
-    /// Clients 0 and 2 are two tabs of the same user.
+    /// `guest` is a client's index. Clients 0 and 2 are two browser tabs of the same user.
     enum Operation: Codable {
         case join(guest: Int, number: Int)
         case leave(guest: Int)
@@ -183,7 +183,7 @@ extension Subject {
     /// different times than in the reference run.
     var connectionOptions: ConnectionOptions { ConnectionOptions(gracePeriod: .days(10_000)) }
 
-    /// - Parameter parameters: The client's index and its connection number.
+    /// Registers a connection. `parameters` contains the client's index and its connection number.
     func onConnect(_ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: [Int]) {
         (connection.user, connection.tags) = (Connections.user(of: parameters[0]), ["\(parameters[0])"])
         connection.presence = parameters[1]

@@ -3,7 +3,8 @@ struct Crashes: Feature {
     enum Operation: Codable {
         case crashAll
         case restartGracefully(node: Int)
-        /// Crashes a node and leaves it down until the next of these operations. A single node restarts.
+        /// Crashes a node and leaves it down until the next crash or restart operation. A single-node
+        /// deployment restarts immediately.
         case failOver(node: Int)
         case crashDuringNextRequest(afterMicroseconds: Int)
     }

@@ -14,7 +14,7 @@ struct Effects: Feature {
     private var interruptedCalls: [MockServices.Effect] = []
     /// The idempotency keys of the compensations for `interruptedCalls`, which a rewind deletes from the history.
     private var discardedKeys: [String] = []
-    /// The cancellation of the current execution, and how often `onCancel` had run before it.
+    /// The cancellation of the current execution, and the number of earlier `onCancel` calls.
     private var cancellation: (rollback: Bool, earlierHooks: Int)?
 
     static var targets: [String] { [ActorKeys.deployment] }
@@ -135,7 +135,8 @@ struct Effects: Feature {
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         firstEffectIndex = actor.world.effectsBeforeLine.count
         if scope == .actor { actorRestores.append(firstEffectIndex) }
-        // Undoing a reset brings older keys back, and a lost approval or stop changes the keys of later jobs.
+        // A restore to before a reset reinstates older idempotency keys. A lost approval or stop changes the
+        // keys of later jobs.
         if resetIndices != backup.resetIndices || actor.model(of: Approvals.self).isUsed { resetIndices.append(firstEffectIndex) }
         (interruptedCalls, cancellation) = ([], backup.cancellation)
     }

@@ -15,7 +15,7 @@ struct Ticket: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws { _ = try await workflow.step("work") { 1 } }
 }
 
-/// Expiry, exemption and `runCLI actors delete`.
+/// Actor expiry, exemption from retention, and `apus actors delete`.
 struct Expiry: Feature {
     enum Operation: Codable { case use, keep, unkeep, delete, previewDelete, wait }
 

@@ -1,8 +1,8 @@
 import Apus
 import NIOHTTP1
 
-/// Repeated and reused idempotency keys. A retry has no second effect; another request under a known key gets
-/// 422 and has no effect.
+/// Repeated and reused idempotency keys. A retry has no second effect. A different request that reuses a key
+/// fails with status 422 and has no effect.
 struct IdempotencyKeys: Feature {
     enum Route: String, Codable, CaseIterable {
         case action, asyncAction, queue

@@ -4,7 +4,7 @@ import Apus
 struct Orders: Feature {
     enum Payment: String, Codable, CaseIterable {
         case plain
-        /// The payment returns a value, and is compensated even if it has none.
+        /// The payment step returns a value, and is compensated even if it fails before returning.
         case withResult
         /// The payment races with a signal.
         case racing
@@ -75,7 +75,7 @@ struct Orders: Feature {
                 return true
             }
             let abort = Branch<Subject, Bool>("abort") { branch in
-                // Lets the payment win unless its service hangs.
+                // The delay ensures that the payment wins the race, unless its service hangs.
                 try await branch.sleep("head-start", for: headStart)
                 return try await branch.next("wait", from: \.signals).body
             }

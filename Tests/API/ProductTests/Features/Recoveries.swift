@@ -1,4 +1,5 @@
-/// `runCLI cluster recover` from one surviving member, which must lose nothing. The reference run skips it.
+/// `apus cluster recover` from one surviving member, which must lose no data. The reference run skips the
+/// recovery.
 struct Recoveries: Feature {
     enum Operation: Codable { case loseMajority(survivor: Int) }
 

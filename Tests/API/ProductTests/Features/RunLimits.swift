@@ -7,7 +7,7 @@ import NIOHTTP1
 struct RunLimits: Feature {
     enum Limit: String, Codable, CaseIterable {
         case stateInTurn, stateInCommit, ephemeralResults, loopResult, reply
-        /// A rewind returns this many bytes of messages to their queue.
+        /// The total size of the messages that a rewind returns to their queue.
         case rewoundMessages
         /// Children that have ended do not count towards the limit of running children.
         case endedChildren

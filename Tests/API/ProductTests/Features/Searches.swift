@@ -41,7 +41,8 @@ struct Searches: Feature {
     }
 
     private func checkCounts(_ actor: TestActor) async throws {
-        // Some features create actors that have no model, and one creates a thousand.
+        // Some features create actors that have no model, so list the actors. Skip the check if there are
+        // many, as after `RunLimits`.
         let listed = try await actor.world.get("/actors?fields=key&kind=subject&limit=20").body["actors"]
         let keys = (listed?.array ?? []).compactMap { $0["key"]?.array?.first?.string }
         guard keys.count < 20 else { return }

@@ -4,8 +4,8 @@ import NIOHTTP1
 
 /// Steps with concurrency limits, and overrides by an operator.
 ///
-/// Each actor has its own key, because an operation may change only the actor that it names. Its branches
-/// compete for the slots.
+/// Each actor has its own limit key, because an operation may change only the actor that it targets. The
+/// branches of the actor's jobs compete for the slots.
 struct StepLimits: Feature {
     enum Operation: Codable {
         /// A job of three branches, which share two slots.

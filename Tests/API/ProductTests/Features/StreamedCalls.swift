@@ -1,7 +1,8 @@
 import Apus
 import ApusHTTP
 
-/// Steps that read a streamed HTTP response, and that can hang, crash or be cancelled in its middle.
+/// Steps that read a streamed HTTP response, and that can hang, crash or be cancelled partway through the
+/// response.
 struct StreamedCalls: Feature {
     enum Operation: Codable {
         /// With `isCut`, the server truncates the response to the first attempt.

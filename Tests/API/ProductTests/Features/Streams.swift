@@ -6,14 +6,15 @@ import ApusRuntime
 import ApusTransport
 import NIOHTTP1
 
-/// A durable stream that turns and steps write to, and a reader that resumes by offset after every line.
+/// A durable stream that turns and steps write to, and a reader that resumes by offset after every script
+/// line.
 struct Streams: Feature {
     enum Operation: Codable {
         case append(Int)
         case appendAndThrow(Int)
         /// A job whose step emits a value before and after its call to a service.
         case narrate(Int)
-        /// Writes and finishes a stream of its own, and reads that stream as server-sent events.
+        /// Writes and finishes a separate stream, and reads that stream as server-sent events.
         case publish(Int)
     }
 
@@ -107,7 +108,8 @@ struct Streams: Feature {
                     if case .value(let json, _) = part, let event = try StreamEntry.parse(json.bytes) {
                         events.append(event)
                     } else if part == .opened {
-                        // The shard responds to this only after it has delivered the stored events.
+                        // Use a `describe` request as a barrier: the shard responds only after it has
+                        // delivered the stored events.
                         _ = try await host.perform(ActorRequest(target: address, operation: .describe))
                         continuation.finish()
                     }

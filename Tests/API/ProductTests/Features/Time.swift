@@ -1,6 +1,6 @@
 import ApusRuntime
 
-/// The passing of time, with the nodes running or down.
+/// Advances virtual time while the nodes are running or stopped.
 struct Time: Feature {
     enum Operation: Codable {
         case advance(seconds: Int)

@@ -2,8 +2,8 @@ import Apus
 import ApusHTTP
 import RecordedTraces
 
-/// Jobs that a client starts within a trace. Every other process has a tracer; the rest only propagate the
-/// trace context.
+/// Jobs that a client starts within a trace. Half of the node processes have a tracer; the rest only
+/// propagate the trace context.
 struct Traces: Feature {
     enum Operation: Codable {
         case send(Int, sleepSeconds: Int)

@@ -1,6 +1,6 @@
 import Apus
 
-/// The next release of `Program`. List a kind here with another type to change it in a deploy.
+/// The next release of `Program`. To change a kind in a deploy, list it here with a different type.
 struct ChangedProgram: Registry {
     let subject: Subject
     let ticket = Ticket()
@@ -38,7 +38,7 @@ extension Deployment {
     /// Switches from `Program` to `ChangedProgram`, or back.
     func deploy(_ style: DeployStyle) async throws {
         try await start(nodes)
-        // A node records the attempts that have run for this long.
+        // Advance the clock first, because a node records an attempt only after it has run for 100 ms.
         try await settle()
         try await advance(by: .milliseconds(100))
         runsChangedCode.toggle()

@@ -93,8 +93,8 @@ extension Deployment {
 }
 
 extension ActorHost {
-    /// Counts the partitions that are served here and have no uncommitted records. A handover holds back
-    /// steps and schedules, so its partition does not count.
+    /// Counts the partitions that this host serves and that have no uncommitted records. A partition in a
+    /// handover is excluded, because its steps and schedules are deferred.
     fileprivate func committedPartitionCount() async -> Int {
         var count = 0
         for shard in shards {

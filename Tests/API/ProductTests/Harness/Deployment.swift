@@ -63,7 +63,7 @@ final class Deployment {
     private(set) var shippingFolder: String
     let backupKeyFile: String
 
-    /// - Parameter idleTimeout: the virtual time after which idle actors hibernate.
+    /// Creates a deployment without starting it. Idle actors hibernate after `idleTimeout` of virtual time.
     init(nodes: Int, idleTimeout: Duration) throws {
         self.idleTimeout = idleTimeout
         // Files in memory make fsync cheap. The test does not simulate power failures.

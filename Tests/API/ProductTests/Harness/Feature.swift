@@ -22,8 +22,8 @@ protocol Feature: Sendable {
     static func openingOperations(_ dice: inout Dice) -> [Operation]
     /// Operations at the end of a script, for each target. They unblock pending work and read results.
     static var closingOperations: [Operation] { get }
-    /// Whether the operation keeps its invariants only under the current format version, or under version 3
-    /// if `Upgrades.featuresOfVersion3` lists the feature.
+    /// Returns whether the format version must be raised before the operation. It is raised to version 3 for
+    /// the features in `Upgrades.featuresOfVersion3`, and otherwise to the current version.
     static func needsCurrentFormat(_ operation: Operation) -> Bool
 
     // MARK: Model

@@ -36,7 +36,7 @@ struct ScriptRunner {
         return await runner.run()
     }
 
-    /// Deletes lines for as long as the script breaks the same invariant, or until the deadline.
+    /// Removes lines from a failing script while it still violates the same invariant. Stops at the deadline.
     static func shrink(_ finding: Finding, until deadline: ContinuousClock.Instant) async throws -> Finding {
         var best = finding
         func attempt(_ change: (inout Script) -> Void) async throws -> Bool {

@@ -20,7 +20,7 @@ struct Program: Registry {
     }
 }
 
-/// The only actor kind of the test. It dispatches actions, jobs and runs to the features' code.
+/// The main actor kind of the test. It dispatches actions, jobs and runs to the features' code.
 struct Subject: DurableActor {
     typealias Input = Call
 
@@ -151,5 +151,5 @@ func jsonText(_ value: some Encodable) throws -> String {
     return String(decoding: try encoder.encode(value), as: UTF8.self)
 }
 
-/// Returns a string of that many bytes.
+/// Returns a string of `bytes` ASCII characters.
 func filler(_ bytes: Int) -> String { String(repeating: "a", count: bytes) }

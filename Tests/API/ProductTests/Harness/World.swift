@@ -60,7 +60,7 @@ final class World {
         outcomes = []
     }
 
-    /// Reads the descriptions of all actors, which does not wake them.
+    /// Reads the descriptions of the given actors without waking them.
     func refreshDescriptions(of keys: [String]) async throws {
         for key in keys {
             let response = try await inspect(key, .describe, route: "")
@@ -165,8 +165,8 @@ final class World {
         return HTTPCaller(address, token: token, caFile: try? Deployment.certificate.get().file)
     }
 
-    /// Runs the `runCLI` command in this process.
-    /// - Parameter port: the node to contact; nil for a command that only uses files.
+    /// Runs the `apus` command in this process. `port` is the client port of the node to contact, or nil for
+    /// a command that only uses files.
     func runCLI(_ arguments: [String], port: Int?) async throws {
         let tokenFile = deployment.newPath()
         try Deployment.operatorToken.write(toFile: tokenFile, atomically: false, encoding: .utf8)

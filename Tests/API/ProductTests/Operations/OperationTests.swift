@@ -6,7 +6,7 @@ import Testing
 
 @Suite("Every operation behaves the same on every path", .timeLimit(.minutes(5)))
 struct OperationTests {
-    /// The operations whose example needs a connection or a parked actor, and their errors without one.
+    /// The expected error codes of operations whose examples need a connection, a parked actor or a blob.
     private static let rejections: [String: String] = [
         "connect": "unsupported", "disconnect": "unsupported", "signal": "unsupported",
         "read-image": "not_restorable", "restore": "not_restorable", "blob-get": "not_found",
@@ -66,7 +66,8 @@ struct OperationTests {
         #expect(result.hasPrefix(Self.rejections[definition.name].map { "error " + $0 } ?? "ok"), name)
         #expect(try await path.send(example, tokens.allowed, isIdentified: true) == result, name)
         if path.isHTTP {
-            // A read ignores its idempotency key, and a change reserves it.
+            // A read-only operation ignores its idempotency key. An operation that changes the actor reserves
+            // the key.
             let isReserved = try await path.isKeyReserved()
             if definition.idempotency == .readOnly { #expect(!isReserved, name) }
             if result.contains(#""changed":true"#) { #expect(isReserved, name) }
@@ -75,7 +76,7 @@ struct OperationTests {
         return outcomes + [definition == .send ? result.filter { !$0.isNumber } : result]
     }
 
-    /// Gives each member of the example in turn a value of the wrong type.
+    /// Returns variants of the example, each with one member set to a value of the wrong type.
     private static func invalidInputs(like example: Payload, isInURL: Bool) -> [Payload] {
         guard let members = example.members else { return example == .null ? [] : [Payload("[]")] }
         return members.keys.sorted().filter { !isInURL || members[$0]?.string == nil }.map { name in

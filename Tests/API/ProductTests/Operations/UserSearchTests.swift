@@ -26,7 +26,8 @@ private struct Tenants: Registry {
 
 @Suite("Searches by users", .timeLimit(.minutes(5)))
 struct UserSearchTests {
-    /// A token's permissions, a query, and the keys that it finds or nil for a rejection.
+    /// Each case contains a token's permissions, a query, and the expected keys, or nil if the query is
+    /// rejected.
     private static let cases: [(grant: String, query: String, keys: [String]?)] = [
         (#""may":["follow"]"#, "kind=shared&attr.level=1", ["a", "a,1", "a,2"]),
         (#""may":["read"]"#, "kind=shared", ["a", "a,1", "a,2"]),

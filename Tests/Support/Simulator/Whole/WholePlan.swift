@@ -18,7 +18,7 @@ package struct WholePlan: Hashable, Sendable {
     package var driftMicros: UInt64 = 0
     /// The probability, in percent, that a round skips a shard.
     package var laggingPercent: UInt64 = 10
-    /// The percentages of mock service calls that fail, and that get no response.
+    /// The percentage of mock service calls that fail.
     package var refusedPercent: UInt64 = 10
     package var unansweredPercent: UInt64 = 10
     /// The maximum response delay of the mock service. Steps time out after 400 ms.
