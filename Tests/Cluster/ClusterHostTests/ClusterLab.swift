@@ -10,7 +10,7 @@ import Synchronization
 
 @testable import ApusCluster
 
-/// A cluster in one process: real disks, real sockets on loopback, mutual TLS.
+/// A test cluster that runs in one process, with real disks, loopback sockets and mutual TLS.
 final class ClusterLab: Sendable {
     let directory: String
     let cluster = ClusterID(high: 0xC0, low: 0xFFEE)

@@ -40,7 +40,7 @@ private final class Broadcaster: ActorService {
 }
 
 extension PeerExchange {
-    /// Fills the send queue to `node` and then unsubscribes, so that the message is dropped.
+    /// Fills the send queue to `node` and then unsubscribes, so that the unsubscribe message is dropped.
     fileprivate func unsubscribe(_ id: UInt64, behindFullQueueOf transport: MeshTransport, to node: NodeID) {
         let garbage = Frame(ClusterFrames.call, [UInt8](repeating: 0, count: 1 << 16))
         transport.assumeIsolated { transport in

@@ -60,7 +60,8 @@ final class RecordingHost: PartitionHost {
         await waitForEvent { if case .serve(partition, _) = $0 { true } else { false } }
     }
 
-    /// Writes an actor into a partition.
+    /// Appends a record that creates an actor with the state `value`, and passes the commit outcome to
+    /// `then`.
     func write(
         _ address: ActorAddress, _ value: [UInt8], to partition: PartitionID,
         then: @escaping @Sendable (Outcome) -> Void

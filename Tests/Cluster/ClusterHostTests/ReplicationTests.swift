@@ -43,7 +43,7 @@ struct ReplicationTests {
             for number in members.keys.sorted() { await members[number]?.stop() }
         }
 
-        /// Waits for a matching map on the longest-running node. A restarted node would begin with an
+        /// Waits for a matching map on the longest-running node, because a restarted node begins with an
         /// outdated map.
         func waitForMap(
             _ what: String, where isMatch: @escaping @Sendable (ClusterMap) -> Bool

@@ -77,7 +77,7 @@ struct UpgradeTests {
         await cluster.stop()
     }
 
-    @Test("An error with more metadata than a peer decodes still arrives")
+    @Test("An error with too many metadata entries is truncated instead of rejected")
     func errorWithMoreMetadataThanPeerDecodesStillArrives() throws {
         let metadata = Dictionary(uniqueKeysWithValues: (0..<300).map { ("field-\($0)", "invalid") })
         let sent = ActorError("invalid", "many fields", group: "user", metadata: metadata)

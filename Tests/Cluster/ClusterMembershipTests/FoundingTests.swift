@@ -73,7 +73,7 @@ import Testing
             cluster: ClusterID(high: 7, low: 8),
             ring: try #require(HashRing(partitionCount: 16, seed: (1, 2))))
         try StagedBackup(directory: path).stage(origin, [PartitionID(3): tables])
-        // Create the files that a crashed attempt could have left.
+        // Create the files that a crashed bootstrap attempt could have left behind.
         try FileManager.default.createDirectory(
             atPath: path + "/parts/0003", withIntermediateDirectories: true)
         try FileManager.default.copyItem(atPath: tables, toPath: path + "/parts/0003/state.db")
@@ -187,7 +187,8 @@ import Testing
         let scratch = try TempDirectory()
         let first = try MemberDirectory.open(scratch.subpath("n1"))
             .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
-        // Listed in creation order. The draft file exists throughout.
+        // The files in creation order. Removing the last `lost` of them simulates a crash, which also leaves
+        // the draft file.
         let parts = [
             "control", "lanes", "parts", "identity", "cluster/authority.key", "cluster/authority.pem",
             "cluster/node.pem", "cluster/peers",

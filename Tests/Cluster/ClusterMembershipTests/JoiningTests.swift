@@ -187,7 +187,7 @@ import Testing
         #expect(!bytes.contains(Data(token.text.utf8)))
     }
 
-    @Test("A member that cannot admit nodes refers to the bootstrap node")
+    @Test("A member that cannot admit nodes directs the caller to the bootstrap node")
     func memberRefersToBootstrapNode() async throws {
         let testCluster = try BootstrappedCluster()
         let token = try await testCluster.token(uses: 2)

@@ -15,7 +15,7 @@ struct Checker {
     private var votes: [Key: Raft.Member] = [:]
     /// The term of each entry that any replica has considered committed.
     private(set) var committedTerms: [Raft.Index: Raft.Term] = [:]
-    /// The state after each entry that was ever applied.
+    /// The digest of the state after each applied entry, by index.
     private var stateDigests: [Raft.Index: UInt64] = [:]
     /// The configuration established by each applied membership change, by index.
     private var configurations: [Raft.Index: Raft.Configuration] = [:]

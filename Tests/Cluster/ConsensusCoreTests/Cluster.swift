@@ -56,7 +56,8 @@ struct Cluster {
         return settings
     }
 
-    /// Creates and starts the initial voters, numbered from 1, followed by `blank` nodes with empty disks.
+    /// Creates and starts the initial voters, numbered from 1. `blank` is the number of additional nodes,
+    /// which start with empty disks.
     init(voters: Int, blank: Int = 0, seed: UInt64 = 1, mutations: Mutations = [], traced: Bool = false) {
         self.seed = seed
         self.mutations = mutations

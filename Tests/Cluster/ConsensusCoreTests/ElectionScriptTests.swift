@@ -3,7 +3,7 @@ import Testing
 @Suite("Scripted elections")
 struct ElectionScriptTests {
     /// An election consists of a pre-vote, a vote and a no-op entry in the new term.
-    @Test("A leader is elected and commits in its term")
+    @Test("A leader is elected and commits an entry in its own term")
     func aLeaderIsElectedAndCommitsInItsTerm() {
         expect(
             """

@@ -68,7 +68,7 @@ struct ErrataScriptTests {
             """)
     }
 
-    /// A snapshot contains the configuration at its position, excluding any later uncommitted change.
+    /// Later configuration changes may be uncommitted, so the snapshot must exclude them.
     @Test("A snapshot contains the configuration as of its last entry")
     func aSnapshotNamesTheMembersOfItsPosition() {
         expect(
@@ -109,7 +109,7 @@ struct ErrataScriptTests {
             """)
     }
 
-    /// Simultaneous proposals are batched into one write and as few messages as possible.
+    /// The proposals share one write and as few messages as possible.
     @Test("Simultaneous proposals are batched")
     func simultaneousProposalsAreBatched() {
         expect(
@@ -204,8 +204,8 @@ struct ErrataScriptTests {
             """)
     }
 
-    /// With pre-vote and check-quorum, a node with a higher term could neither win an election nor follow the
-    /// leader. Its rejection must therefore report the term to the leader.
+    /// With pre-vote and check-quorum, a node with a higher term and an outdated log can neither win an
+    /// election nor follow the leader. When the node rejects an append, it must therefore report its term.
     @Test("A node with a higher term can rejoin the group")
     func aHigherTermIsNotLockedOut() {
         expect(

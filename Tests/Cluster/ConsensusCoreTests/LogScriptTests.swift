@@ -144,7 +144,7 @@ struct LogScriptTests {
     }
 
     /// The hint in a rejection lets the leader skip a whole term of conflicting entries in one round trip.
-    @Test("Logs are repaired in few steps")
+    @Test("A conflicting log is repaired in a few round trips")
     func logsAreRepairedInFewSteps() {
         expect(
             """
@@ -344,7 +344,7 @@ struct LogScriptTests {
 
     /// The leader crashes before persisting an entry that a follower has. It restarts as a follower, so the
     /// entry is kept or replaced in a later term (D17, canonical/raft 320).
-    @Test("An unwritten entry is not replaced in its term")
+    @Test("An entry that the leader sent but did not persist is not replaced within the same term")
     func anUnwrittenEntryIsNotReplacedInItsTerm() {
         expect(
             """

@@ -4,7 +4,7 @@ import ApusClusterCore
 /// A test state machine that hashes all applied entries, so two machines agree at an index only if they agree
 /// on every earlier entry.
 struct Machine: Equatable {
-    /// Larger than one chunk, so that snapshots need several messages.
+    /// The size of an encoded state. It exceeds one chunk, so that snapshots need several messages.
     static let encodedBytes = 40
     static let initial = Machine(index: 1)
 

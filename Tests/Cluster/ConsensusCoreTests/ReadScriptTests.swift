@@ -100,7 +100,7 @@ struct ReadScriptTests {
     }
 
     /// A new leader does not know the commit index until it commits an entry in its own term.
-    @Test("A new leader reads after its first commit")
+    @Test("A new leader serves reads only after its first commit")
     func aNewLeaderReadsAfterItsFirstCommit() {
         expect(
             """
@@ -212,7 +212,7 @@ struct ReadScriptTests {
     }
 
     /// A sole voter forms a quorum.
-    @Test("A single voter reads at once")
+    @Test("A single voter serves reads immediately")
     func aSingleVoterReadsAtOnce() {
         expect(
             """

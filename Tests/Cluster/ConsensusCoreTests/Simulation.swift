@@ -233,8 +233,8 @@ struct Simulation {
         case 2 where !nonMembers.isEmpty:
             change = .addLearner(nonMembers.randomElement(using: &random) ?? nonMembers[0])
         case 3 where lost.isEmpty && configuration.members.count > 2:
-            // Remove an arbitrary member only if no disk is lost. Otherwise, the intact voters might lose
-            // their majority.
+            // Remove an arbitrary member only if no disk is lost, because the removal could leave the intact
+            // voters without a majority.
             change = .remove(configuration.members.randomElement(using: &random) ?? configuration.members[0])
         default: return
         }

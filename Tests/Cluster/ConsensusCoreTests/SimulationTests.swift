@@ -35,7 +35,6 @@ struct SimulationTests {
         #expect(tally.wipes > 0 && tally.changes > 0 && tally.restores > 0, "\(tally)")
     }
 
-    /// The same seed produces the same sequence of events.
     @Test("The same seed produces the same run")
     func sameSeedProducesSameRun() {
         for seed in 1...5 as ClosedRange<UInt64> {

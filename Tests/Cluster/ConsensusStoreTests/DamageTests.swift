@@ -59,7 +59,7 @@ import Testing
         scratch.write(bytes, to: "crash/\(file)")
     }
 
-    @Test("A flipped bit in the write-ahead log never shortens the log (D15)")
+    @Test("A flipped bit in SQLite's write-ahead log never silently shortens the Raft log (D15)")
     func flippedBitInWriteAheadLogNeverShortensLog() throws {
         let disk = try fill()
         let count = scratch.bytes("data/control.db-wal").count
@@ -167,7 +167,7 @@ import Testing
         #expect(!isOpen, "\(sql)")
     }
 
-    @Test("A file whose schema is damaged is reported, and keeps its log")
+    @Test("A damaged schema is reported, and the write-ahead log is preserved")
     func fileWhoseSchemaIsDamagedIsReportedAndKeepsItsLog() throws {
         let disk = try fill()
         scratch.copy("data", to: "crash")
@@ -214,7 +214,7 @@ import Testing
         }
     }
 
-    @Test("One store at a time has the files open (D30)")
+    @Test("Only one store at a time can open the files (D30)")
     func oneStoreAtTimeHasFilesOpen() throws {
         let open = try ConsensusStore.open(directory: scratch.subpath("data"), replica: replica1, creating: initialState)
         #expect(throws: ConsensusStoreError.locked(path: scratch.subpath("data/control.db"))) {

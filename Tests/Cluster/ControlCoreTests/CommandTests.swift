@@ -96,7 +96,6 @@ import Testing
         #expect(asked.contains(InMemoryVoterGroup.peer(2)))
     }
 
-    /// A lost response is reported as an unknown outcome.
     @Test("A command without a response has an unknown outcome")
     func commandWithoutResponseHasUnknownOutcome() throws {
         var client = RegistrationTests.client(InMemoryVoterGroup.registration(node: 0, store: 1))
@@ -160,8 +159,8 @@ import Testing
         #expect(receiver(of: &client) == InMemoryVoterGroup.peer(isLeader ? 1 : 2))
     }
 
-    /// Without this round trip, a node that can send but not receive could become the only in-sync replica
-    /// (D25).
+    /// Without a confirming round trip to the leader, a node that can send but not receive could become the
+    /// only in-sync replica (D25).
     @Test("Dropping a replica requires a response from the leader")
     func droppingReplicaRequiresResponseFromLeader() throws {
         var voterGroup = try InMemoryVoterGroup()
@@ -215,7 +214,7 @@ import Testing
         #expect(updates.last?.version == voterGroup.servers[leader].state.map?.version)
     }
 
-    @Test("A map watch without a change times out empty")
+    @Test("A map watch returns no updates if it times out before a change")
     func mapWatchWithoutChangeTimesOutEmpty() throws {
         var voterGroup = try InMemoryVoterGroup()
         let leader = voterGroup.elect()
@@ -242,7 +241,7 @@ import Testing
         #expect(voterGroup.takeReplies().map(\.reply.body) == [.unavailable(nil)])
     }
 
-    @Test("A disconnected peer has no pending requests")
+    @Test("The pending requests of a disconnected peer are discarded")
     func disconnectedPeerHasNoPendingRequests() throws {
         var voterGroup = try InMemoryVoterGroup()
         let leader = voterGroup.elect()

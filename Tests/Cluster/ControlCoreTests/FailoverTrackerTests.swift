@@ -96,7 +96,7 @@ import Testing
         #expect(failovers.map(\.cause) == [.restarted] && failovers.map(\.duration) == [.seconds(2)])
     }
 
-    @Test("An owner that declares itself down is not unresponsive")
+    @Test("An owner that declares itself down is reported as removed, not as unresponsive")
     mutating func anOwnerThatDeclaresItselfDownIsNotUnresponsive() throws {
         run(.nodeDown(firstNode, try instance(firstNode).incarnation, .reported), at: 10)
         for id in partitions {

@@ -96,7 +96,7 @@ import Testing
     }
 
     @Test(
-        "Steps can delay a handover from format version 3 on, and the leader learns of it",
+        "Steps can delay a handover in format version 3 and later, and the leader is notified of the delay",
         arguments: [false, true])
     mutating func stepsCanDelayHandover(isUpgraded: Bool) throws {
         let leader = voterGroup.elect()
