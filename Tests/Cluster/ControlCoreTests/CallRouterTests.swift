@@ -110,7 +110,7 @@ import Testing
         #expect(harness.replies.isEmpty)
     }
 
-    @Test("A call that is abandoned before its handle is known is abandoned at the owner afterwards")
+    @Test("A call that is abandoned early is abandoned at the owner once its handle is known")
     func earlyAbandonReachesOwner() throws {
         var router = CallRouter<String>(me: NodeID(rawValue: 1))
         var effects: [CallRouter<String>.Effect] = []

@@ -44,7 +44,7 @@ import Testing
         run(ticks: 40, silent: [victim])
         let found = evidence[InMemoryVoterGroup.node(victim)]
         #expect(evidence.count == 1)
-        // Both the leader and the other voter observed the silence. That voter reports it in its heartbeats.
+        // Both the leader and the other voter observed the silence. The other voter reports it in heartbeats.
         #expect(found?.silentTicks.count == 2)
         #expect(found?.silentTicks.allSatisfy { 30...45 ~= $0 } == true)
         run(ticks: 10)

@@ -7,7 +7,8 @@ struct PeerLedgerTests {
     private let node = NodeID(rawValue: 2)
     private var ledger = PeerCallTable<Int>(seed: 1, outgoingMax: 1, incomingMax: 1, connectionsMax: 2)
 
-    /// Whether there is room for a call and for a connection, first outgoing and then incoming.
+    /// Whether the table has capacity for an outgoing call, an outgoing connection, an incoming call and an
+    /// incoming connection, in that order.
     private var room: [Bool] {
         [false, true].map { ledger.maySend(to: node, isConnection: $0) }
             + [false, true].map { ledger.mayServe(node, isConnection: $0) }

@@ -142,7 +142,7 @@ import Testing
 
     /// A voter adopts the map that it has applied locally without waiting for a map response (R15). With an
     /// outdated map, a leader could count a voter whose disk was rolled back.
-    @Test("A voter follows its applied state")
+    @Test("A voter adopts the map that it has applied locally")
     func voterFollowsItsAppliedState() throws {
         var voterGroup = try InMemoryVoterGroup()
         var client = try Self.bringUp(&voterGroup, InMemoryVoterGroup.registration(node: 0, store: 1))

@@ -73,7 +73,7 @@ struct RumourTests {
         #expect(sent.first?.rumours.first?.status.state == .suspect)
         harness.tick(for: .seconds(2))
         #expect(harness.state(2) == .unreachable)
-        // This also applies when late confirmations would expire the suspicion immediately.
+        // The suspect is also probed when late confirmations would expire the suspicion immediately.
         harness = SwimHarness(10)
         harness.swim.nextProbe = harness.now + .seconds(60)
         harness.receive(3, .gossip, [SwimHarness.suspect(2, by: 3)])

@@ -3,7 +3,8 @@ import Testing
 
 @testable import ApusClusterCore
 
-/// D30: while a node's process responds, another process with a copy of its directory is rejected.
+/// D30: while a node's process is responsive, a second process that uses a copy of the node's data directory
+/// is rejected.
 @Suite("Two processes with one node's identity") struct CopiedProcessTests {
     /// Returns a mesh in which node 1 is connected to node 2. Core 2 is a second, unconnected process of node
     /// 1.

@@ -158,7 +158,8 @@ struct HandshakeTests {
         #expect(Set(rings.map { MapConstants($0) }).count == 3)
     }
 
-    /// In the simulator, this appears as two instances of one counter actor (`simulate --without R16`).
+    /// In the simulator, the mismatch appears as two instances of one counter actor (`simulate --without
+    /// R16`).
     @Test("Without R16, nodes connect although they hash actors to different partitions")
     func otherConstantsUnnoticed() throws {
         let rings = try [UInt64(2), 3].map { try #require(HashRing(partitionCount: 256, seed: (1, $0))) }

@@ -61,7 +61,7 @@ import Testing
         #expect(queue.isEmpty)
     }
 
-    @Test("The high mark is reported once, then the low mark once")
+    @Test("The high and low watermarks are each reported once")
     func watermarksAreReportedOnce() {
         var queue = OutgoingQueue(limits: Self.limits, lane: .data)
         expect(queue.offer(frame(300)) == .taken)

@@ -2,7 +2,7 @@ import Testing
 
 @testable import ApusMesh
 
-@Suite("A name with several addresses")
+@Suite("Host names with several addresses")
 struct AddressTurnsTests {
     @Test("The address changes only after a failure")
     func addressChangesOnlyAfterFailure() {

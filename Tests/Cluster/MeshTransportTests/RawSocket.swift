@@ -125,7 +125,7 @@ final class CuttingProxy: Sendable {
         if !isDroppingTraffic.load(ordering: .relaxed) { to.shutDown() }
     }
 
-    /// Resets every connection.
+    /// Shuts down every connection.
     func cut() {
         let cut = sockets.withLock { sockets in
             defer { sockets = [] }

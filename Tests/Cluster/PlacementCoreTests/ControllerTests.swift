@@ -139,7 +139,7 @@ struct ControllerTests {
             let drained = cluster.plane.run([.drain(second.node, second.incarnation, true)])
             #expect(drained == [.accepted])
             var granted = 0
-            // Stay within the handover timeout, which starts with the next plan.
+            // These ticks stay within the handover timeout, which starts when the controller next plans.
             for _ in 0..<8 {
                 cluster.tick()
                 granted += cluster.grants
@@ -355,7 +355,7 @@ struct ControllerTests {
         let (two, five) = (cluster.plane.instance(2).replica, cluster.plane.instance(5).replica)
         #expect(steps == [.addLearner(five), .promote(five), .remove(two)].map { .changeVoters($0) })
         #expect(cluster.voters == [1, 3, 5] && cluster.isRecorded)
-        // Voters are not rebalanced while one is down, until it returns or is replaced.
+        // Voters are not rebalanced until a voter that is down returns or is replaced.
         cluster.plane.down(5)
         cluster.tick(15)
         #expect(cluster.voters == [1, 3, 5])

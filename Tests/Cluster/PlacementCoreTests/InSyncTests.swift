@@ -146,7 +146,7 @@ struct InSyncTests {
         #expect(plane.map.leavingReplicas(plane.partition(0)) == [former])
     }
 
-    @Test("R19: a replaced disk stays in sync until the owner drops it; then the new disk can learn")
+    @Test("R19: a new disk can become a learner only after the owner drops the replaced disk")
     func replacedDisk() {
         var plane = withLearner()
         plane.change(0, .add(plane.instance(2)))

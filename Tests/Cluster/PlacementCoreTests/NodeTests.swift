@@ -2,7 +2,7 @@ import ApusBase
 import ApusClusterCore
 import Testing
 
-@Suite("Nodes go down, drain and leave")
+@Suite("Node failure, draining and removal")
 struct NodeTests {
     private func shared() -> ControlPlane {
         var plane = ControlPlane(nodes: 3)

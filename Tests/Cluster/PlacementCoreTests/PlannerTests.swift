@@ -239,7 +239,7 @@ struct PlannerTests {
         let table: [(weights: [Double], zones: [Int], copies: Int, shares: [Double])] = [
             ([1, 1, 1], [0, 0, 0], 2, [8, 8, 8]),
             ([1, 2, 3], [0, 0, 0], 1, [2, 4, 6]),
-            // The first node has half the weight, but can hold only one replica of each partition.
+            // The first node has half of the total weight, but can hold only one replica of each partition.
             ([4, 1, 1, 2], [0, 0, 0, 0], 2, [12, 3, 3, 6]),
             // Two zones of different sizes each hold one replica of every partition.
             ([1, 1, 1, 1], [0, 1, 1, 1], 2, [12, 4, 4, 4]),

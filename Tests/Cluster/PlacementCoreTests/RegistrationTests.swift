@@ -2,7 +2,7 @@ import ApusBase
 import ApusClusterCore
 import Testing
 
-@Suite("Nodes register")
+@Suite("Node registration")
 struct RegistrationTests {
     @Test("IDs are never reused, and an incarnation is up only after confirmation")
     func incarnationRequiresConfirmation() {
@@ -157,7 +157,7 @@ struct RegistrationTests {
         #expect(plane.register(node: 2, store: 22, last: 2) == .refused(.unknownStore))
     }
 
-    @Test("R15: a former disk is checked like any other")
+    @Test("R15: a replaced disk that returns is checked like any other disk")
     func formerDisk() {
         var plane = Self.withDisks()
         plane.join(node: 2, store: 2, last: 1)

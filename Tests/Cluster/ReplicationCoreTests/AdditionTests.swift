@@ -116,8 +116,8 @@ import Testing
         #expect(again.change == .add(Pair.instance(2, 2)))
     }
 
-    /// Under constant load a learner never has every record, so requiring that would leave only one in-sync
-    /// replica.
+    /// Under constant load, a learner never has every record. If the owner required every record, the learner
+    /// would never join the in-sync set.
     @Test("A learner that is always a little behind is added")
     func aLearnerThatIsAlwaysALittleBehindIsAdded() throws {
         var pair = Pair()
@@ -166,7 +166,7 @@ import Testing
         )
     }
 
-    /// This behavior is safe, because a replica that left the in-sync set cannot own the next epoch.
+    /// Skipping the member is safe, because a replica that left the in-sync set cannot own the next epoch.
     @Test("A read does not wait for a member that was removed")
     func aReadDoesNotWaitForAMemberThatWasRemoved() throws {
         var pair = Pair()

@@ -105,7 +105,7 @@ import Testing
                 == Array(repeating: .drop(Self.instance(3).replica), count: 3))
         configuration.leavingReplicas = []
         Self.configure(&node, configuration, now: 3)
-        // Only the much later acknowledgment timeout could cause another request.
+        // The removal is not requested again, because the acknowledgment timeout has not expired yet.
         node.handleAll(.tick, now: 1_400_000)
         #expect(Self.requests(&node, 1_400_000).isEmpty)
         // The earlier request does not delay the removal of another member.

@@ -84,7 +84,7 @@ extension ReplicaWorld {
         perform(.configured(maps[version]), at: index)
     }
 
-    /// Loses an owner's request, or applies it if it is still valid (R2, R8).
+    /// Picks a pending membership request, and either drops it or applies it if it is still valid (R2, R8).
     private mutating func decideRequest() {
         guard !requests.isEmpty else { return }
         let place = Int.random(in: requests.indices, using: &random)
