@@ -33,7 +33,7 @@ import Testing
         }
     }
 
-    @Test("Nothing is read for an unresponsive learner")
+    @Test("The journal is not read for an unresponsive learner")
     func nothingIsReadForUnresponsiveLearner() throws {
         var pair = Self.pair()
         pair.effects = []

@@ -144,7 +144,7 @@ import Testing
         #expect(epochStartMark(failed) == Self.mark(3))
     }
 
-    @Test("R21: a former replica is deleted only if no append has followed its request")
+    @Test("R21: a former replica is deleted only if no append followed its release request")
     func release() {
         var replica = follower()
         func mayDelete(after event: ReplicaEvent) -> Bool {

@@ -268,7 +268,7 @@ private struct Transfer {
         var receiver = SnapshotReceiver(header)
         #expect(receiver.handle(.message(.end(header.partition, id: 9))).isEmpty)
         #expect(receiver.handle(.message(.end(header.partition, id: header.id))) == [.ended(.abandoned)])
-        // A response that acknowledges chunks that were never sent fails the transfer.
+        // The transfer fails if the receiver acknowledges chunks that were never sent.
         let answer = SnapshotReply(header.partition, id: header.id, .accepted(next: 99))
         #expect(sender.handle(.answer(answer)) == [.ended(.refused(.failed))])
     }

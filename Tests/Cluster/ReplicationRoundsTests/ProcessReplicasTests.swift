@@ -68,7 +68,7 @@ struct SingleNodeProcess {
 }
 
 @Suite("Performing replica effects") struct ProcessReplicasTests {
-    @Test("An epoch runs from its grant to its end")
+    @Test("A granted epoch is adopted, started and served, and ends at the next grant")
     func epochRunsFromItsGrantToItsEnd() throws {
         var process = try SingleNodeProcess(times: [70, 0])
         try process.grant(PartitionID(0))
@@ -90,8 +90,8 @@ struct SingleNodeProcess {
         #expect(process.settle() == [])
     }
 
-    /// Writes and sends start before the host is notified, so that they overlap with its work. A round's
-    /// commits are applied to the state store in one call.
+    /// Writes and sends start before the host is notified, so that they overlap with the host's work. A
+    /// round's commits are applied to the state store in one call.
     @Test("A round performs its work in order")
     func roundPerformsItsWorkInOrder() throws {
         let process = try SingleNodeProcess(times: [0, 0])

@@ -42,7 +42,7 @@ private enum Counter: SequentialModel {
     }
 
     /// Checks linearizability with counters that are real actors.
-    @Test("Histories of complete nodes are linearizable")
+    @Test("Histories of whole-node simulations are linearizable")
     func isLinearizableInWholeNodes() throws {
         var answers = 0
         for seed: UInt64 in 6_000..<6_004 {

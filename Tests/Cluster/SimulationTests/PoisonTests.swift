@@ -32,7 +32,7 @@ import Testing
         #expect(try Simulation.run(settings) == Simulation.run(settings))
     }
 
-    @Test("An actor that is not parked is detected")
+    @Test("The checker detects a trapping actor that is not quarantined")
     func actorThatIsNotParkedIsDetected() async {
         let found = await Budget.firstFailure(0..<UInt64(Self.seeds.count)) { index in
             var settings = Self.plan(index)

@@ -74,7 +74,7 @@ import Testing
         }
     }
 
-    @Test("Without a majority, a node responds to every request, also for the actors that it owns")
+    @Test("Without a majority, a node responds to every request, even for the actors that it owns")
     func noMajority() throws {
         var settings = Self.settings(0, until: 18 * Self.second, [.stop([1, 2])])
         settings.clients = 12

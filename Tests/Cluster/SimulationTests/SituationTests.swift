@@ -104,7 +104,7 @@ import Testing
                 ScriptedEvent(.stop([2]), atMicros: Self.begin),
                 ScriptedEvent(.trim([0, 1]), atMicros: Self.end - 1),
                 ScriptedEvent(.start([2]), atMicros: Self.end),
-                // Only the returned machine can then serve the partitions that it shares with machine 0.
+                // After machine 0 stops, only machine 2 can serve the partitions that the two share.
                 ScriptedEvent(.stop([0]), atMicros: alone),
                 ScriptedEvent(.start([0]), atMicros: alone + 12_000_000),
             ])

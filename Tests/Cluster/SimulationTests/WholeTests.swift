@@ -40,7 +40,7 @@ import Testing
         #expect(hashes.count == 2)
     }
 
-    @Test("A failing plan shrinks")
+    @Test("A failing plan shrinks to a subset of its faults")
     func aFailingPlanShrinks() throws {
         var failing = SimulationSettings.whole(seed: 0)
         failing.leaveOut(rule: "host-remembered-requests")

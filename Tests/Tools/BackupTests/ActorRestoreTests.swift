@@ -317,7 +317,7 @@ final class ActorRestoreTests {
         try await node.stop()
     }
 
-    @Test("A restore after an abandoned one can be undone")
+    @Test("A restore that follows a failed restore can be undone")
     func aRestoreAfterAnAbandonedOneCanBeUndone() async throws {
         try await addLedgerEntry()
         let image = try await backUp()
@@ -403,7 +403,7 @@ final class ActorRestoreTests {
         #expect(try await replies.first { _ in true }?.get() == ended)
     }
 
-    @Test("The format never changes")
+    @Test("The actor image encoding matches its golden bytes")
     func formatNeverChanges() async throws {
         try await node.stop()
         let golden: [UInt8] = [1, 0, 1, 7, 9, 2, 0x7B, 0x7D, 0, 0, 1, 2, 1, 5, 1, 6]

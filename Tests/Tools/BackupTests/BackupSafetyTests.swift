@@ -81,7 +81,7 @@ final class BackupSafetyTests {
         #expect(try ClusterState.decode(stored.snapshot.state).map?.access == table)
     }
 
-    @Test("A backup takes over an expired lease, whose holder can then no longer end it")
+    @Test("A backup takes over an expired lease, and the former holder can no longer end the lease")
     func expiredLeaseIsTakenOver() async throws {
         let (node, connection) = try await start("first")
         _ = try await connection.post("/backup/hold", "killed")
@@ -154,7 +154,7 @@ final class BackupSafetyTests {
     @Test("A folder name may contain a colon", arguments: ["./s3:/b", "/mnt/a://b", "daily:1"])
     func folderNameMayContainColon(path: String) { #expect(LocalStore.validationError(for: path) == nil) }
 
-    @Test("The path of an actor whose key ends in route words reaches that actor")
+    @Test("An actor whose key ends in a route name, such as history, is routed correctly")
     func routeWords() throws {
         let words = ["history", "actions", "queues", "database", "events", "await", "query"] + Steering.names
         for parts in words.flatMap({ [[$0], ["u", $0], ["u", $0, "x1"], [$0, $0, $0]] }) {

@@ -80,7 +80,7 @@ final class BackupStorageTests {
         try await client.archivist("a").add(1)
     }
 
-    /// Moves a backup into the past, so that the next one does not replace it within the same second.
+    /// Renames a backup to an earlier time, so that another backup in the same second does not replace it.
     private func rename(_ name: String, to older: String, in folder: BackupFolder) async throws {
         try await folder.store.write(
             #require(try await folder.store.read(name + ".json")), to: older + ".json")
@@ -122,7 +122,7 @@ final class BackupStorageTests {
         #expect(try await restoredCount([url] + options) == 2)
     }
 
-    @Test("A damaged page is found, a missing pack is stored again, and --full repairs both")
+    @Test("Damaged pages and missing packs are detected, and a new backup repairs them")
     func fullBackupRepairsDamage() async throws {
         let (url, _, folder) = try await open(.folder)
         try await withNode { node, client in
@@ -183,7 +183,7 @@ final class BackupStorageTests {
         #expect(try await restoredCount([url] + options) == 2)
     }
 
-    @Test("A listing continues over several pages, and a range returns its bytes")
+    @Test("A listing spans several pages, and a range read returns the requested bytes")
     func listingContinuesAcrossPages() async throws {
         let store = try await open(.bucket).folder.store
         let names = (0..<60).map { "file-\($0)" }

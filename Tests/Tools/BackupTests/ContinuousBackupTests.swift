@@ -135,7 +135,8 @@ private final class ShippingNode {
 
 @Suite("Continuous backups", .timeLimit(.minutes(5)))
 struct ContinuousBackupTests {
-    /// The first message from partition 0 to partition 1.
+    /// The operation that sends the first message from partition 0 to partition 1. `receive` applies the
+    /// message, and `delete` removes it from the outbox.
     private let send: TurnOperation = .put(.outbox, id: [1, 0, 0, 0, 1] + TurnOperation.itemID(1), [0])
     private let receive: TurnOperation = .put(.inbox, id: [1, 0, 0, 0, 0], [1, 1])
     private let delete: TurnOperation = .put(.outbox, id: [1, 0, 0, 0, 1] + TurnOperation.itemID(0), [1, 1])
@@ -225,7 +226,7 @@ struct ContinuousBackupTests {
         #expect(try await node.restored(at: 10) == [[10], []])
     }
 
-    @Test("Retention deletes expired files and replaced timelines, and keeps every later time")
+    @Test("Retention deletes expired files and replaced timelines; later times remain restorable")
     func retentionKeepsLaterTimes() async throws {
         let (node, day) = (try await ShippingNode(), UInt64(86_400))
         try await node.write(1, at: 10)
@@ -248,7 +249,7 @@ struct ContinuousBackupTests {
         #expect(try await node.restored(at: 4 * day + 10) == [[day, 2 * day, 3 * day, 4 * day], [10]])
     }
 
-    @Test("Two copies of a cluster in one folder require a choice")
+    @Test("A restore requires --cluster if the folder contains two copies of a cluster")
     func twoClusterCopiesRequireChoice() async throws {
         let node = try await ShippingNode()
         node.setClock(to: 10)
@@ -277,7 +278,7 @@ struct ContinuousBackupTests {
         #expect(try await catalog.timeline.progress(of: [0]).entries[0]?.position == 1)
     }
 
-    @Test("An encrypted folder needs its key, and detects exchanged files")
+    @Test("An encrypted folder needs its key, and detects swapped files")
     func encryptedFolderNeedsItsKey() async throws {
         let plain = LocalStore(location: NSTemporaryDirectory() + "apus-encrypted-\(UUID())")
         defer { try? FileManager.default.removeItem(atPath: plain.location) }

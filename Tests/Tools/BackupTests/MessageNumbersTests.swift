@@ -7,7 +7,7 @@ import Testing
 
 struct MessageNumbersTests {
     @Test(
-        "A restored receiver expects the next number of a sender that is older",
+        "A restored receiver expects the sender's next message number, even if the sender is behind",
         arguments: [(sent: 0, expected: 0), (4, 4), (300, 300), (301, 300)]
             as [(sent: UInt64, expected: UInt64)])
     func restoredReceiverAlignsWithSender(sent: UInt64, expected: UInt64) throws {

@@ -52,7 +52,7 @@ struct PackPlanTests {
         }
     }
 
-    @Test("Only changed pages are written, and merging adds little to them")
+    @Test("Only changed pages are written, and merging packs adds few writes")
     func onlyChangedPagesAreWritten() {
         var (archive, pages) = (Archive(), Self.pages(0..<640))
         #expect(archive.save(pages) == 640)

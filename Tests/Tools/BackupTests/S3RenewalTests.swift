@@ -106,7 +106,7 @@ final class S3RenewalTests: Sendable {
         }
     }
 
-    @Test("A request outlasts a long SlowDown, but not an endless one")
+    @Test("A request is retried after SlowDown errors, up to a limit")
     func slowDown() async throws {
         try await withStore("file") { (store) async throws in
             slowDowns.store(12, ordering: .relaxed)

@@ -104,7 +104,7 @@ struct LoadModelTests {
         #expect(stale.lostCount == 0 && stale.duplicateCount == 0)
     }
 
-    @Test("The first ten findings are kept as text, with actor, expected and found")
+    @Test("The first ten findings are kept, with the actor and the expected and actual values")
     func findings() {
         let changes = (0..<30).map { (counter: $0, delta: 3, total: 3) }
         let verdict = verdict(model(changes), [:], of: 30)

@@ -13,7 +13,7 @@ import Testing
 
 @testable import ApusLoad
 
-/// A counter service that mishandles one increment.
+/// A counter service that can duplicate or lose an increment, or drop responses.
 private final class FaultyService: ActorService {
     enum Fault {
         case none, doubles, loses

@@ -120,7 +120,7 @@ import Testing
                 == ["all 1 partitions are ok"])
     }
 
-    @Test("Tokens show no secret")
+    @Test("The token list omits secrets")
     func tokensShowNoSecret() {
         let token = TokensDocument.Token(
             id: "00ff", token: "secret", expiresAt: "2026-11-23T11:30:00.000Z", uses: 3, used: 1)

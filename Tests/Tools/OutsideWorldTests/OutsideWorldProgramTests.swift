@@ -2,7 +2,7 @@ import Foundation
 import Testing
 
 /// Tests the process behavior that scripts and other tests rely on.
-@Suite("The program outside-world", .timeLimit(.minutes(1)))
+@Suite("The outside-world program", .timeLimit(.minutes(1)))
 struct OutsideWorldProgramTests {
     @Test("The program prints its address and exits cleanly", arguments: [SIGTERM, SIGINT])
     func programPrintsItsAddressAndExitsCleanly(signal: Int32) async throws {

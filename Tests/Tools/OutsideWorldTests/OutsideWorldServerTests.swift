@@ -71,7 +71,7 @@ struct OutsideWorldServerTests {
         }
     }
 
-    @Test("Fails the next calls of a prefix and records them")
+    @Test("An injected fault fails the next calls with a path prefix, which are still recorded")
     func failsTheNextCallsOfAPrefixAndRecordsThem() async throws {
         try await withServer { server, client async throws in
             let ordered = try await client.send(
@@ -85,7 +85,7 @@ struct OutsideWorldServerTests {
         }
     }
 
-    @Test("Fails until cleared")
+    @Test("An unlimited fault fails all calls until it is cleared")
     func failsUntilCleared() async throws {
         try await withServer { _, client async throws in
             _ = try await client.send("POST", "/_fail", body: #"{"path": "/", "times": -1}"#)
@@ -97,7 +97,7 @@ struct OutsideWorldServerTests {
         }
     }
 
-    @Test("Delays without failing and without holding up others")
+    @Test("An injected delay neither fails its call nor blocks other calls")
     func delaysWithoutFailingAndWithoutHoldingUpOthers() async throws {
         try await withServer { server, client async throws in
             // The delay outlasts the other call. Stopping the server cancels it.
@@ -140,7 +140,7 @@ struct OutsideWorldServerTests {
         }
     }
 
-    @Test("Rejects other methods on its own paths")
+    @Test("The control routes reject unsupported methods")
     func rejectsOtherMethodsOnItsOwnPaths() async throws {
         try await withServer { server, client async throws in
             #expect(try await client.send("PUT", "/_calls").status == 405)
@@ -149,7 +149,7 @@ struct OutsideWorldServerTests {
         }
     }
 
-    @Test("Rejects calls when the record is full")
+    @Test("Calls are rejected when the call log is full")
     func rejectsCallsWhenRecordIsFull() async throws {
         var limits = OutsideWorldServer.Limits()
         limits.callsMax = 2
@@ -209,7 +209,7 @@ struct OutsideWorldServerTests {
     }
 }
 
-/// Runs `body` against a fresh server on a free port, and stops the server whatever happens.
+/// Runs `body` against a new server on a free port, and stops the server even if `body` throws.
 @discardableResult
 private func withServer<Result>(
     limits: OutsideWorldServer.Limits = .init(), _ body: (OutsideWorldServer, Client) async throws -> Result
