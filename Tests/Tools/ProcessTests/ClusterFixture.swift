@@ -237,8 +237,8 @@ final class ClusterFixture: LoadTarget {
 
     /// Waits until every partition has an owner and all its in-sync replicas.
     ///
-    /// With `isSupervised`, nodes that exit after being declared down are restarted. All nodes must then
-    /// agree, because a partitioned node has a stale map.
+    /// With `isSupervised`, restarts the nodes that exit after being declared down, and waits until every
+    /// node reports a healthy cluster, because an isolated node has a stale map.
     func waitUntilFullyReplicated(
         _ client: HTTPClient, isSupervised: Bool = false, within limit: Duration = .seconds(120)
     ) async throws {

@@ -12,7 +12,7 @@ final class ClusterNetwork: Sendable {
     static func host(_ index: Int) -> String { "127.0.0.\(11 + index)" }
     static func name(_ index: Int) -> String { "n\(index)" }
 
-    /// `ports` contains the mesh port of each node.
+    /// Starts the proxy. `ports` contains the mesh port of each node.
     init(ports: [Int]) async throws {
         let routes = ports.indices.map { index in
             ProxyRoute(

@@ -75,8 +75,8 @@ final class Counting: Sendable {
         }
     }
 
-    /// Tries to increment and read each counter through partitioned nodes. An increment can be applied
-    /// without a response, so the totals are unknown until `retryIncrements` is called.
+    /// Tries to increment and read each counter through isolated nodes. An increment can be applied without a
+    /// response, so the totals are unknown until `retryIncrements` is called.
     /// - Returns: The requests that were wrongly served, and the keys of the attempted increments.
     func attempt(
         at nodes: [Int], within limit: TimeAmount

@@ -9,7 +9,7 @@ extension ProcessTests {
     struct DamageProcessTests {
         private let client = HTTPClient()
         private static let agents = 4
-        /// Large enough that random damage is likely to hit it.
+        /// A prompt that is large enough that random damage is likely to affect it.
         private static let prompt = String(repeating: "All work and no play. ", count: 120)
 
         @Test("D15 R13: a flipped bit or truncation in the journal is reported or loses no data")

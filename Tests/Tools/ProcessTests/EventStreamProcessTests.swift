@@ -20,7 +20,7 @@ extension ProcessTests {
                     _ = try await client.send(.PUT, "/actors/order/\(key)", "{}", port: port)
                 }
                 try await Self.wait(for: listeners, "waiting")
-                // With this many orders, the node owns at least one.
+                // With this many orders, the killed node very likely owns at least one.
                 try await fixture.kill(1)
                 for key in Self.keys {
                     try await fixture.order(

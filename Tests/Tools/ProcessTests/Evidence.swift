@@ -30,7 +30,7 @@ struct Evidence: Sendable {
         var steps: [Step]
         /// The paths of the steps that a complete run has.
         var expectedSteps: [String]
-        /// The actual and expected values of the state that the run produces.
+        /// The final value of the checked state property, to compare with `expectedState`.
         var state = ""
         var expectedState = ""
         /// The number of messages left in the actor's queues.

@@ -296,7 +296,7 @@ enum SmallDisk {
             .first { FileManager.default.isExecutableFile(atPath: $0) }
     }
 
-    /// Creates a file that leaves this many bytes free.
+    /// Creates a file that leaves `bytes` of disk space free.
     static func fill(_ path: String, leaving bytes: Int) throws {
         let folder = URL(filePath: path).deletingLastPathComponent().path
         let free = try #require(

@@ -159,8 +159,8 @@ final class Load: Sendable {
         }
     }
 
-    /// Polls a run until it ends. For each completed step, writes a marker to the log of the mock services,
-    /// after which the step must not be called again.
+    /// Polls a run until it ends. For each completed step, writes a marker to the log of the mock services.
+    /// The step must not call a service after its marker.
     private func follow(_ client: HTTPClient, _ path: String) async throws {
         let markerClient = HTTPClient()
         var seen: Set<String> = []

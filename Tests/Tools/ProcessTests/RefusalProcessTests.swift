@@ -143,9 +143,9 @@ extension ProcessTests {
             return (copy, 3)
         }
 
-        /// Kills all nodes and rolls one disk back to the copy, which looks like an ordinary crash. That node
-        /// starts before the third and is granted their shared partitions. It must check the other replica
-        /// first, and find that its own log is shorter (R20).
+        /// Kills all nodes and rolls one node's disk back to the copy, which looks like an ordinary crash.
+        /// That node restarts while one peer is still down, and is granted the partitions that the two share.
+        /// It must check the peer's replica first, and find that its own log is shorter (R20).
         private static func rollBack(_ fixture: ClusterFixture, to copy: String, _ count: Int) async throws {
             for index in fixture.all.indices { try await fixture.kill(index) }
             try replace(fixture.all[last].data, with: copy)

@@ -19,7 +19,7 @@ final class RogueHarness: Sendable {
     private let awaitingMessage: Mutex<Set<String>>
     private let port: @Sendable (Int) -> Int
 
-    /// `port` maps any number to the port of a node.
+    /// Creates a harness. `port` maps any number to the port of a node.
     init(
         marks: String, changes: [String: Int] = [:], awaitingMessage: Set<String> = [],
         port: @escaping @Sendable (Int) -> Int

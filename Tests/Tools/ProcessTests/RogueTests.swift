@@ -110,7 +110,7 @@ extension ProcessTests {
                     environment: environment.merging(["ROGUE_TURN_MILLIS": "60000"]) { $1 })
                 let port = try await fixture.port()
                 let harness = RogueHarness(marks: fixture.directory) { _ in port }
-                // This actor soon becomes idle, so send its message before the others block the threads.
+                // The `onSleep` actor soon becomes idle, so start it before the others block the threads.
                 let (first, others) = (
                     cells.filter { $0.bug.place == .onSleep }, cells.filter { $0.bug.place != .onSleep }
                 )

@@ -141,7 +141,7 @@ extension ProcessTests {
             #expect(faults { $0.runs[1].steps[0].attempts = 3 }.contains { $0.contains("tries left") })
         }
 
-        @Test("A worker that failed is detected")
+        @Test("A failed worker is reported if it had attempts left or lost messages")
         func aWorkerThatFailed() {
             let failed = Evidence.Step(path: "loop/#1/process", key: "j1", status: "failed", attempts: 6)
             func end(_ evidence: inout Evidence, attempts: Int = 6) {
