@@ -1,6 +1,5 @@
 /// The final state of an account.
 package struct VerifiedAccount: Hashable, Sendable, Decodable {
-    /// The opening balance.
     package static let openingBalance = 100
 
     package struct Entry: Hashable, Sendable, Decodable {
