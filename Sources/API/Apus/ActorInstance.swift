@@ -85,7 +85,7 @@ package protocol ActorKindDefinition: Sendable {
     var handlesCancellation: Bool { get }
     /// The kind's connection settings, or nil if it does not implement `onConnect`.
     var connectionRules: ConnectionRules? { get }
-    /// The kind's `authorizeRule` hook. If nil, only the token is checked.
+    /// The kind's `authorize` hook. If nil, only the token is checked.
     var authorizeRule: AuthorizeRule? { get }
     /// The kind's `authorizeSearch` hook, if it has one.
     var authorizeSearch: (@Sendable (Caller) async throws -> SearchPermission)? { get }

@@ -65,7 +65,7 @@ public struct TokenUsage: Hashable, Sendable, Codable {
     public var outputTokens: Int
     /// The part of ``inputTokens`` that was read from the provider's cache.
     public var cachedInputTokens: Int
-    /// The part of ``outputTokens`` that was withReasoningTokens, or `nil` if the provider reported none.
+    /// The part of ``outputTokens`` that was reasoning, or `nil` if the provider reported none.
     public var reasoningTokens: Int?
 
     /// Creates a value from token counts.

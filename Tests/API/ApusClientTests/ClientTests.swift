@@ -146,7 +146,7 @@ func withClient(
                 }
             }
             #expect(outputs == (1...1000).map { "\($0)" })
-            #expect(service.executions == 1000)
+            #expect(service.executionCount == 1000)
         }
     }
 
@@ -194,12 +194,12 @@ func withClient(
         let proxy = try await CuttingProxy.start(to: gateway.port)
         let client = client(port: proxy.port)
         #expect(try await client.call(counter("a"), "increment", Payload("1")).text == "1")
-        proxy.swallowReplies()
+        proxy.dropReplies()
         async let output = client.call(counter("a"), "increment", Payload("10"))
         await service.waitForRequests(2)
-        proxy.cut()
+        proxy.closeConnections()
         #expect(try await output.text == "11")
-        #expect(service.executions == 2)
+        #expect(service.executionCount == 2)
         let sequences = service.requests.map(\.identity)
         let session = client.session
         #expect(
@@ -226,7 +226,7 @@ func withClient(
         }
         guard case .actor(let told)? = error else { throw ClientError.unexpectedReply }
         #expect(told.code == "unreadable_reply")
-        service.release(.success(.completed(Payload("2"))))
+        service.completePending(.success(.completed(Payload("2"))))
         #expect(try await other?.text == "2")
         // No request was resent.
         #expect(service.requests.count == 2)
@@ -252,7 +252,7 @@ func withClient(
         await service.waitUntil { $0.count { if case .subscribed = $0 { true } else { false } } == 2 }
         service.broadcast("changed", of: counter("a"), Payload("7"))
         #expect(try await events.next()?.payload.text == "7")
-        service.release(.success(.completed(Payload("2"))))
+        service.completePending(.success(.completed(Payload("2"))))
         #expect(try await response?.text == "2")
         #expect(Set(service.requests.map(\.identity)).count == 1)
         #expect(try await client.call(counter("a"), "increment", Payload("1")).text == "1")

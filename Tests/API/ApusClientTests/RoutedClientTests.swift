@@ -75,11 +75,11 @@ private struct TestMember: ClusterAdministration {
             logger: quietLogger())
     }
 
-    private static func subscriptionCount(_ happenings: [FakeActorService.Happening]) -> Int {
+    private static func subscriptionCount(_ happenings: [FakeActorService.RecordedCall]) -> Int {
         happenings.count { if case .subscribed = $0 { true } else { false } }
     }
 
-    private static func waitingRequestCount(_ happenings: [FakeActorService.Happening]) -> Int {
+    private static func waitingRequestCount(_ happenings: [FakeActorService.RecordedCall]) -> Int {
         happenings.count { happening in
             guard case .submitted(let request, _) = happening, case .request = request.operation else {
                 return false
@@ -115,7 +115,7 @@ private struct TestMember: ClusterAdministration {
         map.publish(owner: 1, epoch: 2, ports: [one.port])
         first.broadcast("changed", of: counter("a"), Payload("7"))
         #expect(try await events.next()?.payload.text == "7")
-        first.release(.success(.completed(Payload("2"))))
+        first.completePending(.success(.completed(Payload("2"))))
         #expect(try await response?.text == "2")
         #expect(first.requests.last?.identity == second.requests.last?.identity)
         // Calls now go directly to the new owner.
@@ -139,7 +139,7 @@ private struct TestMember: ClusterAdministration {
             _ = try await client.call(counter("a"), "increment", Payload("1"))
             await client.close()
         }
-        #expect(service.executions == 2)
+        #expect(service.executionCount == 2)
         #expect(throws: ClientConfigurationError.self) { try ApusConnection(nodes: []) }
         #expect(throws: ClientConfigurationError.self) { try ApusConnection(nodes: ["a:1", "b"]) }
         await there.stop(within: .milliseconds(200))

@@ -86,7 +86,7 @@ struct CertificateTests {
         ]
         for (names, expected) in cases {
             let identity = try TestCertificate(names: names)
-            defer { identity.end() }
+            defer { identity.deleteFiles() }
             let environment = ["SSL_CERT_FILE": identity.file]
             let result = try await isAccepted(identity, over: protocolName, environment: environment)
             #expect(result == expected, "\(names)")
@@ -104,7 +104,7 @@ struct CertificateTests {
         ]
         for (host, names, expected) in cases {
             let identity = try TestCertificate(names: names)
-            defer { identity.end() }
+            defer { identity.deleteFiles() }
             let result = try await isAccepted(
                 identity, over: protocolName, environment: ["SSL_CERT_FILE": identity.file], proxiedHost: host
             )
@@ -125,7 +125,7 @@ struct CertificateTests {
         let directory = identity.file + ".d"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         defer {
-            identity.end()
+            identity.deleteFiles()
             try? FileManager.default.removeItem(atPath: directory)
         }
         try FileManager.default.copyItem(atPath: identity.file, toPath: directory + "/0123abcd.0")

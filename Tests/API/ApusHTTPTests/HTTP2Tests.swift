@@ -13,7 +13,7 @@ struct HTTP2Tests {
     @Test("More requests than one connection allows run concurrently")
     func concurrencyExceedsStreamLimit() async throws {
         let identity = try TestCertificate()
-        defer { identity.end() }
+        defer { identity.deleteFiles() }
         var tls = TLSConfiguration.makeServerConfiguration(
             certificateChain: try NIOSSLCertificate.fromPEMFile(identity.file).map { .certificate($0) },
             privateKey: .privateKey(try NIOSSLPrivateKey(file: identity.keyFile, format: .pem)))

@@ -32,7 +32,7 @@ struct HTTPCallerTests {
             try await response.start()
             try await response.write([1, 2, 3, 4])
             switch request.target {
-            case "/cut": try await response.cut()
+            case "/cut": try await response.disconnect()
             case "/stall": try await response.stall()
             case "/large": try await response.write([5])
             default: try await response.end()

@@ -29,7 +29,7 @@ struct NginxTests {
         let folder = identity.file + ".d"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer {
-            identity.end()
+            identity.deleteFiles()
             try? FileManager.default.removeItem(atPath: folder)
         }
         let placeholder = try await StubHTTPServer { _, _ in }

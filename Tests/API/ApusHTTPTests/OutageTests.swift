@@ -39,7 +39,7 @@ struct OutageTests {
             for _ in 0..<360 {
                 node.clock.advance(by: .seconds(10))
                 for (kind, _, _) in Self.programs {
-                    try await node.until("\(kind) waits") {
+                    try await node.waitFor("\(kind) waits") {
                         try await node.describe(kind, "a").status != "running"
                     }
                 }

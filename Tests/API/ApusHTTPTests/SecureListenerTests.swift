@@ -35,7 +35,7 @@ struct SecureListenerTests {
     @Test("The listener reloads a renewed certificate and ignores invalid files")
     func listenerReloadsCertificate() async throws {
         let (first, second) = (try TestCertificate(), try TestCertificate())
-        defer { for identity in [first, second] { identity.end() } }
+        defer { for identity in [first, second] { identity.deleteFiles() } }
         let folder = FileManager.default.temporaryDirectory.appendingPathComponent(
             "apus-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
@@ -95,7 +95,7 @@ struct SecureListenerTests {
     @Test("A connection is closed at the handshake deadline even if it keeps sending")
     func slowHandshakeTimesOut() async throws {
         let identity = try TestCertificate()
-        defer { identity.end() }
+        defer { identity.deleteFiles() }
         var configuration = GatewayConfiguration()
         configuration.deadlines.handshake = .milliseconds(300)
         configuration.tlsListener = .init(
@@ -134,7 +134,7 @@ struct SecureListenerTests {
         let foreign = one.keyFile + ".ed448"
         try writeMismatchedKey(to: foreign)
         defer {
-            for identity in [one, other] { identity.end() }
+            for identity in [one, other] { identity.deleteFiles() }
             try? FileManager.default.removeItem(atPath: foreign)
         }
         for (chain, key, sentence) in [

@@ -28,7 +28,7 @@ struct StreamTests {
         try await withServer { _, response in
             try await response.start()
             try await response.write(firstEvent)
-            if isCut { try await response.cut() }
+            if isCut { try await response.disconnect() }
         } _: { server in
             var call = HTTPCall("GET", server.url)
             call.idleTimeout = isCut ? nil : .seconds(1)

@@ -35,7 +35,7 @@ struct TLSTests {
     @Test("Calls reuse connections to a trusted server and reject an untrusted one")
     func onlyTrustedServersAreCalled() async throws {
         let identity = try TestCertificate()
-        defer { identity.end() }
+        defer { identity.deleteFiles() }
         let certificate = try ServerCertificate(chain: identity.file, key: identity.keyFile)
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelInitializer { channel in

@@ -119,7 +119,7 @@ struct TransportTests {
         let used = Mutex<Set<Int>>([])
         let seen = try await withServer { request, response in
             let isFirst = used.withLock { $0.insert(request.connection).inserted }
-            if isFirst { try await response.send() } else { try await response.cut(reset: isReset) }
+            if isFirst { try await response.send() } else { try await response.disconnect(reset: isReset) }
         } _: { server in
             let transport = HTTPTransport(environment: [:])
             _ = try await transport.perform(HTTPCall("GET", server.url + "/first"))

@@ -154,7 +154,7 @@ struct ProviderTests {
         let (requests, received) = AsyncStream.makeStream(of: StubRequest.self)
         let server = try await StubHTTPServer { request, response in
             received.yield(request)
-            if request.body.contains(UInt8(ascii: "!")) { try await response.cut() }
+            if request.body.contains(UInt8(ascii: "!")) { try await response.disconnect() }
             try await response.send(500)
         }
         let attempt = StepAttempt(run: [1], path: HistoryPath([.name("model")]), number: 1)

@@ -94,11 +94,11 @@ struct BulkManagementTests {
         try await withDepot(1) { client, node in
             let proxy = try await CuttingProxy.start(to: node.location.port)
             let parcel = client.parcel("p/0 100%")
-            proxy.swallowReplies()
+            proxy.dropReplies()
             async let typed: Void = Self.runCLI(
                 "runs", "restart", "parcel", "p/0 100%", "--node", "http://127.0.0.1:\(proxy.port)")
             #expect(try await eventually { try await parcel.snapshot().run?.steering != nil })
-            proxy.cut()
+            proxy.closeConnections()
             try await typed
             #expect(try await parcel.snapshot().run?.steering?.map(\.command) == ["restart"])
             try await proxy.stop()
@@ -113,11 +113,11 @@ struct BulkManagementTests {
         let proxy = try await CuttingProxy.start(to: node.location.port)
         let client = try Client(Depot.self, node: "http://127.0.0.1:\(proxy.port)")
         async let pending = client.parcel.steer(.restart(input: nil), status: ["waiting"]) { key, _ in
-            if key.parts == ["p/0 100%"] { proxy.swallowReplies() }
+            if key.parts == ["p/0 100%"] { proxy.dropReplies() }
         }
         #expect(try await eventually { try await direct.parcel("p/1 100%").snapshot().run?.steering != nil })
         try await meanwhile()
-        proxy.cut()
+        proxy.closeConnections()
         let report = try await pending
         await client.close()
         try await proxy.stop()

@@ -35,7 +35,7 @@ struct ActionKeyTests {
     }
 
     private func keys(_ node: HarnessNode<Store>) async throws -> String {
-        try await node.until("the charge") { try await node.call("till", "t", "keys") != "[]" }
+        try await node.waitFor("the charge") { try await node.call("till", "t", "keys") != "[]" }
         return try await node.call("till", "t", "keys")
     }
 

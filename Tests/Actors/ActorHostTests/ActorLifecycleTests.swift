@@ -109,13 +109,13 @@ struct ActorLifecycleTests {
             ], Self.idleScript
         ) { node in
             var seen: [String?] = []
-            seen.append(try await node.refusal("lab", "a", .describe))
-            seen.append(try await node.refusal("lab", "a", .history))
-            seen.append(try await node.refusal("lab", "a", .create(input: Payload(#"{"start":5}"#))))
-            seen.append(try await node.refusal("lab", "a", .create(input: Payload(#"{"start":6}"#))))
-            seen.append(try await node.refusal("lab", "a", .getOrCreate(input: Payload(#"{"start":7}"#))))
+            seen.append(try await node.errorCode("lab", "a", .describe))
+            seen.append(try await node.errorCode("lab", "a", .history))
+            seen.append(try await node.errorCode("lab", "a", .create(input: Payload(#"{"start":5}"#))))
+            seen.append(try await node.errorCode("lab", "a", .create(input: Payload(#"{"start":6}"#))))
+            seen.append(try await node.errorCode("lab", "a", .getOrCreate(input: Payload(#"{"start":7}"#))))
             seen.append(try await node.call("lab", "a", "count"))
-            seen.append(try await node.refusal("nothing", "a", .describe))
+            seen.append(try await node.errorCode("nothing", "a", .describe))
             return seen
         }
         try await withoutCrashes(
@@ -125,14 +125,14 @@ struct ActorLifecycleTests {
             try await node.create("lab", "a", input: #"{"start":5}"#)
             try await node.send("lab", "a", "jobs", #""x""#)
             _ = try await node.settledStatus()
-            var seen = [try await node.refusal("lab", "a", .destroy)]
-            seen.append(try await node.refusal("lab", "a", .describe))
-            seen.append(try await node.refusal("lab", "a", .destroy))
-            seen.append(try await node.refusal("lab", "a", .create(input: nil)))
+            var seen = [try await node.errorCode("lab", "a", .destroy)]
+            seen.append(try await node.errorCode("lab", "a", .describe))
+            seen.append(try await node.errorCode("lab", "a", .destroy))
+            seen.append(try await node.errorCode("lab", "a", .create(input: nil)))
             let found = try await node.describe("lab", "a")
             seen += [found.status, try await node.call("lab", "a", "count")]
             _ = try await node.call("lab", "a", "end")
-            seen.append(try await node.refusal("lab", "a", .describe))
+            seen.append(try await node.errorCode("lab", "a", .describe))
             return seen
         }
     }
@@ -143,10 +143,10 @@ struct ActorLifecycleTests {
             let create = ActorRequest.Operation.create(input: nil)
             var seen: [String?] = []
             for _ in 0..<3 {
-                seen.append(try await node.refusal("lab", "a", create, as: .key("mine")))
+                seen.append(try await node.errorCode("lab", "a", create, as: .key("mine")))
                 node.crash()
             }
-            return seen + [try await node.refusal("lab", "a", create, as: .key("another"))]
+            return seen + [try await node.errorCode("lab", "a", create, as: .key("another"))]
         }
     }
 
@@ -155,7 +155,7 @@ struct ActorLifecycleTests {
         try await withoutCrashes(expecting: ["actor.not_found", "100"]) { workflow, log in
             let execution = log.entries.count
             try await workflow.step("long", timeout: nil) {
-                log.note("begin \(execution)")
+                log.record("begin \(execution)")
                 while execution == 0, !log.entries.contains(where: { $0.name == "release" }) {
                     await Task.yield()
                 }
@@ -164,12 +164,12 @@ struct ActorLifecycleTests {
             }
         } _: { node in
             try await node.create()
-            try await node.until("begin") { node.effects.names.contains("begin 0") }
+            try await node.waitFor("begin") { node.effects.names.contains("begin 0") }
             _ = try await node.perform("lab", "a", .destroy)
-            let gone = try await node.refusal("lab", "a", .describe)
+            let gone = try await node.errorCode("lab", "a", .describe)
             try await node.create()
-            try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
-            node.effects.note("release")
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
+            node.effects.record("release")
             for _ in 0..<10 { await node.host.waitUntilReady() }
             return [gone ?? "found", try await node.call("lab", "a", "count")]
         }
@@ -206,10 +206,10 @@ struct ActorLifecycleTests {
             var seen: [String?] = []
             for start in [13, 14] {
                 let input = Payload(#"{"start":\#(start)}"#)
-                seen.append(try await node.refusal("lab", "a", .create(input: input)))
-                seen.append(try await node.refusal("lab", "a", .describe))
+                seen.append(try await node.errorCode("lab", "a", .create(input: input)))
+                seen.append(try await node.errorCode("lab", "a", .describe))
             }
-            seen.append(try await node.refusal("lab", "a", .create(input: Payload(#"{"start":"x"}"#))))
+            seen.append(try await node.errorCode("lab", "a", .create(input: Payload(#"{"start":"x"}"#))))
             return seen + ["\(node.store.recordCount)"]
         }
         let (hooks, _) = try await WorkflowHarness { _ in Hooks() }.run { node in
@@ -217,8 +217,8 @@ struct ActorLifecycleTests {
             for mode in ["no wake", "end"] {
                 let input = Payload(#"{"mode":"\#(mode)"}"#)
                 seen.append(
-                    try await node.refusal("hooked", "b", .create(input: input)) == nil ? "made" : "refused")
-                seen.append(try await node.refusal("hooked", "b", .describe))
+                    try await node.errorCode("hooked", "b", .create(input: input)) == nil ? "made" : "refused")
+                seen.append(try await node.errorCode("hooked", "b", .describe))
             }
             return seen
         }
@@ -229,11 +229,11 @@ struct ActorLifecycleTests {
     func onSleepCanDestroyActor() async throws {
         let (seen, _, _) = try await WorkflowHarness { _ in Hooks() }.run(.hibernatedAtEveryWait) { node in
             try await node.create("hooked", "a", input: #"{"mode":"goes"}"#)
-            try await node.until("gone") {
-                try await node.refusal("hooked", "a", .describe) == "actor.not_found"
+            try await node.waitFor("gone") {
+                try await node.errorCode("hooked", "a", .describe) == "actor.not_found"
             }
             try await node.create("hooked", "a", input: #"{"mode":"stays"}"#)
-            try await node.until("asleep") { try await !node.describe("hooked", "a").isAwake }
+            try await node.waitFor("asleep") { try await !node.describe("hooked", "a").isAwake }
             return try await node.settle("hooked", "a").status
         }
         #expect(seen == "waiting")
@@ -246,14 +246,14 @@ struct ActorLifecycleTests {
             try await node.create("mortal", "a")
             _ = try await node.call("mortal", "a", "keep", "true")
             let end = ActorRequest.Operation.action("end", input: .null)
-            seen.append(try await node.refusal("mortal", "a", .destroy))
-            seen.append(try await node.refusal("mortal", "a", end))
+            seen.append(try await node.errorCode("mortal", "a", .destroy))
+            seen.append(try await node.errorCode("mortal", "a", end))
             node.crash()
             // The failed turn changed nothing.
             seen.append(try await node.call("mortal", "a", "said"))
             _ = try await node.call("mortal", "a", "keep", "false")
-            seen.append(try await node.refusal("mortal", "a", .destroy))
-            seen.append(try await node.refusal("mortal", "a", .describe))
+            seen.append(try await node.errorCode("mortal", "a", .destroy))
+            seen.append(try await node.errorCode("mortal", "a", .describe))
             return seen
         }
         #expect(seen == ["user.kept", "user.kept", "0", nil, "actor.not_found"])

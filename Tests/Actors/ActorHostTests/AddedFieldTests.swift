@@ -38,18 +38,18 @@ struct AddedFieldTests {
             try node.deploy(
                 Later.Program { workflow in
                     let charged = try await workflow.step("charge") { Later.Receipt() }
-                    notes.note("\(charged.total) \(charged.currency)")
+                    notes.record("\(charged.total) \(charged.currency)")
                     let last = try await workflow.loop("rounds", state: Later.Receipt(total: 1)) {
                         loop, receipt in
                         if receipt.total == 2 {
-                            notes.note("\(receipt.total) \(receipt.currency)")
+                            notes.record("\(receipt.total) \(receipt.currency)")
                             let line = try await loop.next("wait", from: \.jobs).body
-                            notes.note("\(line.name) \(line.notes)")
+                            notes.record("\(line.name) \(line.notes)")
                         }
                         receipt.total += 1
                         return receipt.total == 3 ? .done(receipt) : .again
                     }
-                    notes.note("\(last.total) \(last.currency)")
+                    notes.record("\(last.total) \(last.currency)")
                 })
             try await node.send("order", "a", "jobs", #"{"name":"tea"}"#)
             let found = try await node.settle("order", "a")

@@ -30,7 +30,7 @@ private struct Fetcher: DurableActor {
                 turn.state.log.append("\(name) begins")
                 return turn.state.log.count
             }
-            context.definition.log.note("key \(context.idempotencyKey)")
+            context.definition.log.record("key \(context.idempotencyKey)")
             try await context.turn("middle") { $0.state.log.append("\(name) had \(before)") }
             try await context.turn { $0.state.log.append("\(name) ends") }
             return try await context.state.log
@@ -38,10 +38,10 @@ private struct Fetcher: DurableActor {
         let wait = AsyncAction<String, Int> { context, name in
             try await context.turn { $0.state.log.append("begin \(name)") }
             do { try await context.definition.gates.wait(at: name) } catch {
-                context.definition.log.note("cancelled \(name)")
+                context.definition.log.record("cancelled \(name)")
                 // A turn after the action has ended must be rejected.
                 do { try await context.turn { $0.state.log.append("late") } } catch {
-                    context.definition.log.note("refused \(name)")
+                    context.definition.log.record("refused \(name)")
                 }
                 throw error
             }
@@ -55,7 +55,7 @@ private struct Fetcher: DurableActor {
             throw ActorError("no", "not today")
         }
         let end = AsyncAction<NoInput, NoOutput> { context in
-            context.definition.log.note("end")
+            context.definition.log.record("end")
             try await context.turn { $0.destroy() }
             return NoOutput()
         }
@@ -108,9 +108,9 @@ struct AsyncActionTests {
                 .action("wait", input: Payload(#""\#(name)""#))
             }
             async let one = node.perform("fetcher", "a", wait("1"), as: .key("one"))
-            try await node.until("one") { gates.reachedNames == ["1"] }
+            try await node.waitFor("one") { gates.reachedNames == ["1"] }
             async let two = node.perform("fetcher", "a", wait("2"))
-            try await node.until("two") { gates.reachedNames == ["1", "2"] }
+            try await node.waitFor("two") { gates.reachedNames == ["1", "2"] }
             async let again = node.perform("fetcher", "a", wait("1"), as: .key("one"))
             for _ in 0..<10 { await node.host.waitUntilReady() }
             let isAwake = try await node.describe("fetcher", "a").isAwake
@@ -118,7 +118,7 @@ struct AsyncActionTests {
             let second = try await two
             gates.allow("1")
             let replies = [second, try await one, try await again]
-            try await node.until("asleep") { try await !node.describe("fetcher", "a").isAwake }
+            try await node.waitFor("asleep") { try await !node.describe("fetcher", "a").isAwake }
             let log = try await node.call("fetcher", "a", "log")
             return replies.map { "\($0)" } + ["\(isAwake)", log, "\(gates.reachedNames)"]
         }
@@ -130,14 +130,14 @@ struct AsyncActionTests {
     func timeoutCancelsAction() async throws {
         let (seen, _, _) = try await WorkflowHarness { Fetchers($0) }.run(.live) { node in
             let wait = ActorRequest.Operation.action("wait", input: Payload(#""x""#))
-            async let refusal = node.refusal("fetcher", "a", wait, as: .key("slow"))
-            try await node.until("begun") { try await node.call("fetcher", "a", "log") == #"["begin x"]"# }
+            async let refusal = node.errorCode("fetcher", "a", wait, as: .key("slow"))
+            try await node.waitFor("begun") { try await node.call("fetcher", "a", "log") == #"["begin x"]"# }
             node.clock.advance(by: .seconds(89))
             for _ in 0..<10 { await node.host.waitUntilReady() }
             #expect(node.effects.names.isEmpty)
             node.clock.advance(by: .seconds(2))
             let rejectionCode = try await refusal
-            try await node.until("the end") { node.effects.names.count == 2 }
+            try await node.waitFor("the end") { node.effects.names.count == 2 }
             return [rejectionCode ?? "", try await node.call("fetcher", "a", "log")] + node.effects.names
         }
         #expect(seen == ["actor.action_timed_out", #"["begin x"]"#, "cancelled x", "refused x"])
@@ -149,11 +149,11 @@ struct AsyncActionTests {
             let refuse = ActorRequest.Operation.action("refuse", input: .null)
             var seen: [String?] = []
             for _ in 0..<3 {
-                seen.append(try await node.refusal("fetcher", "a", refuse, as: .key("r")))
+                seen.append(try await node.errorCode("fetcher", "a", refuse, as: .key("r")))
                 node.crash()
             }
             seen.append(
-                try await node.refusal("fetcher", "a", .action("fetch", input: Payload("7")), as: .key("f")))
+                try await node.errorCode("fetcher", "a", .action("fetch", input: Payload("7")), as: .key("f")))
             return seen + [try await node.call("fetcher", "a", "log")]
         }
         #expect(seen == ["user.no", "user.no", "user.no", "actor.validation_error", #"["refuse"]"#])
@@ -165,14 +165,14 @@ struct AsyncActionTests {
             var seen: [String?] = []
             for _ in 0..<3 {
                 let end = ActorRequest.Operation.action("end", input: .null)
-                seen.append(try await node.refusal("fetcher", "a", end, as: .key("end")))
-                seen.append(try await node.refusal("fetcher", "a", .describe))
+                seen.append(try await node.errorCode("fetcher", "a", end, as: .key("end")))
+                seen.append(try await node.errorCode("fetcher", "a", .describe))
                 node.crash()
             }
             _ = try await node.call("fetcher", "a", "log")
             seen.append(
-                try await node.refusal("fetcher", "a", .action("end", input: .null), as: .key("end")))
-            return seen + [try await node.refusal("fetcher", "a", .describe)]
+                try await node.errorCode("fetcher", "a", .action("end", input: .null), as: .key("end")))
+            return seen + [try await node.errorCode("fetcher", "a", .describe)]
         }
         let gone: [String?] = ["actor.destroyed", "actor.not_found"]
         #expect(seen == gone + gone + gone + ["actor.destroyed", nil])
@@ -183,8 +183,8 @@ struct AsyncActionTests {
         let gates = Gates()
         let (seen, _, _) = try await WorkflowHarness { Fetchers($0, gates: gates) }.run(.live) { node in
             let wait = ActorRequest.Operation.action("wait", input: Payload(#""x""#))
-            async let refusal = node.refusal("fetcher", "a", wait, as: .key("slow"))
-            try await node.until("begun") { gates.reachedNames == ["x"] }
+            async let refusal = node.errorCode("fetcher", "a", wait, as: .key("slow"))
+            try await node.waitFor("begun") { gates.reachedNames == ["x"] }
             try await node.restart()
             let rejectionCode = try await refusal
             gates.allow("x")

@@ -99,7 +99,7 @@ struct BankTests {
                     "teller", "t\(number % 2)", "orders",
                     #"{"from":"\#(order.to)","to":"\#(order.from)","amount":7,"isSent":\#(number % 2 == 0)}"#)
             }
-            try await node.until("all are served and all has come") {
+            try await node.waitFor("all are served and all has come") {
                 node.clock.advance(by: .milliseconds(50))
                 var served = 0
                 for teller in ["t0", "t1"] {

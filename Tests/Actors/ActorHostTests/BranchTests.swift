@@ -16,19 +16,19 @@ struct BranchTests {
                 Branch("users") { branch in
                     try await branch.sleep("wait", for: .seconds(5))
                     return try await branch.step("update") {
-                        log.note("users")
+                        log.record("users")
                         return 3
                     }
                 },
                 Branch("orders") { branch in
                     let first = try await branch.step("first") {
-                        log.note("orders")
+                        log.record("orders")
                         return "a"
                     }
                     try await branch.turn("note") { $0.state.count += 1 }
                     return first + "b"
                 },
-                Branch("products") { branch in try await branch.step("update") { log.note("products") } })
+                Branch("products") { branch in try await branch.step("update") { log.record("products") } })
             try await workflow.turn("note") { turn in
                 turn.state.notes = [name, "\(users)", "\(turn.state.count)"]
             }
@@ -55,7 +55,7 @@ struct BranchTests {
                     Branch("a") { branch in try await branch.step("s") { throw Unretryable("no") } },
                     Branch("b") { branch in
                         try await branch.sleep("wait", for: .seconds(9))
-                        try await branch.step("s") { log.note("b") }
+                        try await branch.step("s") { log.record("b") }
                     }, Branch("c") { _ -> Int in throw Oops("never") })
             } catch let failure as BranchesFailed {
                 let text = failure.branches.map { "\($0.name) \($0.type)" } + [failure.operation]
@@ -77,7 +77,7 @@ struct BranchTests {
                 try await workflow.forEach("each", over: [1, 2, 3, 4], limit: 1, failFast: true) {
                     branch, item in
                     try await branch.step("s") {
-                        log.note("\(item)")
+                        log.record("\(item)")
                         if item == 3 { throw Unretryable("three") }
                         return item
                     }
@@ -106,7 +106,7 @@ struct BranchTests {
                 return 0
             })
         try await workflow.step("finalize") {
-            log.note("\(amount)")
+            log.record("\(amount)")
         } commit: {
             $0.state.count = amount
         }
@@ -119,10 +119,10 @@ struct BranchTests {
             options: ActorOptions(), Self.auction
         ) { node in
             try await node.create()
-            try await node.until("waiting") { try await node.describe("lab", "a").status == "waiting" }
+            try await node.waitFor("waiting") { try await node.describe("lab", "a").status == "waiting" }
             if bids { try await node.send("lab", "a", "numbers", "42") }
             if !bids { node.clock.advance(by: .hours(25)) }
-            try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
             node.clock.advance(by: .hours(48))
             node.crash()
             return [
@@ -154,7 +154,7 @@ struct BranchTests {
         } _: { node in
             try await node.send("lab", "a", "jobs", #""first""#)
             try await node.send("lab", "a", "jobs", #""second""#)
-            try await node.until("taken") {
+            try await node.waitFor("taken") {
                 try await node.history("lab", "a").contains("first")
             }
             try await node.send("lab", "a", "numbers", "7")
@@ -207,7 +207,7 @@ struct BranchTests {
                             Branch("y") { inner in
                                 try await inner.sleep("short", for: .seconds(1))
                                 return try await inner.step("s") {
-                                    log.note("y\(round)")
+                                    log.record("y\(round)")
                                     return 1
                                 }
                             })
@@ -306,15 +306,15 @@ struct BranchTests {
                     }
                 },
                 Branch("deadly") { branch in
-                    try await branch.step("s", retry: .upTo(3)) { log.note("deadly") }
+                    try await branch.step("s", retry: .upTo(3)) { log.record("deadly") }
                 })
         } _: { node in
-            node.effects.when("deadly") { [weak node] in
+            node.effects.onEffect("deadly") { [weak node] in
                 node?.clock.advance(by: .milliseconds(1))
                 node?.crash()
             }
             try await node.create()
-            try await node.until("the end") { try await node.describe("lab", "a").status == "stalled" }
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "stalled" }
             return "\(node.effects.entries.count)"
         }
         #expect(seen == "20")
@@ -334,7 +334,7 @@ struct BranchTests {
             try await workflow.turn("note") { $0.state.notes = [winner, job] }
         } _: { node in
             try await node.send("lab", "a", "jobs", #""job""#)
-            try await node.until("taken") { try await node.history("lab", "a").contains("job") }
+            try await node.waitFor("taken") { try await node.history("lab", "a").contains("job") }
             try await node.send("lab", "a", "numbers", "7")
             return [try await node.settledStatus(), try await node.notes()]
         }
@@ -357,7 +357,7 @@ struct BranchTests {
             } catch is BranchesFailed {}
         } _: { node in
             try await node.send("lab", "a", "chores", #""sweep""#)
-            try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
             return try await node.notes()
         }
     }
@@ -370,14 +370,14 @@ struct BranchTests {
                     "j",
                     Branch(before) { branch in
                         _ = try await branch.next("timed", from: \.numbers, within: .seconds(1))
-                        try await branch.step("s") { log.note("once") }
+                        try await branch.step("s") { log.record("once") }
                         _ = try await branch.next("wait", from: \.jobs)
                     })
             } _: { node in
                 try await node.create()
-                try await node.until("waiting") { try await node.describe("lab", "a").status == "waiting" }
+                try await node.waitFor("waiting") { try await node.describe("lab", "a").status == "waiting" }
                 node.clock.advance(by: .seconds(2))
-                try await node.until("once") { node.effects.names == ["once"] }
+                try await node.waitFor("once") { node.effects.names == ["once"] }
                 _ = try await node.settledStatus()
                 try node.deploy(
                     Lab(node.effects) { workflow, log in
@@ -385,7 +385,7 @@ struct BranchTests {
                             "j",
                             Branch(after) { branch in
                                 _ = try await branch.next("timed", from: \.numbers)
-                                try await branch.step("s") { log.note("once") }
+                                try await branch.step("s") { log.record("once") }
                             })
                     })
                 return [try await node.settledStatus(), "\(node.effects.names.count)"]
@@ -414,7 +414,7 @@ struct BranchTests {
     func losingBranchIsShownAsCancelled() async throws {
         let history = try await runLive(Self.auction) { node in
             try await node.create()
-            try await node.until("asleep") { try await node.history("lab", "a").contains("sleeping") }
+            try await node.waitFor("asleep") { try await node.history("lab", "a").contains("sleeping") }
             try await node.send("lab", "a", "numbers", "42")
             _ = try await node.settledStatus()
             return try await node.history("lab", "a")

@@ -36,9 +36,9 @@ struct ChildLinkTests {
             guard let input = try workflow.input else { return "" }
             let log = log
             try await workflow.step(isChanged ? "other" : "mail") {
-                log.note(input)
+                log.record(input)
             } rollback: {
-                log.note("undo")
+                log.record("undo")
             }
             if input == "wait" { _ = try await workflow.next("go", from: \.go) }
             return "mailed \(input)"
@@ -66,7 +66,7 @@ struct ChildLinkTests {
         let (seen, _) = try await WorkflowHarness { Family($0) }.run { node -> [String] in
             try await node.create("parent", "p", input: #""ada""#)
             let first = try await result(node)
-            _ = try await node.steer("parent", "p", .restart(input: Payload(#""bob""#)))
+            _ = try await node.manage("parent", "p", .restart(input: Payload(#""bob""#)))
             return [first, try await result(node)] + node.effects.distinctNames
         }
         #expect(seen == [#""mailed ada""#, #""mailed bob""#, "ada", "bob"])
@@ -77,8 +77,8 @@ struct ChildLinkTests {
         let (seen, _) = try await WorkflowHarness { Family($0) }.run { node -> [String] in
             try await node.create("child", "c", input: #""wait""#)
             try await node.create("parent", "p", input: #""ada""#)
-            _ = try await node.steer("parent", "p", .restart(input: Payload(#""bob""#)))
-            _ = try await node.steer("parent", "p", .cancel(rollback: false))
+            _ = try await node.manage("parent", "p", .restart(input: Payload(#""bob""#)))
+            _ = try await node.manage("parent", "p", .cancel(rollback: false))
             try await node.send("child", "c", "go", "1")
             return [try await result(node, "child", "c")] + node.effects.distinctNames
         }
@@ -87,21 +87,21 @@ struct ChildLinkTests {
 
     private func startWaitingChild(_ node: HarnessNode<Family>) async throws {
         try await node.create("parent", "p", input: #""wait""#)
-        try await node.until("both wait") {
+        try await node.waitFor("both wait") {
             guard !node.effects.names.isEmpty else { return false }
             return try await node.settle("child", "c").status == "waiting"
         }
-        try await node.until("the parent waits") { try await node.history("parent", "p").contains("result") }
+        try await node.waitFor("the parent waits") { try await node.history("parent", "p").contains("result") }
     }
 
     @Test("W60: a parent does not cancel another actor that has its child's key")
     func actorWithReusedKeyIsNotCancelled() async throws {
         let seen = try await WorkflowHarness { Family($0) }.runWithoutCrashes { node -> String in
             try await startWaitingChild(node)
-            _ = try await node.steer("parent", "p", .pause(reason: ""))
+            _ = try await node.manage("parent", "p", .pause(reason: ""))
             _ = try await node.perform("child", "c", .destroy)
             try await node.create("child", "c", input: #""wait""#)
-            _ = try await node.steer("parent", "p", .cancel(rollback: false))
+            _ = try await node.manage("parent", "p", .cancel(rollback: false))
             await node.host.settle()
             try await node.send("child", "c", "go", "1")
             return try await result(node, "child", "c")
@@ -113,10 +113,10 @@ struct ChildLinkTests {
     func restartedParentAwaitsParkedChild() async throws {
         let seen = try await WorkflowHarness { Family($0) }.runWithoutCrashes { node -> String in
             try await startWaitingChild(node)
-            _ = try await node.steer("child", "c", .park(reason: ""))
-            _ = try await node.steer("parent", "p", .restart(input: Payload(#""bob""#)))
+            _ = try await node.manage("child", "c", .park(reason: ""))
+            _ = try await node.manage("parent", "p", .restart(input: Payload(#""bob""#)))
             await node.host.settle()
-            _ = try await node.steer("child", "c", .release)
+            _ = try await node.manage("child", "c", .release)
             return try await result(node)
         }
         #expect(seen == #""mailed bob""#)
@@ -127,14 +127,14 @@ struct ChildLinkTests {
         let seen = try await WorkflowHarness { Family($0) }.runWithoutCrashes { node -> String in
             try await node.create("parent", "p", input: #""ada""#)
             _ = try await result(node)
-            _ = try await node.steer("child", "c", .park(reason: ""))
+            _ = try await node.manage("child", "c", .park(reason: ""))
             for command in [.restart(input: Payload(#""wait""#)), .cancel(rollback: false)]
                 as [Steering.Command]
             {
-                _ = try await node.steer("parent", "p", command)
+                _ = try await node.manage("parent", "p", command)
                 await node.host.settle()
             }
-            _ = try await node.steer("child", "c", .release)
+            _ = try await node.manage("child", "c", .release)
             await node.host.settle()
             return try await node.settle("child", "c").status
         }
@@ -145,9 +145,9 @@ struct ChildLinkTests {
     func cancellationReachesStartingChild() async throws {
         let (seen, _) = try await WorkflowHarness { Family($0) }.run { node -> String in
             try await node.create("parent", "p", input: #""wait""#)
-            try await node.until("the call") { try await node.history("parent", "p").contains("start") }
-            _ = try await node.steer("parent", "p", .cancel(rollback: false))
-            try await node.until("the child") { try await result(node, "child", "c") != "not_found" }
+            try await node.waitFor("the call") { try await node.history("parent", "p").contains("start") }
+            _ = try await node.manage("parent", "p", .cancel(rollback: false))
+            try await node.waitFor("the child") { try await result(node, "child", "c") != "not_found" }
             return try await result(node, "child", "c")
         }
         #expect(seen == "run_cancelled")
@@ -157,26 +157,26 @@ struct ChildLinkTests {
     func cancelsChildInAnyState(state: String) async throws {
         let seen = try await WorkflowHarness { Family($0) }.runWithoutCrashes { node -> [String] in
             try await node.create("parent", "p", input: #""wait""#)
-            try await node.until("the child waits") {
+            try await node.waitFor("the child waits") {
                 guard !node.effects.names.isEmpty else { return false }
                 return try await node.settle("child", "c").status == "waiting"
             }
             if state == "stalled" {
                 try node.deploy(Family(node.effects, isChanged: true))
-                _ = try await node.steer("child", "c", .pause(reason: ""))
-                _ = try await node.steer("child", "c", .resume)
+                _ = try await node.manage("child", "c", .pause(reason: ""))
+                _ = try await node.manage("child", "c", .resume)
             } else {
-                _ = try await node.steer(
+                _ = try await node.manage(
                     "child", "c", state == "parked" ? .park(reason: "") : .pause(reason: ""))
             }
-            try await node.until(state) { try await node.describe("child", "c").status == state }
-            _ = try await node.steer("parent", "p", .cancel(rollback: false))
+            try await node.waitFor(state) { try await node.describe("child", "c").status == state }
+            _ = try await node.manage("parent", "p", .cancel(rollback: false))
             if state == "parked" {
                 for _ in 0..<20 { #expect(try await node.describe("child", "c").status == "parked") }
-                _ = try await node.steer("child", "c", .release)
+                _ = try await node.manage("child", "c", .release)
             }
             if state == "stalled" {
-                try await node.until("the cancellation is stored") {
+                try await node.waitFor("the cancellation is stored") {
                     try await node.history("child", "c").contains("cancel")
                 }
                 try node.deploy(Family(node.effects))

@@ -37,9 +37,9 @@ private struct Supplier: DurableActor {
         let part = try workflow.input?.part ?? "nothing"
         guard part != "nothing" else { throw Unretryable("nobody asked") }
         try await workflow.step("order") { [log] in
-            log.note("ordered \(part)")
+            log.record("ordered \(part)")
         } rollback: { [log] in
-            log.note("sent \(part) back")
+            log.record("sent \(part) back")
         }
         try await workflow.sleep("delivery", for: part == "wheel" ? .days(10) : .seconds(5))
         return "the \(part)"
@@ -83,7 +83,7 @@ struct ChildRunTests {
         let (end, _) = try await WorkflowHarness { Factory($0) }.run { node -> [String] in
             try await node.create("supplier", "bell")
             try await node.create("assembly", "a")
-            try await node.until("the end of the assembly") {
+            try await node.waitFor("the end of the assembly") {
                 node.clock.advance(by: .seconds(1))
                 let status = try await node.describe("assembly", "a").status
                 return !["pending", "running", "waiting"].contains(status)
@@ -110,11 +110,11 @@ struct ChildRunTests {
             for (queue, body) in [("doubts", "1"), ("protests", #""no""#), ("doubts", "2"), ("doubts", "3")] {
                 try await node.send("buyer", "b", queue, body)
             }
-            try await node.until("the order") { node.effects.distinctNames.contains("ordered wheel") }
-            try await node.until("the wheel is on its way") {
+            try await node.waitFor("the order") { node.effects.distinctNames.contains("ordered wheel") }
+            try await node.waitFor("the wheel is on its way") {
                 try await node.describe("supplier", "wheel").status == "sleeping"
             }
-            try await node.until("the end of the buyer") {
+            try await node.waitFor("the end of the buyer") {
                 node.clock.advance(by: .seconds(10))
                 return try await node.describe("buyer", "b").status == "completed"
             }

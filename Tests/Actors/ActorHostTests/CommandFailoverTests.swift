@@ -13,18 +13,18 @@ struct CommandFailoverTests {
         let log = EffectLog()
         let lab = Lab(log) { workflow, log in
             try await workflow.step("pay") {
-                log.note("paid")
+                log.record("paid")
             } rollback: {
-                log.note("paid back")
+                log.record("paid back")
             }
             try await workflow.rollbackCheckpoint("paid")
             try await workflow.step("mail", retry: .never) {
-                log.note("mailed")
+                log.record("mailed")
                 if log.names.count(where: { $0 == "mailed" }) == 1 { throw Oops("no post") }
             }
             try await workflow.step("book") {
             } rollback: {
-                log.note("unbooked")
+                log.record("unbooked")
             }
             _ = try await workflow.next("job", from: \.jobs)
         }

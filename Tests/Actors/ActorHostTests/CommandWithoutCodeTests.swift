@@ -8,7 +8,7 @@ import WorkflowTrials
 @Suite struct CommandWithoutCodeTests {
     private static let sleeper: Depot.Script = { workflow, log in
         try await workflow.sleep("night", for: .seconds(3_600))
-        try await workflow.step("morning") { log.note("morning") }
+        try await workflow.step("morning") { log.record("morning") }
         return nil
     }
 
@@ -22,17 +22,17 @@ import WorkflowTrials
         try await inWarehouse(.hibernatedAtEveryWait, script: Self.sleeper) { node in
             _ = try await node.call("depot", "a", "plan", "\"first\"")
             _ = try await node.call("depot", "a", "plan", "\"second\"")
-            try await node.until("it hibernates") { try await !node.describe("depot", "a").isAwake }
+            try await node.waitFor("it hibernates") { try await !node.describe("depot", "a").isAwake }
             let before = try await node.describe("depot", "a")
-            _ = try await node.steer("depot", "a", command)
+            _ = try await node.manage("depot", "a", command)
             #expect(try await node.describe("depot", "a") == before)
             node.crash()
             #expect(try await node.describe("depot", "a") == before)
             node.clock.advance(by: .seconds(3_600))
-            try await node.until("the sleep ends") { node.effects.names == ["morning"] }
+            try await node.waitFor("the sleep ends") { node.effects.names == ["morning"] }
             node.clock.advance(by: .days(1))
             let expected = command == .unschedule(name: "first") ? "102" : "202"
-            try await node.until("the schedules fire") { try await node.count() == expected }
+            try await node.waitFor("the schedules fire") { try await node.count() == expected }
         }
     }
 }

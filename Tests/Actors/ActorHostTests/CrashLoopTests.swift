@@ -13,7 +13,7 @@ struct CrashLoopTests {
     static func crashingWorkflow(_ policy: RetryPolicy) -> LabActor.Script {
         { workflow, log in
             do {
-                try await workflow.step("deadly", retry: policy) { log.note("deadly") }
+                try await workflow.step("deadly", retry: policy) { log.record("deadly") }
             } catch let failure as StepFailure {
                 let text = [failure.type, "\(failure.attempts)", "\(failure.history.count)"]
                 try await workflow.turn("note") { $0.state.notes = text }
@@ -23,7 +23,7 @@ struct CrashLoopTests {
 
     private func outcomeAfterCrashes(_ policy: RetryPolicy, crashCount: Int = .max) async throws -> [String] {
         try await runLive(Self.crashingWorkflow(policy)) { node in
-            node.effects.when("deadly") { [weak node] in
+            node.effects.onEffect("deadly") { [weak node] in
                 guard let node, node.effects.entries.count <= crashCount else { return }
                 node.crash()
             }
@@ -44,15 +44,15 @@ struct CrashLoopTests {
         let seen = try await runLive { workflow, log in
             for order in 1...2 {
                 try await workflow.step("pay \(order)", retry: .upTo(1)) {
-                    log.note("pay")
+                    log.record("pay")
                     // Attempt 5 throws, attempt 7 succeeds, and all others crash.
                     if StepAttempt.current?.number == 5 { throw Oops("busy") }
                 } rollback: {
-                    log.note("refund")
+                    log.record("refund")
                 }
             }
         } _: { node in
-            node.effects.when("pay") { [weak node] in
+            node.effects.onEffect("pay") { [weak node] in
                 guard let node, node.effects.entries.last?.attempt != 5 else { return }
                 if node.effects.entries.last?.attempt != 7 { node.crash() }
             }
@@ -66,15 +66,15 @@ struct CrashLoopTests {
     @Test("W13: a crash before a step has restarted does not count as an attempt")
     func crashBeforeStepIsNotAnAttempt() async throws {
         let seen = try await runLive { workflow, log in
-            log.note("start")
+            log.record("start")
             try await workflow.step("work") {
-                log.note("work")
-                if StepAttempt.current?.number == 1 { log.note("end") }
+                log.record("work")
+                if StepAttempt.current?.number == 1 { log.record("end") }
             }
         } _: { node in
-            node.effects.when("end") { [weak node] in node?.crash() }
+            node.effects.onEffect("end") { [weak node] in node?.crash() }
             // Simulate an unrelated crash as soon as the run wakes.
-            node.effects.when("start") { [weak node] in
+            node.effects.onEffect("start") { [weak node] in
                 guard let node, 2...15 ~= node.effects.entries.count(where: { $0.name == "start" }) else {
                     return
                 }
@@ -92,7 +92,7 @@ struct CrashLoopTests {
         let seen = try await runLive { workflow, log in
             do {
                 try await workflow.step("work", retry: .upTo(3)) {
-                    log.note("work")
+                    log.record("work")
                     throw Oops("attempt \(StepAttempt.current?.number ?? 0)")
                 }
             } catch let failure as StepFailure {
@@ -100,7 +100,7 @@ struct CrashLoopTests {
                 try await workflow.turn("note") { $0.state.notes = text }
             }
         } _: { node in
-            node.effects.when("work") { [weak node] in
+            node.effects.onEffect("work") { [weak node] in
                 guard let node, [2, 3].contains(node.effects.entries.count) else { return }
                 node.crash()
             }
@@ -136,14 +136,14 @@ struct CrashLoopTests {
         let seen = try await runLive { workflow, log in
             try await workflow.step("first") {
             } rollback: {
-                log.note("undo")
+                log.record("undo")
             }
-            try await workflow.step("deadly") { log.note("deadly") }
+            try await workflow.step("deadly") { log.record("deadly") }
         } _: { node in
-            node.effects.when("deadly") { [weak node] in node?.crash() }
+            node.effects.onEffect("deadly") { [weak node] in node?.crash() }
             try await node.create()
             let end = try await node.settledStatus()
-            node.effects.when("deadly") {}
+            node.effects.onEffect("deadly") {}
             node.crash()
             _ = try await node.call("lab", "a", "count")
             return [end, try await node.settledStatus()] + node.effects.distinctNames
@@ -157,7 +157,7 @@ struct CrashLoopTests {
             .hibernatedAtEveryWait
         ) {
             node in
-            node.effects.when("deadly") { [weak node] in node?.crash() }
+            node.effects.onEffect("deadly") { [weak node] in node?.crash() }
             try await node.create()
             let end = try await node.settle("lab", "a")
             let tried = node.effects.entries.count
@@ -173,7 +173,7 @@ struct CrashLoopTests {
             .hibernatedAtEveryWait
         ) {
             node in
-            node.effects.when("deadly") { [weak node] in node?.crash() }
+            node.effects.onEffect("deadly") { [weak node] in node?.crash() }
             try await node.create()
             let end = try await node.settle("lab", "a")
             if sendsActions {
@@ -205,12 +205,12 @@ struct CrashLoopTests {
     func crashInRetryDelayIsNoAttempt() async throws {
         let seen = try await runLive { workflow, log in
             try await workflow.step("work", retry: .upTo(1)) {
-                log.note("work")
+                log.record("work")
                 if StepAttempt.current?.number == 1 { throw Oops("first") }
             }
         } _: { node in
             try await node.create()
-            try await node.until("retrying") { try await node.describe("lab", "a").status == "retrying" }
+            try await node.waitFor("retrying") { try await node.describe("lab", "a").status == "retrying" }
             for _ in 0..<3 {
                 // Restart after the retry has become due.
                 node.clock.advance(by: .milliseconds(60))
@@ -231,7 +231,7 @@ struct CrashLoopTests {
         let seen = try await runLive { workflow, log in
             try await workflow.step("long", retry: .upTo(2), timeout: nil) {
                 let number = StepAttempt.current?.number ?? 0
-                log.note("long \(number)")
+                log.record("long \(number)")
                 while number < 7 {
                     try Task.checkCancellation()
                     await Task.yield()
@@ -242,7 +242,7 @@ struct CrashLoopTests {
         } _: { node in
             try await node.create()
             for incarnation in 1...6 {
-                try await node.until("life \(incarnation)") {
+                try await node.waitFor("life \(incarnation)") {
                     node.effects.names.last == "long \(incarnation)"
                 }
                 try await node.restart()
@@ -262,7 +262,7 @@ struct CrashLoopTests {
         let seen = try await runLive { workflow, log in
             try await workflow.step("long", retry: .upTo(2), timeout: nil) {
                 let number = StepAttempt.current?.number ?? 0
-                log.note("long \(number)")
+                log.record("long \(number)")
                 guard number == 1 else { throw Oops("attempt \(number)") }
                 while true {
                     try Task.checkCancellation()
@@ -271,7 +271,7 @@ struct CrashLoopTests {
             }
         } _: { node in
             try await node.create()
-            try await node.until("its start") { node.effects.names == ["long 1"] }
+            try await node.waitFor("its start") { node.effects.names == ["long 1"] }
             try await node.restart()
             return [try await node.settle("lab", "a").status] + node.effects.names
         }
@@ -281,7 +281,7 @@ struct CrashLoopTests {
     @Test("W30 W13: a graceful restart does not wake a waiting actor")
     func restartWakesNoActor() async throws {
         let seen = try await runLive { workflow, log in
-            log.note("run")
+            log.record("run")
             _ = try await workflow.next("wait", from: \.jobs)
         } _: { node in
             try await node.create()

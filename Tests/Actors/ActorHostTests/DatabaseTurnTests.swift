@@ -146,10 +146,10 @@ struct DatabaseTurnTests {
             _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 3))
             _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 2))
             _ = try await node.call("shelf", "b", "add", Self.bookJSON("Ulysses", 1))
-            let failed = try await node.refusal(
+            let failed = try await node.errorCode(
                 "shelf", "a", .action("addAndFail", input: Payload(Self.bookJSON("Lost", 1))))
             // Violates a CHECK constraint, so the state change is rolled back too.
-            _ = try await node.refusal("shelf", "a", .action("add", input: Payload(Self.bookJSON("Emma", 95))))
+            _ = try await node.errorCode("shelf", "a", .action("add", input: Payload(Self.bookJSON("Emma", 95))))
             for _ in 0..<2 { try await node.send("shelf", "a", "orders", #""Emma""#) }
             _ = try await node.settle("shelf", "a")
             return [
@@ -172,7 +172,7 @@ struct DatabaseTurnTests {
         let seen = try await WorkflowHarness { _ in Library() }.runWithoutCrashes { node in
             _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 3))
             _ = try await node.call("shelf", "a", "keep")
-            let tooLarge = try await node.refusal(
+            let tooLarge = try await node.errorCode(
                 "shelf", "a", .action("addTooMuch", input: Payload("7500000")))
             return [
                 try await node.call("shelf", "a", "writeInQuery"), try await node.call("shelf", "a", "keep"),
@@ -198,7 +198,7 @@ struct DatabaseTurnTests {
             let full = try await node.settle("diary", "a")
             try node.deploy(Diary(TableDiary()))
             let all = "[400000,400000,400000,400000]"
-            try await node.until("all pages are there") { try await node.call("diary", "a", "sizes") == all }
+            try await node.waitFor("all pages are there") { try await node.call("diary", "a", "sizes") == all }
             return [full.status, full.reason]
         }
         #expect(
@@ -231,13 +231,13 @@ struct DatabaseTurnTests {
                 #"{"sql":"INSERT INTO books VALUES ('x', 100)","write":true}"#,
             ] {
                 let request = DatabaseRequest(.query, Payload(wrong))
-                seen.append(try await node.refusal("shelf", "a", .database(request)) ?? "")
+                seen.append(try await node.errorCode("shelf", "a", .database(request)) ?? "")
             }
             let file = try await ask("a", .read, #"{"offset":0}"#)
             seen.append(try await ask("b", .replace, file))
             seen.append(try await node.call("shelf", "b", "list"))
             let describeRequest = DatabaseRequest(.describe)
-            seen.append(try await node.refusal("shelf", "c", .database(describeRequest)) ?? "")
+            seen.append(try await node.errorCode("shelf", "c", .database(describeRequest)) ?? "")
             return seen
         }
         #expect(
@@ -274,7 +274,7 @@ struct DatabaseTurnTests {
         let (seen, _) = try await WorkflowHarness { _ in Library() }.run { node in
             _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 3))
             try node.deploy(Library(["ALTER TABLE books ADD COLUMN shelf TEXT", "DROP TABLE magazines"]))
-            let wrong = try await node.refusal("shelf", "a", .action("list", input: .null))
+            let wrong = try await node.errorCode("shelf", "a", .action("list", input: .null))
             let reason = try await node.describe("shelf", "a").reason
             let corrected: [SQL] = [
                 "ALTER TABLE books ADD COLUMN shelf TEXT", "UPDATE books SET copies = copies + 1",
@@ -283,7 +283,7 @@ struct DatabaseTurnTests {
             _ = try await node.call("shelf", "a", "add", Self.bookJSON("Emma", 10))
             let newer = try await node.call("shelf", "a", "list")
             try node.deploy(Library())
-            let older = try await node.refusal("shelf", "a", .action("list", input: .null))
+            let older = try await node.errorCode("shelf", "a", .action("list", input: .null))
             return [wrong ?? "", reason, newer, older ?? "", try await node.describe("shelf", "a").reason]
         }
         #expect(

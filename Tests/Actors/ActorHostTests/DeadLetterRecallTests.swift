@@ -25,8 +25,8 @@ struct DeadLetterRecallTests {
     func aMessageThatSucceedsHasNoDeadLetter(command: Steering.Command) async throws {
         try await inAllModes(expecting: ["failed", "1", "waiting", "0"], Self.worker) { node in
             let failure = try await Self.failOnce(node)
-            node.effects.note("fixed")
-            _ = try await node.steer("lab", "a", command)
+            node.effects.record("fixed")
+            _ = try await node.manage("lab", "a", command)
             return failure + [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
         }
     }
@@ -37,7 +37,7 @@ struct DeadLetterRecallTests {
     func aMessageThatFailsAgainHasOneDeadLetter(command: Steering.Command) async throws {
         try await inAllModes(expecting: ["failed", "1", "failed", "1"], Self.worker) { node in
             let failure = try await Self.failOnce(node)
-            _ = try await node.steer("lab", "a", command)
+            _ = try await node.manage("lab", "a", command)
             return failure + [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
         }
     }
@@ -46,7 +46,7 @@ struct DeadLetterRecallTests {
     func deadLetterOfEarlierRunIsKept() async throws {
         try await inAllModes(expecting: ["failed", "2", "waiting", "1"], Self.worker) { node in
             _ = try await Self.failOnce(node)
-            _ = try await node.steer("lab", "a", .restart())
+            _ = try await node.manage("lab", "a", .restart())
             let failure = try await Self.failOnce(node)
             _ = try await node.recover()
             return failure + [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
@@ -67,8 +67,8 @@ struct DeadLetterRecallTests {
         } _: { node in
             try await node.send("lab", "a", "parcels", #""x""#)
             let failure = [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
-            node.effects.note("fixed")
-            _ = try await node.steer("lab", "a", .rewind(step: "take-two"))
+            node.effects.record("fixed")
+            _ = try await node.manage("lab", "a", .rewind(step: "take-two"))
             let end = [try await node.settledStatus(), try await node.queuedCount("lab", "a")]
             return failure + end + [try await node.call("lab", "a", "count")]
         }

@@ -27,7 +27,7 @@ struct DeadlineTests {
         let (clock, log, begun) = (CountingClock(), EffectLog(), ContinuousClock.now)
         let lab = Lab(log) { workflow, log in
             try await workflow.step("slow") { try await Task.sleep(for: .milliseconds(300)) }
-            log.note("done")
+            log.record("done")
         }
         let host = ActorHost(
             kinds: try RegistryReader.kinds(of: lab), store: MemoryStore(), clock: clock,

@@ -186,7 +186,7 @@ struct DeliveryTests {
 
             func onSleep(_ turn: inout Turn<Self>) {
                 guard turn.key.parts == ["a"] else { return }
-                log.note("sleep")
+                log.record("sleep")
                 for number in 0..<1_024 { turn.send(number, to: \.many, of: \Sleepers.lab, "e") }
             }
 

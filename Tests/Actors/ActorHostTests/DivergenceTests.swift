@@ -14,56 +14,56 @@ struct DivergenceTests {
     }
 
     static let original: LabActor.Script = { workflow, log in
-        try await workflow.step("first") { log.note("first") }
-        try await workflow.step("second") { log.note("second") }
+        try await workflow.step("first") { log.record("first") }
+        try await workflow.step("second") { log.record("second") }
         _ = try await workflow.next("wait", from: \.jobs)
-        try await workflow.step("third") { log.note("third") }
+        try await workflow.step("third") { log.record("third") }
     }
 
     static let changes: [Change] = [
         Change(
             name: "another kind",
             code: { workflow, log in
-                try await workflow.step("first") { log.note("first") }
+                try await workflow.step("first") { log.record("first") }
                 try await workflow.turn("second") { $0.state.count = 99 }
-                log.note("beyond")
+                log.record("beyond")
             }, expectedPhrases: [#""second""#, "history has a step", "asks for a turn"]),
         Change(
             name: "a renamed step",
             code: { workflow, log in
-                try await workflow.step("first") { log.note("first") }
-                try await workflow.step("deux") { log.note("beyond") }
+                try await workflow.step("first") { log.record("first") }
+                try await workflow.step("deux") { log.record("beyond") }
                 _ = try await workflow.next("wait", from: \.jobs)
             }, expectedPhrases: [#""deux""#, "new step", "step second"]),
         Change(
             name: "a removed step",
             code: { workflow, log in
-                try await workflow.step("first") { log.note("first") }
+                try await workflow.step("first") { log.record("first") }
                 _ = try await workflow.next("wait", from: \.jobs)
-                try await workflow.step("third") { log.note("beyond") }
+                try await workflow.step("third") { log.record("beyond") }
             }, expectedPhrases: [#""wait""#, "new next", "step second"]),
         Change(
             name: "an inserted step",
             code: { workflow, log in
-                try await workflow.step("first") { log.note("first") }
-                try await workflow.step("between") { log.note("beyond") }
-                try await workflow.step("second") { log.note("second") }
+                try await workflow.step("first") { log.record("first") }
+                try await workflow.step("between") { log.record("beyond") }
+                try await workflow.step("second") { log.record("second") }
                 _ = try await workflow.next("wait", from: \.jobs)
             }, expectedPhrases: [#""between""#, "new step", "step second"]),
         Change(
             name: "a name that is used twice",
             code: { workflow, log in
-                try await workflow.step("first") { log.note("first") }
-                try await workflow.step("first") { log.note("beyond") }
+                try await workflow.step("first") { log.record("first") }
+                try await workflow.step("first") { log.record("beyond") }
             }, expectedPhrases: [#""first""#, "twice"]),
         Change(
             name: "an end before its time",
-            code: { workflow, log in try await workflow.step("first") { log.note("first") } },
+            code: { workflow, log in try await workflow.step("first") { log.record("first") } },
             expectedPhrases: ["the run", "also has", "step second"]),
         Change(
             name: "an error before its time",
             code: { workflow, log in
-                try await workflow.step("first") { log.note("first") }
+                try await workflow.step("first") { log.record("first") }
                 throw Oops("new opinion")
             }, expectedPhrases: ["the run", "also has", "step second"]),
     ]
@@ -115,9 +115,9 @@ struct DivergenceTests {
             #"the name "one" is used twice in its scope: first for a step, then for a step after "two"; "#
             + "give each operation a unique name"
         try await withoutCrashes(expecting: ["stalled", reason, "one"]) { workflow, log in
-            try await workflow.step("one") { log.note("one") }
+            try await workflow.step("one") { log.record("one") }
             try await workflow.sleep("two", for: .zero)
-            try await workflow.step("one") { log.note("again") }
+            try await workflow.step("one") { log.record("again") }
         } _: { node in
             try await node.create()
             let found = try await node.settle("lab", "a")
@@ -129,7 +129,7 @@ struct DivergenceTests {
         { workflow, log in
             try await workflow.loop("jobs") { loop in
                 let job = try await loop.next("take", from: \.jobs)
-                try await loop.step(step) { log.note(step + job.body) }
+                try await loop.step(step) { log.record(step + job.body) }
             }
         }
     }

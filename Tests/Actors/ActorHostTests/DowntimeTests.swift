@@ -24,9 +24,9 @@ struct DowntimeTests {
             try await workflow.turn("note") { $0.state.notes.append(winner) }
         } _: { node -> String in
             try await node.create()
-            try await node.until("both sleep") { try await node.history("lab", "a").contains("early/one") }
+            try await node.waitFor("both sleep") { try await node.history("lab", "a").contains("early/one") }
             try await node.restart(after: .hours(3))
-            try await node.until("the run ends") { try await node.settledStatus() == "completed" }
+            try await node.waitFor("the run ends") { try await node.settledStatus() == "completed" }
             return try await node.notes()
         }
     }
@@ -38,9 +38,9 @@ struct DowntimeTests {
             try await workflow.turn("note") { $0.state.notes.append(job ?? "timeout") }
         } _: { node -> String in
             _ = try await node.call("lab", "a", "postWith", #"{"body":"job","delay":\#(delay),"priority":0}"#)
-            try await node.until("the run waits") { try await node.settledStatus() == "waiting" }
+            try await node.waitFor("the run waits") { try await node.settledStatus() == "waiting" }
             try await node.restart(after: .hours(1))
-            try await node.until("the run ends") { try await node.settledStatus() == "completed" }
+            try await node.waitFor("the run ends") { try await node.settledStatus() == "completed" }
             return try await node.notes()
         }
     }
@@ -78,11 +78,11 @@ struct DowntimeTests {
     func scheduleAndSleepKeepOrder(hours: Int) async throws {
         let state = try await WorkflowHarness { _ in Clocks() }.run(.live) { node -> String in
             try await node.create("clock", "a", input: "\(hours)")
-            try await node.until("the run sleeps") {
+            try await node.waitFor("the run sleeps") {
                 try await node.describe("clock", "a").status == "sleeping"
             }
             try await node.restart(after: .hours(4))
-            try await node.until("both have happened") {
+            try await node.waitFor("both have happened") {
                 let state = try await node.describe("clock", "a").state
                 return state.contains("sleep") && state.contains("schedule")
             }
@@ -96,7 +96,7 @@ struct DowntimeTests {
         let state = try await WorkflowHarness { _ in Clocks() }.run(.live) { node -> String in
             try await node.create("clock", "wakes")
             try await node.restart(after: .hours(3))
-            try await node.until("the tick") {
+            try await node.waitFor("the tick") {
                 try await node.describe("clock", "wakes").state.contains("tick")
             }
             return try await node.describe("clock", "wakes").state
@@ -117,11 +117,11 @@ struct DowntimeTests {
         let next = worker("new")
         let notes = try await runLive(worker("old")) { node -> String in
             try await node.send("lab", "a", "jobs", "\"one\"")
-            try await node.until("the first job") { try await node.notes() != "[]" }
+            try await node.waitFor("the first job") { try await node.notes() != "[]" }
             #expect(try await node.settledStatus() == "waiting")
             try node.deploy(Lab(node.effects, next))
             try await node.send("lab", "a", "jobs", "\"two\"")
-            try await node.until("the second job") {
+            try await node.waitFor("the second job") {
                 try await node.settledStatus() == "stalled" ? true : try await node.notes().contains("new")
             }
             return try await node.notes()

@@ -20,11 +20,11 @@ struct EpochEndTests {
     func lateStepResultIsDropped() async throws {
         let stop = ManualGate()
         let node = try MovingNode { workflow, log in
-            defer { log.note("left") }
+            defer { log.record("left") }
             let value = try await workflow.step("long") {
-                log.note("long")
+                log.record("long")
                 await stop.wait()
-                log.note("done")
+                log.record("done")
                 return 7
             }
             try await workflow.turn("keep") { $0.state.count = value }
@@ -57,13 +57,13 @@ struct EpochEndTests {
     func uncommittedWorkHasNoEffect() async throws {
         let node = try MovingNode { workflow, log in
             do {
-                try await workflow.step("first") { log.note("first") }
-                log.note("beyond")
+                try await workflow.step("first") { log.record("first") }
+                log.record("beyond")
                 _ = try await workflow.next("take", from: \.jobs)
                 try await workflow.turn("note") { $0.state.notes.append("taken") }
-                try await workflow.step("second") { log.note("second") }
+                try await workflow.step("second") { log.record("second") }
             } catch {
-                log.note("caught")
+                log.record("caught")
                 // Any further operation must be rejected.
                 try await workflow.turn("late") { $0.state.notes.append("late") }
             }
@@ -140,7 +140,7 @@ struct EpochEndTests {
     func runWakesOnlyOnOwner() async throws {
         let node = try MovingNode { workflow, log in
             try await workflow.sleep("night", for: .seconds(100))
-            log.note("awake")
+            log.record("awake")
             try await workflow.turn("keep") { $0.state.count = 1 }
         }
         await node.acquirePartition()
@@ -340,10 +340,10 @@ private struct SlowActor: DurableActor {
             ) async throws -> Value {
                 do {
                     let value = try await body()
-                    log.note(name)
+                    log.record(name)
                     return value
                 } catch {
-                    log.note("\(name) lost")
+                    log.record("\(name) lost")
                     throw error
                 }
             }

@@ -30,29 +30,29 @@ import WorkflowTrials
         let script: Depot.Script = { workflow, _ in try await workflow.next("ask", from: \.asks).body }
         try await inWarehouse(at: .v1, script: script) { node in
             let write = ActorRequest.Operation.action("write", input: .null)
-            #expect(try await node.refusal("depot", "a", write, as: .key("k")) == Self.upgradePendingCode)
+            #expect(try await node.errorCode("depot", "a", write, as: .key("k")) == Self.upgradePendingCode)
             #expect(try await node.refusal(of: "plan", "\"daily\"") == Self.upgradePendingCode)
-            #expect(try await node.steer("depot", "a", .pause(reason: "")) == Self.upgradePendingCode)
-            #expect(try await node.steer("depot", "a", .park(reason: "")) == Self.upgradePendingCode)
+            #expect(try await node.manage("depot", "a", .pause(reason: "")) == Self.upgradePendingCode)
+            #expect(try await node.manage("depot", "a", .park(reason: "")) == Self.upgradePendingCode)
             #expect(try await node.count() == "0")
             _ = try await node.perform("depot", "b", .action("add", input: Payload("1")), as: .key("k"))
             #expect(try await node.perform("depot", "b", .destroy) == .destroyed)
             Self.expectVersion1(node)
             node.store.formatVersion = .v2
             #expect(try await node.perform("depot", "a", write, as: .key("k")) == .output(Payload("1")))
-            #expect(try await node.steer("depot", "a", .pause(reason: "")) == "done")
+            #expect(try await node.manage("depot", "a", .pause(reason: "")) == "done")
         }
     }
 
     @Test(
         "A run waits and resumes when the version rises",
         arguments: ["turn", "commit", "result", "version", "child", "adopted child"],
-        [WorkflowHarness<Warehouse>.Way.live, .hibernatedAtEveryWait])
+        [WorkflowHarness<Warehouse>.Mode.live, .hibernatedAtEveryWait])
     func aRunWaitsAndResumesWhenTheVersionRises(
-        feature: String, way: WorkflowHarness<Warehouse>.Way
+        feature: String, way: WorkflowHarness<Warehouse>.Mode
     ) async throws {
         let script: Depot.Script = { workflow, log in
-            try await workflow.step("before") { log.note("before") }
+            try await workflow.step("before") { log.record("before") }
             switch feature {
             case "turn": _ = try await workflow.turn("write") { try Depot.write(&$0) }
             case "commit":
@@ -71,7 +71,7 @@ import WorkflowTrials
             try await node.create("depot", "a")
             #expect(try await node.pollUntilStatus("stalled").reason.contains("format version 2"))
             #expect(try await node.call("depot", "a", "add", "10") == "10")
-            #expect(try await node.refusal("ledger", "child", .describe) == "actor.not_found")
+            #expect(try await node.errorCode("ledger", "child", .describe) == "actor.not_found")
             Self.expectVersion1(node)
             if feature == "result" { node.crash() }
             try await node.pollUntilStatus("stalled")
@@ -80,7 +80,7 @@ import WorkflowTrials
             #expect(try await node.count() == (["turn", "commit"].contains(feature) ? "11" : "10"))
             #expect(node.effects.entries.count == 1)
             if feature.hasSuffix("child") {
-                #expect(try await node.refusal("ledger", "child", .describe) == nil)
+                #expect(try await node.errorCode("ledger", "child", .describe) == nil)
             }
         }
     }
@@ -109,8 +109,8 @@ import WorkflowTrials
         }
         try await inWarehouse(at: .v1, script: script) { node in
             try await node.create("depot", "a")
-            try await node.until("the call arrives") {
-                try await node.refusal("depot", "b", .describe) == nil
+            try await node.waitFor("the call arrives") {
+                try await node.errorCode("depot", "b", .describe) == nil
             }
             node.clock.advance(by: .seconds(600))
             #expect(try await node.describe("depot", "a").status == "waiting")
@@ -131,11 +131,11 @@ import WorkflowTrials
                 next.ledger.plansAtWake = !migrates
                 try node.deploy(next)
                 let add = ActorRequest.Operation.action("add", input: Payload("1"))
-                #expect(try await node.refusal("ledger", "l", add) == (migrates ? Self.upgradePendingCode : nil))
-                #expect(try await node.refusal("ledger", "new", add) == Self.upgradePendingCode)
+                #expect(try await node.errorCode("ledger", "l", add) == (migrates ? Self.upgradePendingCode : nil))
+                #expect(try await node.errorCode("ledger", "new", add) == Self.upgradePendingCode)
                 Self.expectVersion1(node)
                 node.store.formatVersion = .v2
-                try await node.until("the actor catches up automatically") {
+                try await node.waitFor("the actor catches up automatically") {
                     node.clock.advance(by: .seconds(1))
                     return node.store.usedSpaces.contains(migrates ? .page : .schedule)
                 }
@@ -152,14 +152,14 @@ import WorkflowTrials
             _ = try await node.call("depot", "sql", "write")
             _ = try await node.call("depot", "clock", "plan", "\"daily\"")
             try await node.create("depot", "paused")
-            _ = try await node.steer("depot", "paused", .pause(reason: ""))
+            _ = try await node.manage("depot", "paused", .pause(reason: ""))
             node.store.formatVersion = .v1
             node.crash()
             #expect(try await node.call("depot", "sql", "write") == "2")
-            #expect(try await node.steer("depot", "paused", .resume) == "done")
+            #expect(try await node.manage("depot", "paused", .resume) == "done")
             #expect(try await node.refusal(of: "write", at: "paused") == Self.upgradePendingCode)
             node.clock.advance(by: .days(1))
-            try await node.until("the schedule fires") { try await node.count("clock") == "101" }
+            try await node.waitFor("the schedule fires") { try await node.count("clock") == "101" }
         }
     }
 }

@@ -72,10 +72,10 @@ private struct BellRegistry: Registry {
     private static func node(_ door: Switch, retry: RetryPolicy = .upTo(2)) throws -> MovingNode {
         try MovingNode { workflow, log in
             try await workflow.step("one", retry: retry, timeout: nil) {
-                log.note("one \(StepAttempt.current?.number ?? 0)")
+                log.record("one \(StepAttempt.current?.number ?? 0)")
                 try await door.wait()
             }
-            try await workflow.step("two") { log.note("two") }
+            try await workflow.step("two") { log.record("two") }
         }
     }
 
@@ -116,11 +116,11 @@ private struct BellRegistry: Registry {
         let door = Switch()
         let node = try MovingNode { workflow, log in
             try await workflow.step("one", timeout: nil) {
-                log.note("one")
+                log.record("one")
                 try await door.wait()
             }
             try await workflow.sleep("nap", for: .seconds(10))
-            try await workflow.step("two") { log.note("two") }
+            try await workflow.step("two") { log.record("two") }
         }
         await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil))
@@ -225,7 +225,7 @@ private struct BellRegistry: Registry {
         let node = try MovingNode { workflow, log in
             try await workflow.step("long", timeout: nil) { attempt in
                 attempt.delayHandover(upTo: .seconds(60))
-                log.note("long")
+                log.record("long")
                 try await door.wait()
             }
         }

@@ -119,7 +119,7 @@ struct IncompatibleValueTests {
             try node.deploy(Earlier.Program(change.earlierScript))
             seen.append(try await node.settle("order", "a").status)
             try await node.send("order", "a", "jobs", #"{"name":"tea"}"#)
-            try await node.until("the end") { try await node.describe("order", "a").status != "waiting" }
+            try await node.waitFor("the end") { try await node.describe("order", "a").status != "waiting" }
             let end = try await node.settle("order", "a")
             return seen + [end.status == "failed" ? end.failure : end.status]
         }
@@ -173,7 +173,7 @@ struct IncompatibleValueTests {
             }
         }.run(.live) { node in
             try await node.create("order", "a")
-            try await node.until("the rollback") {
+            try await node.waitFor("the rollback") {
                 try await node.history("order", "a").contains("retryAt")
             }
             try node.deploy(
@@ -181,7 +181,7 @@ struct IncompatibleValueTests {
                     _ = try await workflow.step("charge") {
                         Later.Status.open
                     } rollback: { _ in
-                        undone.note("wrong")
+                        undone.record("wrong")
                     }
                     throw Oops("no stock")
                 })
@@ -192,11 +192,11 @@ struct IncompatibleValueTests {
                     _ = try await workflow.step("charge") {
                         Earlier.Status.paid
                     } rollback: { status in
-                        undone.note("\(status)")
+                        undone.record("\(status)")
                     }
                     throw Oops("no stock")
                 })
-            try await node.until("the end") { try await node.describe("order", "a").status == "failed" }
+            try await node.waitFor("the end") { try await node.describe("order", "a").status == "failed" }
             return [stalled.status, try await node.describe("order", "a").failure] + undone.distinctNames
         }
         #expect(seen == ["stalled", "no stock", "paid"])

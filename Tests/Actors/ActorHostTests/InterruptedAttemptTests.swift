@@ -53,16 +53,16 @@ struct InterruptedAttemptTests {
     @Test("A crash followed by a pause never reuses an attempt number")
     func pauseNeverReusesAttemptNumber() async throws {
         let seen = try await runLive { workflow, log in
-            try await workflow.step("work") { log.note("work") }
+            try await workflow.step("work") { log.record("work") }
         } _: { node in
             // The restarted node pauses the run itself, because a command would race with the second attempt.
             node.configure { $0.pausedKinds = ["lab"] }
-            node.effects.when("work") { [weak node] in
+            node.effects.onEffect("work") { [weak node] in
                 if node?.effects.entries.count == 1 { node?.crash() }
             }
             try await node.create()
-            try await node.until("the pause") { try await node.describe("lab", "a").status == "paused" }
-            _ = try await node.steer("lab", "a", .resume)
+            try await node.waitFor("the pause") { try await node.describe("lab", "a").status == "paused" }
+            _ = try await node.manage("lab", "a", .resume)
             return [try await node.settledStatus()] + node.effects.entries.map { "\($0.attempt)" }
         }
         #expect(seen == ["completed", "1", "2"])
@@ -72,17 +72,17 @@ struct InterruptedAttemptTests {
     func crashAndPauseAdvanceAttemptNumber() async throws {
         let seen = try await runLive { workflow, log in
             try await workflow.step("work", timeout: nil) {
-                log.note("work")
+                log.record("work")
                 if StepAttempt.current?.number == 2 { try await Task.sleep(for: .seconds(3_600)) }
             }
         } _: { node in
-            node.effects.when("work") { [weak node] in
+            node.effects.onEffect("work") { [weak node] in
                 if node?.effects.entries.count == 1 { node?.crash() }
             }
             try await node.create()
-            try await node.until("its second attempt") { node.effects.entries.count == 2 }
-            _ = try await node.steer("lab", "a", .pause(reason: ""))
-            _ = try await node.steer("lab", "a", .resume)
+            try await node.waitFor("its second attempt") { node.effects.entries.count == 2 }
+            _ = try await node.manage("lab", "a", .pause(reason: ""))
+            _ = try await node.manage("lab", "a", .resume)
             return [try await node.settledStatus()] + node.effects.entries.map { "\($0.attempt)" }
         }
         #expect(seen == ["completed", "1", "2", "3"])
@@ -93,19 +93,19 @@ struct InterruptedAttemptTests {
         let seen = try await runLive { workflow, log in
             try await workflow.step("reserve") {
             } rollback: {
-                log.note("release")
+                log.record("release")
             }
             try await workflow.step("pay", timeout: nil) {
-                log.note("pay")
+                log.record("pay")
                 if log.entries.count > 1 { try await Task.sleep(for: .seconds(3_600)) }
             }
         } _: { node in
-            node.effects.when("pay") { [weak node] in
+            node.effects.onEffect("pay") { [weak node] in
                 if node?.effects.entries.count == 1 { node?.crash() }
             }
             try await node.create()
-            try await node.until("its first attempt") { !node.effects.entries.isEmpty }
-            _ = try await node.steer("lab", "a", .cancel(rollback: true))
+            try await node.waitFor("its first attempt") { !node.effects.entries.isEmpty }
+            _ = try await node.manage("lab", "a", .cancel(rollback: true))
             return [try await node.settledStatus()]
                 + node.effects.entries.filter { $0.name == "release" }.map { "\($0.attempt)" }
         }

@@ -25,7 +25,7 @@ struct InterruptedCallTests {
                 let check = Branch<Self, NoOutput>("check") { [log] branch -> Void in
                     _ = try await branch.next("go", from: \.go)
                     try await branch.step("flaky", retry: .never) {
-                        log.note("flaky")
+                        log.record("flaky")
                         if log.entries.count == 1 { throw Oops("once") }
                     }
                 }
@@ -65,12 +65,12 @@ struct InterruptedCallTests {
     private func start(_ node: HarnessNode<Market>, _ input: String) async throws {
         try await node.create("seller", "s")
         try await node.create("buyer", "b", input: "\"\(input)\"")
-        try await node.until("the call") { try await node.history("buyer", "b").contains("seller/s") }
+        try await node.waitFor("the call") { try await node.history("buyer", "b").contains("seller/s") }
         await node.host.settle()
     }
 
     private func outcome(_ node: HarnessNode<Market>) async throws -> String {
-        try await node.until("the end") {
+        try await node.waitFor("the end") {
             ["completed", "failed"].contains(try await node.describe("buyer", "b").status)
         }
         do {
@@ -90,7 +90,7 @@ struct InterruptedCallTests {
             try await node.send("seller", "s", "go", "0")
             _ = try await node.perform("seller", "s", .awaitRun)
             await node.host.settle()
-            #expect(try await node.steer("buyer", "b", .recover) == "done")
+            #expect(try await node.manage("buyer", "b", .recover) == "done")
             return try await outcome(node)
         }
         #expect(seen == "40")
@@ -100,9 +100,9 @@ struct InterruptedCallTests {
     func requestWaitsForParkedTarget() async throws {
         let seen = try await WorkflowHarness { Market($0) }.runWithoutCrashes { node -> String in
             try await start(node, "request")
-            _ = try await node.steer("seller", "s", .park(reason: ""))
+            _ = try await node.manage("seller", "s", .park(reason: ""))
             await node.host.settle()
-            _ = try await node.steer("seller", "s", .release)
+            _ = try await node.manage("seller", "s", .release)
             try await node.send("seller", "s", "go", "1")
             return try await outcome(node)
         }
@@ -116,7 +116,7 @@ struct InterruptedCallTests {
             node.crash()
             async let first = node.call("seller", "s", "hold")
             let records = node.store.recordCount
-            try await node.until("the first action runs") { node.store.recordCount > records + 3 }
+            try await node.waitFor("the first action runs") { node.store.recordCount > records + 3 }
             try await start(node, "action")
             _ = try await node.call("seller", "s", "open")
             #expect(try await first == "7")
@@ -139,14 +139,14 @@ struct InterruptedCallTests {
     func waitTimesOutDuringPause() async throws {
         let seen = try await WorkflowHarness { Market($0) }.runWithoutCrashes { node -> String in
             try await start(node, "timeout")
-            _ = try await node.steer("buyer", "b", .pause(reason: ""))
+            _ = try await node.manage("buyer", "b", .pause(reason: ""))
             node.clock.advance(by: .seconds(60))
             // A second `awaitRun` request makes the seller discard the buyer's expired request.
             async let other = node.perform("seller", "s", .awaitRun)
-            try await node.until("the response") { try await !node.history("buyer", "b").contains("waiting") }
+            try await node.waitFor("the response") { try await !node.history("buyer", "b").contains("waiting") }
             try await node.send("seller", "s", "go", "0")
             _ = try await other
-            _ = try await node.steer("buyer", "b", .resume)
+            _ = try await node.manage("buyer", "b", .resume)
             return try await outcome(node)
         }
         #expect(seen == "-1")
@@ -177,13 +177,13 @@ struct InterruptedCallTests {
             }
             try await node.create("seller", "s")
             async let first = send()
-            try await node.until("the message") {
+            try await node.waitFor("the message") {
                 guard case .document(let text) = try await node.perform("seller", "s", .describe) else {
                     return false
                 }
                 return text.text.contains(#""quotes":1"#)
             }
-            _ = try await node.steer("seller", "s", isParked ? .park(reason: "") : .cancel(rollback: false))
+            _ = try await node.manage("seller", "s", isParked ? .park(reason: "") : .cancel(rollback: false))
             return [await first, await send()]
         }
         #expect(seen == Array(repeating: isParked ? "parked true" : "run_ended true", count: 2))

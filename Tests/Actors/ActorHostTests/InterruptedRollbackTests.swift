@@ -8,9 +8,9 @@ import WorkflowTrials
 struct InterruptedRollbackTests {
     private static let order: LabActor.Script = { workflow, log in
         try await workflow.step("reserve") {
-            log.note("reserve")
+            log.record("reserve")
         } rollback: {
-            log.note("release")
+            log.record("release")
             if log.entries.count == 2 { try await Task.sleep(for: .seconds(1_000)) }
         }
         try await workflow.step("charge") {}
@@ -23,8 +23,8 @@ struct InterruptedRollbackTests {
         try await runLive(Self.order) { node in
             try await node.create()
             #expect(try await node.settledStatus() == "waiting")
-            _ = try await node.steer("lab", "a", .cancel(rollback: true))
-            try await node.until("the release") { node.effects.names.contains("release") }
+            _ = try await node.manage("lab", "a", .cancel(rollback: true))
+            try await node.waitFor("the release") { node.effects.names.contains("release") }
             return try await body(node)
         }
     }
@@ -32,8 +32,8 @@ struct InterruptedRollbackTests {
     @Test("W81: a run cannot be rewound to a point after a step whose compensation has begun")
     func rewindCannotSkipStartedCompensation() async throws {
         let outcomes = try await duringRelease { node in
-            try await node.steer("lab", "a", .rewind(step: "charge", isPreview: false)) + " "
-                + node.steer("lab", "a", .rewind(step: "reserve", isPreview: false))
+            try await node.manage("lab", "a", .rewind(step: "charge", isPreview: false)) + " "
+                + node.manage("lab", "a", .rewind(step: "reserve", isPreview: false))
         }
         #expect(outcomes == "actor.not_recoverable done")
     }

@@ -12,28 +12,28 @@ struct InterruptedStepTests {
     /// Runs a step that hangs under its first idempotency key and succeeds under any later key.
     private static func charge(_ workflow: inout Workflow<LabActor>, _ log: EffectLog) async throws {
         try await workflow.step("charge", timeout: nil, rollbackOnFailure: true) { attempt -> Int in
-            log.note("charge")
+            log.record("charge")
             if log.entries.first(where: { $0.name == "charge" })?.idempotencyKey == attempt.idempotencyKey {
                 try await Task.sleep(for: .seconds(3_600))
             }
             return 7
         } rollback: { receipt in
-            log.note("refund \(receipt.map(String.init) ?? "unknown")")
+            log.record("refund \(receipt.map(String.init) ?? "unknown")")
         }
     }
 
     private static let order: LabActor.Script = { workflow, log in
         try await workflow.step("reserve") {
-            log.note("reserve")
+            log.record("reserve")
         } rollback: {
-            log.note("release")
+            log.record("release")
         }
         try await charge(&workflow, log)
     }
 
     private func startCharging(_ node: HarnessNode<Lab>) async throws {
         try await node.create()
-        try await node.until("the charge begins") {
+        try await node.waitFor("the charge begins") {
             _ = try await node.describe("lab", "a")
             return node.effects.names.contains("charge")
         }
@@ -91,13 +91,13 @@ struct InterruptedStepTests {
             try await workflow.step("price") {}
             _ = try await workflow.forEach("orders", over: Array(0..<60)) { branch, _ in
                 try await branch.step("charge", timeout: nil) {
-                    log.note("charge")
+                    log.record("charge")
                     try await Task.sleep(for: .seconds(3_600))
                 }
             }
         } _: { node -> Int in
             try await node.create()
-            try await node.until("all charges begin") { node.effects.entries.count == 60 }
+            try await node.waitFor("all charges begin") { node.effects.entries.count == 60 }
             let keys = node.effects.entries.map(\.idempotencyKey)
             _ = try await outcome(of: .rewind(step: "price"), node)
             node.crash()
@@ -126,7 +126,7 @@ struct InterruptedStepTests {
         let detail = try await runLive { workflow, log in
             try await workflow.step("price") {}
             try await workflow.step("charge", timeout: nil) {
-                log.note("charge")
+                log.record("charge")
                 try await Task.sleep(for: .seconds(3_600))
             }
         } _: { node -> String in
@@ -152,24 +152,24 @@ struct InterruptedStepTests {
                 },
                 Branch("mail") { branch -> String in
                     try await branch.step("send", timeout: nil) {
-                        log.note("send")
+                        log.record("send")
                         try await Task.sleep(for: .seconds(3_600))
                     }
                     return "sent"
                 })
-            try await workflow.step("after") { log.note("after") }
+            try await workflow.step("after") { log.record("after") }
         } _: { node -> [[String]] in
             try await startCharging(node)
-            try await node.until("the mail begins") {
+            try await node.waitFor("the mail begins") {
                 _ = try await node.describe("lab", "a")
                 return node.effects.names.contains("send")
             }
             try await node.send("lab", "a", "jobs", "\"stop\"")
-            try await node.until("the run ends") { try await node.settledStatus() == "completed" }
+            try await node.waitFor("the run ends") { try await node.settledStatus() == "completed" }
             let unknown = try await unknownSteps(node).sorted()
             let names = node.effects.distinctNames
             return [
-                Array(names.suffix(2)), unknown, [try await node.steer("lab", "a", .rewind(step: "after"))],
+                Array(names.suffix(2)), unknown, [try await node.manage("lab", "a", .rewind(step: "after"))],
             ]
         }
     }
@@ -179,10 +179,10 @@ struct InterruptedStepTests {
         let effects = try await inAllModes(expecting: ["failed", "measure", "undo inf", "measure"]) {
             workflow, log in
             try await workflow.step("measure") { () -> Double in
-                log.note("measure")
+                log.record("measure")
                 return .infinity
             } rollback: { value in
-                log.note("undo \(value)")
+                log.record("undo \(value)")
             }
         } _: { node -> [String] in
             try await node.create()
@@ -199,7 +199,7 @@ struct InterruptedStepTests {
         func script(letters: Int) -> LabActor.Script {
             { workflow, log in
                 try await workflow.step("charge") { () -> Int in
-                    log.note("charge")
+                    log.record("charge")
                     return 42
                 } commit: { turn, receipt in
                     turn.state.count = receipt
@@ -213,7 +213,7 @@ struct InterruptedStepTests {
             try await node.create()
             let before = try await node.settledStatus()
             try node.deploy(Lab(node.effects, fixed))
-            try await node.until("the run ends") { try await node.settledStatus() == "completed" }
+            try await node.waitFor("the run ends") { try await node.settledStatus() == "completed" }
             return [before, try await node.call("lab", "a", "count")] + node.effects.entries.map(\.name)
         }
     }
@@ -241,11 +241,11 @@ struct InterruptedStepTests {
         let (state, _) = try await WorkflowHarness { _ in Bookings() }.run { node -> String in
             try await node.create("booking", "a")
             _ = try await node.settle("booking", "a")
-            _ = try await node.steer("booking", "a", .cancel(rollback: rollback))
-            try await node.until("the run ends") {
+            _ = try await node.manage("booking", "a", .cancel(rollback: rollback))
+            try await node.waitFor("the run ends") {
                 try await node.settle("booking", "a").status == "cancelled"
             }
-            _ = try await node.steer("booking", "a", .cancel(rollback: rollback))
+            _ = try await node.manage("booking", "a", .cancel(rollback: rollback))
             return try await node.describe("booking", "a").state
         }
         #expect(state == #"{"notes":["ada \#(rollback)"]}"#)

@@ -30,23 +30,23 @@ import WorkflowTrials
         "A key accepts a retry of its request and rejects every other request",
         arguments: ["awake", "hibernated", "crashed", "destroyed", "recreated"])
     func everyOtherRequestIsRejectedAndTheRetryMatches(condition: String) async throws {
-        let way: WorkflowHarness<Lab>.Way = condition == "hibernated" ? .hibernatedAtEveryWait : .live
+        let way: WorkflowHarness<Lab>.Mode = condition == "hibernated" ? .hibernatedAtEveryWait : .live
         _ = try await WorkflowHarness { Lab($0, Self.idleScript) }.run(way) { node in
             for (index, first) in Self.operations.enumerated() {
                 let actor = "actor \(index)"
                 if index > 0 { try await node.create(actor) }
-                let outcome = try await node.refusal("lab", actor, first, as: .key("k"))
+                let outcome = try await node.errorCode("lab", actor, first, as: .key("k"))
                 if condition == "crashed" { node.crash() }
                 let isGone = ["destroyed", "recreated"].contains(condition)
-                if isGone { _ = try await node.refusal("lab", actor, .destroy) }
+                if isGone { _ = try await node.errorCode("lab", actor, .destroy) }
                 if condition == "recreated" { try await node.create(actor) }
                 let before = try? await node.describe("lab", actor).state
                 for (number, other) in Self.operations.enumerated() where number != index {
-                    let refusal = try await node.refusal("lab", actor, other, as: .key("k"))
+                    let refusal = try await node.errorCode("lab", actor, other, as: .key("k"))
                     #expect(refusal == Self.keyReusedCode, "\(other) after \(first)")
                 }
                 #expect((try? await node.describe("lab", actor).state) == before)
-                let retry = try await node.refusal("lab", actor, first, as: .key("k"))
+                let retry = try await node.errorCode("lab", actor, first, as: .key("k"))
                 #expect(isGone ? retry != Self.keyReusedCode : retry == outcome, "\(first)")
             }
             return true
@@ -71,7 +71,7 @@ import WorkflowTrials
     @Test("Step names are compared as bytes")
     func stepNamesAreComparedAsBytes() async throws {
         let script: LabActor.Script = { workflow, log in
-            for name in ["caf\u{E9}", "cafe\u{301}"] { try await workflow.step(name) { log.note("step") } }
+            for name in ["caf\u{E9}", "cafe\u{301}"] { try await workflow.step(name) { log.record("step") } }
         }
         let effects = try await inAllModes(expecting: "completed", script) { node in
             try await node.create()
@@ -86,8 +86,8 @@ import WorkflowTrials
             for name in ["caf\u{E9}", "cafe\u{301}"] {
                 _ = try await node.call("depot", "a", "plan", "\"\(name)\"")
             }
-            #expect(try await node.steer("depot", "a", .unschedule(name: "cafe\u{301}")) == "done")
-            #expect(try await node.steer("depot", "a", .unschedule(name: "caf\u{E9}")) == "done")
+            #expect(try await node.manage("depot", "a", .unschedule(name: "cafe\u{301}")) == "done")
+            #expect(try await node.manage("depot", "a", .unschedule(name: "caf\u{E9}")) == "done")
         }
     }
 
@@ -121,9 +121,9 @@ import WorkflowTrials
             node.store.formatVersion = version
             let sell = Operation.action("sell", input: Payload("1"))
             let first = Task { try await node.perform("till", "a", sell, as: .key("k")) }
-            try await node.until("the action runs") { node.effects.entries.count == 1 }
+            try await node.waitFor("the action runs") { node.effects.entries.count == 1 }
             for other in [Operation.action("sell", input: Payload("2")), .destroy, .getOrCreate(input: nil)] {
-                #expect(try await node.refusal("till", "a", other, as: .key("k")) == Self.keyReusedCode)
+                #expect(try await node.errorCode("till", "a", other, as: .key("k")) == Self.keyReusedCode)
             }
             let retry = Task { try await node.perform("till", "a", sell, as: .key("k")) }
             open.finish()
@@ -144,8 +144,8 @@ import WorkflowTrials
             node.crash()
             #expect(try await node.perform("lab", "a", add, as: .key("add")) == .output(Payload("1")))
             let send = Operation.send(queue: "numbers", body: Payload("1"))
-            #expect(try await node.refusal("lab", "a", send, as: .key("create")) == Self.keyReusedCode)
-            #expect(try await node.refusal("lab", "a", .destroy, as: .key("add")) == Self.keyReusedCode)
+            #expect(try await node.errorCode("lab", "a", send, as: .key("create")) == Self.keyReusedCode)
+            #expect(try await node.errorCode("lab", "a", .destroy, as: .key("add")) == Self.keyReusedCode)
             return true
         }
     }
@@ -156,7 +156,7 @@ import WorkflowTrials
             _ = try await node.perform("lab", "a", .action("add", input: Payload("1")), as: .key("k"))
             node.clock.advance(by: .days(2))
             let invalid = Operation.action("slow", input: Payload("\"text\""))
-            #expect(try await node.refusal("lab", "a", invalid, as: .key("k")) == "actor.validation_error")
+            #expect(try await node.errorCode("lab", "a", invalid, as: .key("k")) == "actor.validation_error")
             let add = Operation.action("add", input: Payload("2"))
             for _ in 0..<2 {
                 #expect(try await node.perform("lab", "a", add, as: .key("k")) == .output(Payload("3")))
@@ -175,7 +175,7 @@ private struct Kiosk: Registry {
 private struct Till: DurableActor {
     struct Actions: Declarations {
         let sell = AsyncAction<Int, Int> { context, amount in
-            context.definition.log.note("sell")
+            context.definition.log.record("sell")
             for await _ in context.definition.gate {}
             return amount
         }

@@ -118,10 +118,10 @@ struct LargeDatabaseChangeTests {
             try node.deployWithSmallRecords(["UPDATE items SET n = n + 1; CREATE UNIQUE INDEX i ON items (n)"]
             )
             return [
-                try await node.refusal("archive", "a", .action("total", input: .null)) ?? "",
-                try await node.steer("archive", "a", .release),
+                try await node.errorCode("archive", "a", .action("total", input: .null)) ?? "",
+                try await node.manage("archive", "a", .release),
                 try await node.sendDatabaseRequest(.query, #"{"sql":"UPDATE items SET n = -rowid","write":true}"#),
-                try await node.steer("archive", "a", .release),
+                try await node.manage("archive", "a", .release),
             ] + (try await node.inspect())
         }
         #expect(
@@ -139,7 +139,7 @@ struct LargeDatabaseChangeTests {
             node.store.formatVersion = .v2
             try node.deploy(
                 Archives(["INSERT INTO items SELECT 2, zeroblob(14000000) FROM json_each('[1,2,3,4,5]')"]))
-            let refusal = try await node.refusal("archive", "a", .action("total", input: .null))
+            let refusal = try await node.errorCode("archive", "a", .action("total", input: .null))
             let upload = try await node.sendDatabaseRequest(.replace, #"{"offset":0,"size":20480000,"bytes":""}"#)
             let rows = try await node.sendDatabaseRequest(.query, #"{"sql":"SELECT n FROM items"}"#)
             return [refusal ?? "", upload, rows]
@@ -154,7 +154,7 @@ struct LargeDatabaseChangeTests {
     func failedMigrationRejectsNewActor() async throws {
         let (seen, _, _) = try await WorkflowHarness { _ in Archives(["CREATE TABEL wrong (a)"]) }.run(.live)
         { node in
-            try await node.refusal("archive", "a", .action("total", input: .null))
+            try await node.errorCode("archive", "a", .action("total", input: .null))
         }
         #expect(seen == "actor.database_unreadable")
     }

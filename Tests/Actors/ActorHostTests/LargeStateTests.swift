@@ -47,7 +47,7 @@ struct LargeStateTests {
     func changesSurviveCrashes() async throws {
         let (seen, _) = try await WorkflowHarness { _ in Albums() }.run { node in
             for picture in [3, 399, 0] { _ = try await node.call("album", "a", "look", "\(picture)") }
-            _ = try await node.refusal("album", "a", .action("refuse", input: Payload("7")))
+            _ = try await node.errorCode("album", "a", .action("refuse", input: Payload("7")))
             for picture in [7, 8] { try await node.send("album", "a", "looks", "\(picture)") }
             _ = try await node.settle("album", "a")
             let long = try await node.describe("album", "a").state

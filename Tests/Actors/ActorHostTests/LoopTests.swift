@@ -28,7 +28,7 @@ struct LoopTests {
             let sum = try await workflow.loop("sum", state: [0]) { loop, list in
                 let next = list.count
                 let value = try await loop.step("square") {
-                    log.note("square \(next)")
+                    log.record("square \(next)")
                     return next * next
                 }
                 list.append(value)
@@ -54,7 +54,7 @@ struct LoopTests {
             try await workflow.loop("rounds") { loop in
                 let job = try await loop.next("take", from: \.numbers)
                 try await loop.step("work") {
-                    log.note("\(job.body)")
+                    log.record("\(job.body)")
                 } commit: {
                     $0.state.count += 1
                 }
@@ -67,7 +67,7 @@ struct LoopTests {
                     node.crash()
                 }
             }
-            try await node.until("all") { try await node.call("lab", "a", "count") == "200" }
+            try await node.waitFor("all") { try await node.call("lab", "a", "count") == "200" }
             node.crash()
             let status = try await node.settledStatus()
             let (count, numbers) = try await iterations(node)
@@ -85,7 +85,7 @@ struct LoopTests {
         let expected = ["waiting", "9", "[4, 5]", "12"]
         try await inAllModes(expecting: expected, options: options) { workflow, log in
             _ = try await workflow.loop("rounds", state: 0) { loop, round in
-                try await loop.step("work") { [round] in log.note("\(round)") }
+                try await loop.step("work") { [round] in log.record("\(round)") }
                 _ = try await loop.loop("inner", state: 0) { inner, count in
                     try await inner.turn("turn") { $0.state.count += 1 }
                     count += 1
@@ -146,13 +146,13 @@ struct LoopTests {
         } _: { node in
             var seen: [String] = []
             func note(_ status: String) async throws {
-                try await node.until(status) { try await node.describe("lab", "a").status == status }
+                try await node.waitFor(status) { try await node.describe("lab", "a").status == status }
                 let found = try await node.describe("lab", "a")
                 seen.append("\(found.status): \(found.waitingFor)\(found.failure)")
             }
             try await node.create()
             try await note("running")
-            node.effects.note("release")
+            node.effects.record("release")
             try await note("sleeping")
             node.clock.advance(by: .seconds(50))
             try await note("waiting")
@@ -177,14 +177,14 @@ struct LoopTests {
                 return String(payload.text[range.upperBound...].prefix { $0 != "," })
             }
             try await node.create()
-            try await node.until("sleeping") { try await node.describe("lab", "a").status == "sleeping" }
+            try await node.waitFor("sleeping") { try await node.describe("lab", "a").status == "sleeping" }
             let first = try await since()
             node.clock.advance(by: .minutes(30))
             _ = try await node.call("lab", "a", "count")
             let later = try await since()
             #expect(first == later)
             node.clock.advance(by: .minutes(30))
-            try await node.until("waiting") { try await node.describe("lab", "a").status == "waiting" }
+            try await node.waitFor("waiting") { try await node.describe("lab", "a").status == "waiting" }
             return "\(try await since() != first)"
         }
     }

@@ -44,7 +44,7 @@ struct MessageTests {
 
     /// Waits until the actor has recorded `count` numbers, and returns them.
     static func waitForNotes(_ node: HarnessNode<Lab>, _ count: Int, _ key: String = "e") async throws -> String {
-        try await node.until("\(count) notes of \(key)") {
+        try await node.waitFor("\(count) notes of \(key)") {
             try await Self.noteCount(node, key) == count
         }
         return try await node.notes(key)
@@ -120,7 +120,7 @@ struct MessageTests {
     @Test("W20, W60: a failed turn sends no messages, but a turn that destroys its actor does")
     func failedTurnSendsNoMessages() async throws {
         try await inAllModes(expecting: ["user.unlucky", #"["1","2"]"#], Self.script { _ in }) { node in
-            let refused = try await node.refusal("lab", "c", .action("tell", input: Payload("13")))
+            let refused = try await node.errorCode("lab", "c", .action("tell", input: Payload("13")))
             _ = try await node.call("lab", "c", "tell", "1")
             _ = try await node.call("lab", "c", "farewell", "2")
             return [refused ?? "", try await Self.waitForNotes(node, 2)]
@@ -138,7 +138,7 @@ struct MessageTests {
             try await node.create()
             let numbers = try await Self.waitForNotes(node, 1)
             var text = ""
-            try await node.until("both came back") {
+            try await node.waitFor("both came back") {
                 text = try await Self.description(node, "a")
                 return text.contains(#""undelivered":{"count":2"#)
             }
@@ -200,11 +200,11 @@ struct MessageTests {
         try await inAllModes(expecting: #"["0","1","2","3","4","5","6","7","8","9","10","11"]"#, script) {
             node in
             try await node.create()
-            try await node.until("the queue is full") {
+            try await node.waitFor("the queue is full") {
                 try await Self.description(node, "e").contains(#""jobs":5"#)
             }
             try await node.send("lab", "e", "numbers", "1")
-            try await node.until("all have come") {
+            try await node.waitFor("all have come") {
                 node.clock.advance(by: .seconds(1))
                 return try await Self.noteCount(node, "e") == 12
             }
@@ -228,7 +228,7 @@ struct MessageTests {
         try await inAllModes(expecting: [true, false], script) { node in
             try await node.create()
             var text = ""
-            try await node.until("four came back") {
+            try await node.waitFor("four came back") {
                 node.clock.advance(by: .seconds(10))
                 text = try await Self.description(node, "a")
                 return text.contains(#""undelivered":{"count":4"#)
@@ -245,7 +245,7 @@ struct MessageTests {
         // Each of the two callers adds 4 once.
         try await inAllModes(expecting: "8", script) { node in
             try await node.create()
-            try await node.until("e was called") {
+            try await node.waitFor("e was called") {
                 // A message that arrived before its partition was served is resent after a delay.
                 node.clock.advance(by: .milliseconds(50))
                 return try await node.call("lab", "e", "count") == "4"
@@ -273,10 +273,10 @@ struct MessageTests {
         try await inAllModes(expecting: ["completed", #"["4 unlucky true"]"#, #"["1"]"#], script) { node in
             try await node.create()
             let status = try await node.settledStatus()
-            try await node.until("the abandoned call has ended") {
+            try await node.waitFor("the abandoned call has ended") {
                 try await node.call("lab", "e", "count") == "222"
             }
-            try await node.until("no stored call remains") {
+            try await node.waitFor("no stored call remains") {
                 // This request makes the harness notice a simulated crash.
                 _ = try await node.call("lab", "e", "count")
                 return (0..<4).allSatisfy {
@@ -297,11 +297,11 @@ struct MessageTests {
         try await runLive(script) { node in
             try node.deploy(BarrierAndLab(barrier: barrier, lab: LabActor(log: node.effects, script)))
             try await node.create()
-            try await node.until("the barrier is asked") { barrier.isAsked }
+            try await node.waitFor("the barrier is asked") { barrier.isAsked }
             // Open the barrier and deploy a program that lacks the caller's kind.
             barrier.open()
             try node.deploy(BarrierOnly(barrier: barrier))
-            try await node.until("the answer is kept") { try Self.hasResponse(node.store) }
+            try await node.waitFor("the answer is kept") { try Self.hasResponse(node.store) }
             try node.deploy(BarrierAndLab(barrier: barrier, lab: LabActor(log: node.effects, script)))
             #expect(try await node.settledStatus() == "completed")
             #expect(try await node.notes() == #"["7"]"#)
@@ -322,11 +322,11 @@ struct MessageTests {
             // From format version 4, the messages would wait for their kind instead of returning.
             node.store.formatVersion = .v3
             try await node.create()
-            try await node.until("the queue is full") {
+            try await node.waitFor("the queue is full") {
                 try await Self.description(node, "e").contains(#""jobs":5"#)
             }
             try node.deploy(BarrierOnly())
-            try await node.until("the batch has returned") {
+            try await node.waitFor("the batch has returned") {
                 node.clock.advance(by: .seconds(1))
                 return node.store.usedSpaces.contains(.undelivered)
             }
@@ -355,7 +355,7 @@ struct MessageTests {
     func asyncActionCallsOtherActors() async throws {
         try await inAllModes(expecting: ["0", "user.unlucky"], Self.script { _ in }) { node in
             let sum = try await node.call("lab", "c", "gather", #"["d","e"]"#)
-            let refused = try await node.refusal("lab", "c", .action("gather", input: Payload(#"["bad"]"#)))
+            let refused = try await node.errorCode("lab", "c", .action("gather", input: Payload(#"["bad"]"#)))
             return [sum, refused ?? ""]
         }
     }

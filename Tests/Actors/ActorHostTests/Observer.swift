@@ -31,7 +31,7 @@ final class Observer: Sendable {
 
     /// Resubscribes if the subscription has ended or the node has restarted.
     func resubscribeIfNeeded() throws {
-        let incarnation = node.incarnations
+        let incarnation = node.incarnationCount
         let start = observedState.withLock { seen -> (number: Int, after: String?)? in
             guard seen.hasEnded || seen.incarnation != incarnation else { return nil }
             (seen.hasEnded, seen.incarnation) = (false, incarnation)

@@ -13,7 +13,7 @@ struct ObservingTests {
     @Sendable private static func sampleWorkflow(
         _ workflow: inout Workflow<LabActor>, _ log: EffectLog
     ) async throws {
-        try await workflow.step("begin") { log.note("begin") }
+        try await workflow.step("begin") { log.record("begin") }
         _ = try await workflow.race(
             "first",
             Branch("sleeper") { branch -> Int in
@@ -76,9 +76,9 @@ struct ObservingTests {
             let done = try await node.recover()
             seen.append(done)
             try await observer.waitUntilConsistent("about the recovery")
-            seen.append(try await node.steer("lab", "a", .pause(reason: "")))
+            seen.append(try await node.manage("lab", "a", .pause(reason: "")))
             try await observer.waitUntilConsistent("about the pause")
-            seen.append(try await node.steer("lab", "a", .park(reason: "")))
+            seen.append(try await node.manage("lab", "a", .park(reason: "")))
             try await observer.waitUntilConsistent("about the parked actor")
             return seen
         }
@@ -94,7 +94,7 @@ struct ObservingTests {
             try await node.create()
             _ = try await node.settledStatus()
             let observer = try Observer(node)
-            try await node.until("the first part") { !observer.events.isEmpty }
+            try await node.waitFor("the first part") { !observer.events.isEmpty }
             for _ in 0..<20 { await node.host.waitUntilReady() }
             #expect(observer.events.count == 1)
             try await observer.waitUntilConsistent("in the end")
@@ -122,7 +122,7 @@ struct ObservingTests {
                     to: ClientWire.changesEvent, of: address, after: position
                 ) { delivery in reported.withLock { if $0 == nil { $0 = delivery } } }
                 defer { node.host.unsubscribe(subscription) }
-                try await node.until("an event") { reported.withLock { $0 } != nil }
+                try await node.waitFor("an event") { reported.withLock { $0 } != nil }
                 let event = try #require(reported.withLock { $0 })
                 var actor = ActorMirror()
                 try actor.applyChange(event.payload)

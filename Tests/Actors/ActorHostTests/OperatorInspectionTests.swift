@@ -15,21 +15,21 @@ struct OperatorInspectionTests {
     func retryNowStartsNextAttempt(crashes: Bool) async throws {
         let effects = try await runLive { workflow, log in
             try await workflow.step("charge", retry: Self.hourlyRetry) { () async throws -> Int in
-                log.note("charge")
+                log.record("charge")
                 throw Oops("declined")
             }
         } _: { node in
             try await node.create("lab", "a", input: #"{"start":1}"#)
             for attempts in 1...2 {
-                try await node.until("attempt \(attempts) has failed") {
+                try await node.waitFor("attempt \(attempts) has failed") {
                     try await node.describe("lab", "a").status == "retrying"
                         && node.effects.entries.count == attempts
                 }
                 if crashes { try await node.restart() }
-                #expect(try await node.steer("lab", "a", .retryNow) == "done")
+                #expect(try await node.manage("lab", "a", .retryNow) == "done")
             }
-            try await node.until("the run fails") { try await node.describe("lab", "a").status == "failed" }
-            #expect(try await node.steer("lab", "a", .retryNow) == "nothing to do")
+            try await node.waitFor("the run fails") { try await node.describe("lab", "a").status == "failed" }
+            #expect(try await node.manage("lab", "a", .retryNow) == "nothing to do")
             return node.effects.entries
         }
         #expect(effects.map(\.attempt) == [1, 2, 3])
@@ -43,13 +43,13 @@ struct OperatorInspectionTests {
                 "race",
                 Branch("failing") { branch -> Int in
                     try await branch.step("fail", retry: Self.hourlyRetry) { () async throws -> Int in
-                        log.note("fail")
+                        log.record("fail")
                         throw Oops("down")
                     }
                 },
                 Branch("hanging") { branch -> Int in
                     try await branch.step("hang", timeout: nil) { () async throws -> Int in
-                        log.note("hang")
+                        log.record("hang")
                         while true { try await Task.sleep(for: .seconds(1_000)) }
                     }
                 },
@@ -57,16 +57,16 @@ struct OperatorInspectionTests {
             _ = try await workflow.next("end", from: \.jobs)
         } _: { node in
             try await node.create()
-            try await node.until("both steps began") { node.effects.entries.count == 2 }
-            try await node.until("the retry is due") { try await node.steer("lab", "a", .retryNow) == "done" }
-            try await node.until("the second attempt has failed") {
+            try await node.waitFor("both steps began") { node.effects.entries.count == 2 }
+            try await node.waitFor("the retry is due") { try await node.manage("lab", "a", .retryNow) == "done" }
+            try await node.waitFor("the second attempt has failed") {
                 try await node.history("lab", "a").contains(#""attempts":2,"status":"retrying""#)
             }
             try await node.send("lab", "a", "numbers", "1")
-            try await node.until("the race ends") {
+            try await node.waitFor("the race ends") {
                 try await node.describe("lab", "a").waitingFor.contains("jobs")
             }
-            #expect(try await node.steer("lab", "a", .retryNow) == "nothing to do")
+            #expect(try await node.manage("lab", "a", .retryNow) == "nothing to do")
             return node.effects.names
         }
         #expect(names.sorted() == ["fail", "fail", "hang"])
@@ -82,9 +82,9 @@ struct OperatorInspectionTests {
             let first = try await node.messages(in: "jobs", limit: 2)
             let id = try #require(first.last).id
             var seen = [first.bodies, try await node.messages(in: "jobs", after: id).bodies]
-            seen.append(try await node.steer("lab", "a", .cancelMessage(id, queue: "jobs")))
-            seen.append(try await node.steer("lab", "a", .cancelMessage(id, queue: "jobs")))
-            seen.append(try await node.steer("lab", "a", .cancelMessage(first[0].id, queue: "numbers")))
+            seen.append(try await node.manage("lab", "a", .cancelMessage(id, queue: "jobs")))
+            seen.append(try await node.manage("lab", "a", .cancelMessage(id, queue: "jobs")))
+            seen.append(try await node.manage("lab", "a", .cancelMessage(first[0].id, queue: "numbers")))
             node.crash()
             seen.append(try await node.messages(in: "jobs").bodies)
             _ = try await node.settledStatus()
@@ -98,13 +98,13 @@ struct OperatorInspectionTests {
             try await node.create()
             let ask = ActorRequest.Operation.request(
                 queue: "asks", body: Payload("\"a\""), timeoutMillis: nil)
-            async let refusal = node.refusal("lab", "a", ask, as: .key("ask"))
-            try await node.until("the message is queued") { try await !node.messages(in: "asks").isEmpty }
+            async let refusal = node.errorCode("lab", "a", ask, as: .key("ask"))
+            try await node.waitFor("the message is queued") { try await !node.messages(in: "asks").isEmpty }
             let id = try await node.messages(in: "asks")[0].id
-            _ = try await node.steer("lab", "a", .cancelMessage(id, queue: "asks"))
+            _ = try await node.manage("lab", "a", .cancelMessage(id, queue: "asks"))
             let first = try await refusal
             node.crash()
-            return [first, try await node.refusal("lab", "a", ask, as: .key("ask"))]
+            return [first, try await node.errorCode("lab", "a", ask, as: .key("ask"))]
         }
         #expect(code == ["queue.message_cancelled", "queue.message_cancelled"])
     }
@@ -115,14 +115,14 @@ struct OperatorInspectionTests {
         try await inAllModes(expecting: expected, QueueTests.catchingWorker) { node in
             for body in ["a", "b"] { try await node.send("lab", "a", "failures", "\"\(body)\"") }
             _ = try await node.settledStatus()
-            if isParked { _ = try await node.steer("lab", "a", .park(reason: "")) }
+            if isParked { _ = try await node.manage("lab", "a", .park(reason: "")) }
             let id = try await node.messages(in: "failures")[0].id
             let (one, all) = (Steering.Command.redeliver(queue: "failures", message: id), "failures")
-            var seen = [try await node.steer("lab", "a", one), try await node.steer("lab", "a", one)]
+            var seen = [try await node.manage("lab", "a", one), try await node.manage("lab", "a", one)]
             seen.append(try await node.messages(in: all).bodies)
-            for _ in 1...2 { seen.append(try await node.steer("lab", "a", .redeliver(queue: all))) }
-            if isParked { _ = try await node.steer("lab", "a", .release) }
-            try await node.until("both are processed") { try await node.notes().contains("b") }
+            for _ in 1...2 { seen.append(try await node.manage("lab", "a", .redeliver(queue: all))) }
+            if isParked { _ = try await node.manage("lab", "a", .release) }
+            try await node.waitFor("both are processed") { try await node.notes().contains("b") }
             return seen + [try await node.notes()]
         }
     }
@@ -136,7 +136,7 @@ struct OperatorInspectionTests {
                 Steering.Command.redeliver(queue: "jobs"), .redeliver(queue: "failures", to: "jobs"),
                 .redeliver(queue: "nothing"), .cancel(rollback: false), .redeliver(queue: "failures"),
             ] {
-                seen.append(try await node.steer("lab", "a", command))
+                seen.append(try await node.manage("lab", "a", command))
             }
             return seen + [try await node.messages(in: "failures").bodies]
         }
@@ -168,7 +168,7 @@ struct OperatorInspectionTests {
     func streamsAndParentMatchStorage() async throws {
         let seen = try await WorkflowHarness { _ in Desk() }.runWithoutCrashes { node in
             try await node.create("writer", "w")
-            try await node.until("it sleeps") { try await node.describe("writer", "w").status == "sleeping" }
+            try await node.waitFor("it sleeps") { try await node.describe("writer", "w").status == "sleeping" }
             let streams = try await node.read(StreamList.self, "writer", "w", .read(ListStreams())).streams
             let child = try await node.read(Links.self, "child", "c", .describe)
             return streams.map { "\($0.name) \($0.status) \($0.events)" } + [child.parent ?? "no parent"]
@@ -181,7 +181,7 @@ struct OperatorInspectionTests {
         let callers = try await runLive(QueueTests.delayedConsumer) { node in
             for (count, number) in ([0] + Array(0..<18)).enumerated() {
                 _ = try await node.call("lab", "s\(number)", "tell", "1")
-                try await node.until("the message arrives") {
+                try await node.waitFor("the message arrives") {
                     let list = try? await node.read(QueueList.self, "lab", "e", .read(ListQueues()))
                     return list?.queues.first { $0.name == "numbers" }?.count == count + 1
                 }

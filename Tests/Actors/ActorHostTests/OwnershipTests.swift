@@ -92,7 +92,7 @@ struct TakeoverTests {
     @Test("R17 W3: replies, events and step effects wait for the partition's commit")
     func outputWaitsForCommit() async throws {
         let node = try MovingNode { workflow, log in
-            try await workflow.step("first") { log.note("first") }
+            try await workflow.step("first") { log.record("first") }
         }
         await node.acquirePartition()
         _ = try node.host.subscribe(to: "changed", of: MovingNode.address("a")) { [replies = node.replies] in

@@ -42,14 +42,14 @@ struct ParkingTests {
         }
         try await node.send("teller", "t", "orders", #"{"from":"a","to":"c","amount":7,"isSent":false}"#)
         _ = try await node.call("account", "b", "transfer", #"{"to":"\#(neighbour)","amount":1}"#)
-        try await node.until("what follows in the stream arrives") {
+        try await node.waitFor("what follows in the stream arrives") {
             node.clock.advance(by: .milliseconds(50))
             return try await node.call("account", neighbour, "balance") == "1"
         }
     }
 
     private static func settle(_ node: HarnessNode<Banking>) async throws -> [String] {
-        try await node.until("everything is done") {
+        try await node.waitFor("everything is done") {
             node.clock.advance(by: .milliseconds(50))
             let served = try await node.call("teller", "t", "served")
             let balance = try await node.call("account", "a", "balance")
@@ -66,19 +66,19 @@ struct ParkingTests {
             let neighbour = try Self.colocatedKey(in: node.store.identity.ring)
             for key in ["a", "b"] { _ = try await node.call("account", key, "open", "100") }
             var seen = [
-                try await node.steer("account", "a", .park(reason: "an audit")),
-                try await node.steer("account", "a", .park(reason: "another")),
+                try await node.manage("account", "a", .park(reason: "an audit")),
+                try await node.manage("account", "a", .park(reason: "another")),
             ]
-            seen.append(try await node.refusal("account", "a", .action("balance", input: .null)) ?? "")
+            seen.append(try await node.errorCode("account", "a", .action("balance", input: .null)) ?? "")
             seen.append(
-                try await node.refusal("account", "a", .send(queue: "deposits", body: Payload("1"))) ?? "")
+                try await node.errorCode("account", "a", .send(queue: "deposits", body: Payload("1"))) ?? "")
             try await Self.pay(node, neighbour)
             node.crash()
             let parked = try await node.describe("account", "a")
             seen += [parked.status, parked.reason, parked.state, try await node.queuedCount("account", "a")]
-            seen.append(try await node.steer("account", "a", .release))
+            seen.append(try await node.manage("account", "a", .release))
             seen += try await Self.settle(node)
-            return seen + [try await node.steer("account", "a", .release)]
+            return seen + [try await node.manage("account", "a", .release)]
         }
         #expect(
             seen == [
@@ -95,22 +95,22 @@ struct ParkingTests {
             // Only the account created below has the new state format.
             try node.deploy(OtherBanking())
             _ = try await node.perform("account", "later", .getOrCreate(input: nil))
-            var seen = [try await node.refusal("account", "a", .action("balance", input: .null)) ?? ""]
+            var seen = [try await node.errorCode("account", "a", .action("balance", input: .null)) ?? ""]
             try await node.send("teller", "t", "orders", #"{"from":"a","to":"new","amount":7,"isSent":true}"#)
             try await node.send("teller", "u", "orders", #"{"from":"x","to":"a","amount":9,"isSent":true}"#)
-            try await node.until("the deposit is there") {
+            try await node.waitFor("the deposit is there") {
                 node.clock.advance(by: .milliseconds(50))
                 return try await node.queuedCount("account", "a") == "1"
             }
             let parked = try await node.describe("account", "a")
-            seen += [parked.status, parked.state, try await node.steer("account", "a", .release)]
+            seen += [parked.status, parked.state, try await node.manage("account", "a", .release)]
             let history = try await node.history("account", "a")
             seen.append("\(history.contains("entries"))")
             _ = try await node.perform("account", "b", .destroy)
-            seen.append(try await node.refusal("account", "b", .describe) ?? "")
+            seen.append(try await node.errorCode("account", "b", .describe) ?? "")
             try node.deploy(Banking())
             // The pending work wakes the actor without a client request.
-            try await node.until("the deposit and the withdrawal are done") {
+            try await node.waitFor("the deposit and the withdrawal are done") {
                 node.clock.advance(by: .milliseconds(50))
                 return try await node.describe("account", "a").state == #"{"balance":102}"#
             }
@@ -127,7 +127,7 @@ struct ParkingTests {
     func quarantinedActorRejectsRequests() async throws {
         let (seen, effects, _) = try await WorkflowHarness {
             Lab($0) { workflow, log in
-                try await workflow.step("work") { log.note("work") }
+                try await workflow.step("work") { log.record("work") }
                 let job = try await workflow.next("wait", from: \.jobs).body
                 try await workflow.turn("note") { $0.state.notes = [job] }
             }
@@ -135,11 +135,11 @@ struct ParkingTests {
             try await node.create()
             _ = try await node.settledStatus()
             await node.host.quarantine(try MovingNode.address("a"), "turn \"add\" trapped")
-            var seen = [try await node.refusal("lab", "a", .action("add", input: Payload("1"))) ?? ""]
+            var seen = [try await node.errorCode("lab", "a", .action("add", input: Payload("1"))) ?? ""]
             try await node.restart()
             let parked = try await node.describe("lab", "a")
             seen += [parked.status, parked.reason, "\(parked.isAwake)"]
-            seen.append(try await node.steer("lab", "a", .recover))
+            seen.append(try await node.manage("lab", "a", .recover))
             try await node.send("lab", "a", "jobs", #""go""#)
             seen += [try await node.settledStatus(), try await node.notes()]
             return seen
@@ -156,10 +156,10 @@ struct ParkingTests {
     func parkedActorCanBeDestroyed() async throws {
         let (seen, _) = try await WorkflowHarness<Banking> { _ in Banking() }.run { node in
             _ = try await node.call("account", "a", "open", "100")
-            _ = try await node.steer("account", "a", .park(reason: ""))
+            _ = try await node.manage("account", "a", .park(reason: ""))
             try await node.send("teller", "t", "orders", #"{"from":"b","to":"a","amount":0,"isSent":false}"#)
             _ = try await node.perform("account", "a", .destroy)
-            try await node.until("the call is answered") {
+            try await node.waitFor("the call is answered") {
                 node.clock.advance(by: .milliseconds(50))
                 return try await node.call("teller", "t", "served") == "1"
             }

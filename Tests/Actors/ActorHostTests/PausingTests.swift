@@ -10,7 +10,7 @@ struct PausingTests {
     private static let worker: LabActor.Script = { workflow, log in
         try await workflow.loop("jobs") { loop in
             let job = try await loop.next("take", from: \.jobs)
-            try await loop.step("work") { log.note(job.body) }
+            try await loop.step("work") { log.record(job.body) }
         }
     }
 
@@ -24,8 +24,8 @@ struct PausingTests {
         ) { node in
             try await node.create()
             var seen = [try await node.settledStatus()]
-            seen.append(try await node.steer("lab", "a", .pause(reason: "a new price list")))
-            seen.append(try await node.steer("lab", "a", .pause(reason: "")))
+            seen.append(try await node.manage("lab", "a", .pause(reason: "a new price list")))
+            seen.append(try await node.manage("lab", "a", .pause(reason: "")))
             try await node.send("lab", "a", "jobs", #""one""#)
             node.clock.advance(by: .days(2))
             seen.append(try await node.call("lab", "a", "add", "5"))
@@ -33,9 +33,9 @@ struct PausingTests {
             let told = try await node.settle("lab", "a")
             seen.append("\(told.status) \(told.reason.contains("a new price list"))")
             let before = node.effects.distinctNames
-            seen.append(try await node.steer("lab", "a", .resume))
+            seen.append(try await node.manage("lab", "a", .resume))
             seen.append(try await node.settledStatus())
-            return seen + ["before: \(before)", try await node.steer("lab", "a", .resume)]
+            return seen + ["before: \(before)", try await node.manage("lab", "a", .resume)]
         }
         #expect(Set(effects.map(\.name)) == ["one"])
     }
@@ -57,7 +57,7 @@ struct PausingTests {
                 try await node.settledStatus(), try await node.settledStatus("b"), try await node.call("lab", "a", "add", "5"),
             ]
             let before = node.effects.distinctNames
-            seen.append(try await node.steer("lab", "a", .resume))
+            seen.append(try await node.manage("lab", "a", .resume))
             seen += [try await node.settledStatus(), try await node.settledStatus("b"), "before: \(before)"]
             try node.deploy(Lab(node.effects, Self.worker))
             seen += [try await node.settledStatus(), try await node.settledStatus("b")]
@@ -70,15 +70,15 @@ struct PausingTests {
         let effects = try await inAllModes(expecting: ["done", "paused", "paused", "done", "completed"]) {
             workflow, log in
             try await workflow.sleep("a-day", for: .hours(24))
-            try await workflow.step("after") { log.note("after") }
+            try await workflow.step("after") { log.record("after") }
         } _: { node in
             try await node.create()
-            var seen = [try await node.steer("lab", "a", .pause(reason: ""))]
+            var seen = [try await node.manage("lab", "a", .pause(reason: ""))]
             node.clock.advance(by: .hours(23))
             seen.append(try await node.settledStatus())
             node.clock.advance(by: .hours(2))
             seen.append(try await node.settledStatus())
-            seen.append(try await node.steer("lab", "a", .resume))
+            seen.append(try await node.manage("lab", "a", .resume))
             return seen + [try await node.settledStatus()]
         }
         #expect(Set(effects.map(\.name)) == ["after"])
@@ -90,22 +90,22 @@ struct PausingTests {
             "waiting", "done", "nothing to do", "cancelled", "7", "nothing to do",
         ]) { workflow, log in
             try await workflow.step("reserve") {
-                log.note("reserve")
+                log.record("reserve")
             } rollback: {
-                log.note("undo")
+                log.record("undo")
             }
             try await workflow.turn("count") { $0.state.count = 7 }
             _ = try await workflow.next("wait", from: \.jobs)
-            log.note("beyond")
+            log.record("beyond")
         } _: { node in
             try await node.create()
             var seen = [try await node.settledStatus()]
-            if isPaused { _ = try await node.steer("lab", "a", .pause(reason: "")) }
-            seen.append(try await node.steer("lab", "a", .cancel(rollback: false)))
-            seen.append(try await node.steer("lab", "a", .cancel(rollback: true)))
+            if isPaused { _ = try await node.manage("lab", "a", .pause(reason: "")) }
+            seen.append(try await node.manage("lab", "a", .cancel(rollback: false)))
+            seen.append(try await node.manage("lab", "a", .cancel(rollback: true)))
             seen.append(try await node.settledStatus())
             seen.append(try await node.call("lab", "a", "count"))
-            return seen + [try await node.steer("lab", "a", .recover)]
+            return seen + [try await node.manage("lab", "a", .recover)]
         }
         #expect(Set(effects.map(\.name)) == ["reserve"])
     }
@@ -117,17 +117,17 @@ struct PausingTests {
         let effects = try await inAllModes(expecting: ["done", "cancelled"]) { workflow, log in
             for name in ["flight", "hotel"] {
                 try await workflow.step(name) {
-                    log.note(name)
+                    log.record(name)
                 } rollback: {
-                    log.note("no " + name)
+                    log.record("no " + name)
                 }
             }
             _ = try await workflow.next("wait", from: \.jobs)
         } _: { node in
             try await node.create()
             _ = try await node.settledStatus()
-            if isPaused { _ = try await node.steer("lab", "a", .pause(reason: "")) }
-            let done = try await node.steer("lab", "a", .cancel(rollback: true))
+            if isPaused { _ = try await node.manage("lab", "a", .pause(reason: "")) }
+            let done = try await node.manage("lab", "a", .cancel(rollback: true))
             return [done, try await node.settledStatus()]
         }
         var names: [String] = []
@@ -141,13 +141,13 @@ struct PausingTests {
             do {
                 try await workflow.sleep("a-day", for: .hours(24))
             } catch {
-                log.note("heard")
+                log.record("heard")
                 throw error
             }
         } _: { node in
             try await node.create()
-            _ = try await node.steer("lab", "a", .cancel(rollback: false))
-            try await node.until("the code has heard") { !node.effects.entries.isEmpty }
+            _ = try await node.manage("lab", "a", .cancel(rollback: false))
+            try await node.waitFor("the code has heard") { !node.effects.entries.isEmpty }
             return node.effects.entries.map(\.name) + [try await node.settledStatus()]
         }
         #expect(names == ["heard", "cancelled"])
@@ -168,10 +168,10 @@ struct PausingTests {
             try await node.create()
             var seen: [String] = []
             for round in 0..<3 {
-                seen.append(try await node.steer("lab", "a", .pause(reason: "")))
-                seen.append(try await node.steer("lab", "a", .resume))
+                seen.append(try await node.manage("lab", "a", .pause(reason: "")))
+                seen.append(try await node.manage("lab", "a", .resume))
                 try await node.send("lab", "a", "jobs", "\"\(round)\"")
-                try await node.until("the job is done") {
+                try await node.waitFor("the job is done") {
                     try await node.notes().contains("\"\(round)\"")
                 }
             }
@@ -190,10 +190,10 @@ struct PausingTests {
         } _: { node in
             try await node.create()
             try await node.send("lab", "a", "tasks", #""wash""#)
-            try await node.until("the task is taken") {
+            try await node.waitFor("the task is taken") {
                 try await node.describe("lab", "a").status == "sleeping"
             }
-            let done = try await node.steer("lab", "a", .cancel(rollback: false))
+            let done = try await node.manage("lab", "a", .cancel(rollback: false))
             return [done, try await node.queuedCount("lab", "a")]
         }
     }
@@ -202,16 +202,16 @@ struct PausingTests {
     func pauseIsRejectedDuringUnretryableStep() async throws {
         let seen = try await runLive { workflow, log in
             try await workflow.step("charge", retry: .never, timeout: nil) {
-                log.note("charging")
+                log.record("charging")
                 try await Task.sleep(for: .milliseconds(300))
             }
             _ = try await workflow.next("wait", from: \.jobs)
         } _: { node in
             try await node.create()
-            try await node.until("the step has begun") { !node.effects.entries.isEmpty }
-            let refused = try await node.refusal("lab", "a", .steer(Steering(.pause(reason: ""))))
+            try await node.waitFor("the step has begun") { !node.effects.entries.isEmpty }
+            let refused = try await node.errorCode("lab", "a", .steer(Steering(.pause(reason: ""))))
             let end = try await node.settledStatus()
-            return [refused ?? "", end, try await node.steer("lab", "a", .pause(reason: ""))]
+            return [refused ?? "", end, try await node.manage("lab", "a", .pause(reason: ""))]
         }
         #expect(seen == ["actor.not_pausable", "waiting", "done"])
     }

@@ -7,17 +7,17 @@ private struct Signup: DurableActor {
     struct State: DurableState { var mails = 0 }
     func run(_ workflow: inout Workflow<Self>) async throws {
         let id = try await workflow.step("create-customer") { [log] in
-            log.note("customer")
+            log.record("customer")
             return "c-1"
         }
         try await workflow.step("welcome") { [log] in
-            log.note("mail to \(id)")
+            log.record("mail to \(id)")
         } commit: {
             $0.state.mails += 1
         }
         try await workflow.sleep("a-week", for: .days(7))
         try await workflow.step("tips") { [log] in
-            log.note("tips")
+            log.record("tips")
         } commit: {
             $0.state.mails += 1
         }

@@ -36,7 +36,7 @@ struct QueueTests {
     func delayedMessageToSelfArrivesOnTime() async throws {
         let isTaken = try await runLive { workflow, log in
             let message = try await workflow.next("wait", from: \.jobs)
-            log.note(message.body)
+            log.record(message.body)
         } _: { node in
             try await node.create()
             _ = try await node.settledStatus()
@@ -67,7 +67,7 @@ struct QueueTests {
             var seen = [try await node.notes()]
             for (seconds, count) in [(59, 1), (2, 2), (3_500, 2), (3_700, 3)] {
                 node.clock.advance(by: .seconds(seconds))
-                try await node.until("\(count) are taken") {
+                try await node.waitFor("\(count) are taken") {
                     _ = try await node.settledStatus()
                     return try await node.notes().split(separator: ",").count == count
                 }
@@ -215,7 +215,7 @@ struct QueueTests {
                 .request(queue: "tasks", body: Payload("\"\(body)\""), timeoutMillis: timeout)
             }
             func noted(_ count: Int) async throws -> String {
-                try await node.until("\(count) notes") {
+                try await node.waitFor("\(count) notes") {
                     _ = try await node.settledStatus()
                     return try await node.notes().split(separator: ",").count == count
                 }
@@ -232,7 +232,7 @@ struct QueueTests {
             node.clock.advance(by: .seconds(11))
             seen.append(try await noted(4))
             for _ in 0..<2 {
-                seen.append(try await node.refusal("lab", "a", ask("bad", nil), as: .key("bad")))
+                seen.append(try await node.errorCode("lab", "a", ask("bad", nil), as: .key("bad")))
                 node.crash()
             }
             try await node.send("lab", "a", "chores", #""chore""#)
@@ -258,7 +258,7 @@ struct QueueTests {
                 queue: "tasks", body: Payload(#""x""#), timeoutMillis: nil)
             var seen: [String?] = []
             for _ in 0..<2 {
-                seen.append(try await node.refusal("lab", "a", ask, as: .key("k")))
+                seen.append(try await node.errorCode("lab", "a", ask, as: .key("k")))
                 node.crash()
             }
             guard case .document(let found) = try await node.perform("lab", "a", .describe) else {

@@ -29,7 +29,7 @@ import WorkflowTrials
         let size = Mutex(17 << 20)
         let script: Depot.Script = { workflow, log in
             let ask = try await workflow.next("ask", from: \.asks)
-            try await workflow.step("before") { log.note("before") }
+            try await workflow.step("before") { log.record("before") }
             let text = fillerText(size.withLock { $0 })
             switch place {
             case "loop result":
@@ -58,7 +58,7 @@ import WorkflowTrials
             #expect(try await node.pollUntilStatus("stalled").reason.contains("exceeds the limit"))
             #expect(try await node.call("depot", "a", "add", "5") == "5")
             size.withLock { $0 = 1 }
-            #expect(try await node.steer("depot", "a", .recover) == "done")
+            #expect(try await node.manage("depot", "a", .recover) == "done")
             try await node.pollUntilStatus("completed")
             #expect(
                 try await node.perform("depot", "a", ask, as: .key("ask")) == .completed(Payload("\"a\"")))
@@ -84,7 +84,7 @@ import WorkflowTrials
 
     /// A workflow that receives five messages of 3.5 MB each, and then waits.
     private static let importer: Depot.Script = { workflow, log in
-        try await workflow.step("begin") { log.note("begin") }
+        try await workflow.step("begin") { log.record("begin") }
         for number in 0..<5 {
             let crate = try await workflow.next("crate \(number)", from: \.crates).body
             let size = crate.utf8.count
@@ -115,8 +115,8 @@ import WorkflowTrials
         for records in [4, 5, 7] {
             try await inWarehouse(script: Self.importer) { node in
                 node.replaceStore(by: before.reopened(crashAfter: records))
-                #expect(try await node.steer("depot", "a", .rewind(step: "begin")) == "done")
-                #expect(node.incarnations == 3, "the node crashes within the rewind")
+                #expect(try await node.manage("depot", "a", .rewind(step: "begin")) == "done")
+                #expect(node.incarnationCount == 3, "the node crashes within the rewind")
                 try await node.poll(until: { $0.waitingFor.contains("asks") })
                 #expect(try await node.count() == "10")
                 let address = ActorAddress(kind: try ActorKind("depot"), key: try ActorKey(["a"]))
@@ -132,12 +132,12 @@ import WorkflowTrials
     func anOversizedRewindWaitsForVersion3AndChangesNothing() async throws {
         try await inWarehouse(at: .v2, script: Self.importer) { node in
             try await Self.fill(node)
-            #expect(try await node.steer("depot", "a", .rewind(step: "begin")) == "cluster.upgrade_pending")
+            #expect(try await node.manage("depot", "a", .rewind(step: "begin")) == "cluster.upgrade_pending")
             #expect(try await node.count() == "5")
             #expect(try await node.pollUntilStatus("waiting").waitingFor.contains("asks"))
             #expect(node.effects.entries.count == 1)
             node.store.formatVersion = .v3
-            #expect(try await node.steer("depot", "a", .rewind(step: "begin")) == "done")
+            #expect(try await node.manage("depot", "a", .rewind(step: "begin")) == "done")
             try await node.poll(until: { $0.state.contains(#""count":10"#) })
         }
     }

@@ -13,7 +13,7 @@ struct RecoveryTests {
         _ name: String, _ log: EffectLog, _ scope: inout Workflow<LabActor>
     ) async throws {
         try await scope.step(name, retry: .upTo(1)) {
-            log.note(name)
+            log.record(name)
             try log.requireFixed()
         }
     }
@@ -34,9 +34,9 @@ struct RecoveryTests {
     func recoveryResumesAtFailedStep() async throws {
         let effects = try await inAllModes(expecting: Self.expectedOutcomes + ["pack", "charge", "ship"]) {
             workflow, log in
-            try await workflow.step("pack") { log.note("pack") }
+            try await workflow.step("pack") { log.record("pack") }
             try await Self.charge("charge", log, &workflow)
-            try await workflow.step("ship") { log.note("ship") }
+            try await workflow.step("ship") { log.record("ship") }
         } _: { node in
             try await recover(node)
         }
@@ -48,7 +48,7 @@ struct RecoveryTests {
         struct Declined: Error, Codable {}
         try await inAllModes(expecting: Self.expectedOutcomes + ["charge"]) { workflow, log in
             try await workflow.step("charge", retry: .upTo(1)) {
-                log.note("charge")
+                log.record("charge")
                 do { try log.requireFixed() } catch { throw Declined() }
             }
         } _: { node in
@@ -63,15 +63,15 @@ struct RecoveryTests {
             try await workflow.join(
                 "all", failFast: true,
                 Branch("card") { branch in
-                    try await branch.step("open") { log.note("open") }
+                    try await branch.step("open") { log.record("open") }
                     try await Self.charge("charge", log, &branch)
                 },
                 Branch("parcel") { branch in
-                    try await branch.step("pack") { log.note("pack") }
+                    try await branch.step("pack") { log.record("pack") }
                     try await branch.sleep("glue", for: .days(1))
-                    try await branch.step("ship") { log.note("ship") }
+                    try await branch.step("ship") { log.record("ship") }
                 })
-            try await workflow.step("bill") { log.note("bill") }
+            try await workflow.step("bill") { log.record("bill") }
         } _: { node in
             let seen = try await recover(node)
             return Array(seen.prefix(4)) + seen.dropFirst(4).sorted()
@@ -110,7 +110,7 @@ struct RecoveryTests {
             workflow, log in
             _ = try await workflow.loop("rounds", state: 0) { scope, round -> LoopStep<Int> in
                 let number = round
-                try await scope.step("count") { log.note("count \(number)") }
+                try await scope.step("count") { log.record("count \(number)") }
                 if round == 1 {
                     try await scope.attempt("try") { try await Self.charge("charge", log, &$0) }.get()
                 }
@@ -126,7 +126,7 @@ struct RecoveryTests {
     func caughtFailureIsNotRetried() async throws {
         let effects = try await inAllModes(expecting: ["failed", "done", "given up"]) { workflow, log in
             _ = try await workflow.attempt("try") { try await Self.charge("charge", log, &$0) }
-            try await workflow.step("apologise") { log.note("apologise") }
+            try await workflow.step("apologise") { log.record("apologise") }
             throw Oops("given up")
         } _: { node in
             try await node.create()
@@ -145,9 +145,9 @@ struct RecoveryTests {
                 "failed", isFixed ? refused : "done", "failed", refused,
             ]) { workflow, log in
                 try await workflow.step("reserve") {
-                    log.note("reserve")
+                    log.record("reserve")
                 } rollback: {
-                    log.note("undo")
+                    log.record("undo")
                     guard !isFixed else { return }
                     do { try log.requireFixed() } catch { throw Unretryable("not fixed") }
                 }
@@ -166,14 +166,14 @@ struct RecoveryTests {
     @Test("W13 W81: recovery resets the crash count of a quarantined run")
     func recoveryResetsCrashCount() async throws {
         let seen = try await runLive(CrashLoopTests.crashingWorkflow(.forever)) { node in
-            node.effects.when("deadly") { [weak node] in
+            node.effects.onEffect("deadly") { [weak node] in
                 guard let node, node.effects.entries.count <= 14 else { return }
                 node.crash()
             }
             try await node.create()
             let before = try await node.settle("lab", "a").status
             let tries = node.effects.entries.count
-            _ = try await node.steer("lab", "a", .recover)
+            _ = try await node.manage("lab", "a", .recover)
             let after = try await node.settle("lab", "a").status
             return [before, "\(tries)", after, "\(node.effects.entries.count)"]
         }
@@ -214,8 +214,8 @@ extension EffectLog {
 
 extension HarnessNode {
     func recover() async throws -> String {
-        effects.note("fixed")
-        return try await steer("lab", "a", .recover)
+        effects.record("fixed")
+        return try await manage("lab", "a", .recover)
     }
 
     /// Returns the total number of messages in the actor's queues.

@@ -32,13 +32,13 @@ struct RefusedRequestTests {
     @Test("A15: an invalid request creates no actor and starts no run")
     func invalidRequestCreatesNothing() async throws {
         let (seen, effects) = try await labHarness { workflow, log in
-            try await workflow.step("call") { log.note("outside") }
+            try await workflow.step("call") { log.record("outside") }
         }.run { node in
             var seen: [String] = []
             for (code, operation) in Self.invalidRequests {
-                let found = try await node.refusal("lab", "a", operation)
+                let found = try await node.errorCode("lab", "a", operation)
                 if found != code { seen.append("\(operation): \(found ?? "accepted"), not \(code)") }
-                let there = try await node.refusal("lab", "a", .describe)
+                let there = try await node.errorCode("lab", "a", .describe)
                 if there != "actor.not_found" { seen.append("\(operation) has made an actor") }
             }
             return seen
@@ -61,13 +61,13 @@ struct RefusedRequestTests {
                         of: \IncompatibleRegistry.order, "b")
                 })
             try await node.create("order", "a")
-            try await node.until("it comes back") {
+            try await node.waitFor("it comes back") {
                 guard case .document(let found) = try await node.perform("order", "a", .describe) else {
                     return false
                 }
                 return found.text.contains("undelivered")
             }
-            return try await node.refusal("order", "b", .describe)
+            return try await node.errorCode("order", "b", .describe)
         }
         #expect(seen == "actor.not_found")
     }
@@ -95,11 +95,11 @@ struct RefusedRequestTests {
             for operation in [
                 ActorRequest.Operation.send(queue: "jobs", body: Payload(#""a""#)),
                 .request(queue: "asks", body: Payload(#""a""#), timeoutMillis: nil),
-            ] { seen.append(try await node.refusal("lab", "a", operation) ?? "accepted") }
+            ] { seen.append(try await node.errorCode("lab", "a", operation) ?? "accepted") }
             // A turn still succeeds, and its sender stores the messages as undelivered.
             _ = try await node.call("lab", "a", "post", #""own""#)
             _ = try await node.call("lab", "a", "tell", "5")
-            try await node.until("it comes back") {
+            try await node.waitFor("it comes back") {
                 guard case .document(let found) = try await node.perform("lab", "a", .describe) else {
                     return false
                 }

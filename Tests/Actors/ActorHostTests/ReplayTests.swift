@@ -13,7 +13,7 @@ struct ReplayTests {
         try await inAllModes(expecting: ["completed", #"["root","inner 1","outer","inner 1","outer"]"#]) {
             workflow, log in
             let first = try await workflow.step("same") { () -> String in
-                log.note("root")
+                log.record("root")
                 return "root"
             }
             let all = try await workflow.loop("outer", state: [first]) { outer, all in
@@ -37,16 +37,16 @@ struct ReplayTests {
     func replayReturnsRecordedResults() async throws {
         let (seen, effects) = try await labHarness { workflow, log in
             let number: Int? = try await workflow.step("number") {
-                log.note("number")
+                log.record("number")
                 return 7
             }
             let nothing: Int? = try await workflow.step("nothing") {
-                log.note("nothing")
+                log.record("nothing")
                 return nil
             }
-            try await workflow.step("void") { log.note("void") }
+            try await workflow.step("void") { log.record("void") }
             let list = try await workflow.step("list") {
-                log.note("list")
+                log.record("list")
                 return ["a", "ü\n\"", ""]
             }
             let job = try await workflow.next("wait", from: \.jobs)
@@ -74,10 +74,10 @@ struct ReplayTests {
         let script: LabActor.Script = { workflow, log in
             let ephemeral = workflow.key.parts[0] == "ephemeral"
             _ = try await workflow.step("one", ephemeral: ephemeral) {
-                log.note("one")
+                log.record("one")
                 return 1
             }
-            try await workflow.step("two") { log.note("two") }
+            try await workflow.step("two") { log.record("two") }
         }
         // The creation is record 1. The crash loses the next record, which has the first step.
         for (key, names) in [("plain", ["one", "one", "two"]), ("ephemeral", ["one", "two", "one", "two"])] {
@@ -101,7 +101,7 @@ struct ReplayTests {
     @Test("W3 W10: the first effect starts after the actor's creation is durable")
     func effectWaitsForDurableCreation() async throws {
         let (_, effects, crashed) = try await WorkflowHarness { log in
-            Lab(log) { workflow, log in try await workflow.step("effect") { log.note("effect") } }
+            Lab(log) { workflow, log in try await workflow.step("effect") { log.record("effect") } }
         }.run(.crashedAfter(records: 0)) { node in
             try await node.create()
             return try await node.settledStatus()
@@ -113,9 +113,9 @@ struct ReplayTests {
     @Test("W6: a run that has ended is never executed again, and its outcome stays readable")
     func endedRunNeverExecutesAgain() async throws {
         let script: LabActor.Script = { workflow, log in
-            log.note("run")
+            log.record("run")
             let fails = workflow.key.parts[0] == "fails"
-            try await workflow.step("step") { log.note("step") }
+            try await workflow.step("step") { log.record("step") }
             if fails { throw Oops("on purpose") }
         }
         // Each list has three action results, the status, the failure, the number of later effects, and
@@ -182,11 +182,11 @@ struct ReplayTests {
     @Test("W8: every execution sees the same time and random values at each point of the run")
     func timeAndRandomnessAreDeterministic() async throws {
         let (_, effects) = try await labHarness { workflow, log in
-            log.note("start \(workflow.now.rawValue) \(workflow.uuid()) \(workflow.random())")
+            log.record("start \(workflow.now.rawValue) \(workflow.uuid()) \(workflow.random())")
             for round in 0..<3 {
                 _ = try await workflow.next("wait \(round)", from: \.jobs)
                 try await workflow.step("step \(round)") {}
-                log.note("\(round) \(workflow.now.rawValue) \(workflow.uuid()) \(workflow.random(in: 1...6))")
+                log.record("\(round) \(workflow.now.rawValue) \(workflow.uuid()) \(workflow.random(in: 1...6))")
             }
         }.run { node in
             try await node.create()

@@ -74,19 +74,19 @@ struct RequestTests {
             ], Self.idleScript
         ) { node in
             let spend = ActorRequest.Operation.action("spend", input: Payload("5"))
-            var seen = [try await node.refusal("lab", "a", spend, as: .key("s")) ?? "spent"]
+            var seen = [try await node.errorCode("lab", "a", spend, as: .key("s")) ?? "spent"]
             _ = try await node.call("lab", "a", "add", "9")
             node.crash()
-            seen.append(try await node.refusal("lab", "a", spend, as: .key("s")) ?? "spent")
+            seen.append(try await node.errorCode("lab", "a", spend, as: .key("s")) ?? "spent")
             seen.append(try await node.call("lab", "a", "count"))
-            seen.append(try await node.refusal("lab", "a", spend, as: .key("t")) ?? "spent")
-            seen.append(try await node.refusal("lab", "a", spend, as: .key("t")) ?? "spent")
+            seen.append(try await node.errorCode("lab", "a", spend, as: .key("t")) ?? "spent")
+            seen.append(try await node.errorCode("lab", "a", spend, as: .key("t")) ?? "spent")
             seen.append(try await node.call("lab", "a", "count"))
             // An error that user code did not throw is not stored, so the key stays usable.
             let bad = ActorRequest.Operation.action("spend", input: Payload("true"))
-            seen.append(try await node.refusal("lab", "a", bad, as: .key("u")) ?? "spent")
+            seen.append(try await node.errorCode("lab", "a", bad, as: .key("u")) ?? "spent")
             let good = ActorRequest.Operation.action("spend", input: Payload("1"))
-            seen.append(try await node.refusal("lab", "a", good, as: .key("u")) ?? "spent")
+            seen.append(try await node.errorCode("lab", "a", good, as: .key("u")) ?? "spent")
             return seen
         }
     }
@@ -100,15 +100,15 @@ struct RequestTests {
             }
         } _: { node in
             let send = ActorRequest.Operation.send(queue: "jobs", body: Payload(#""x""#))
-            for _ in 0..<5 { _ = try await node.refusal("lab", "a", send) }
+            for _ in 0..<5 { _ = try await node.errorCode("lab", "a", send) }
             let told = RequestIdentity.session(SessionID(high: 5, low: 6), sequence: 1, acknowledged: 0)
-            var seen = [try await node.refusal("lab", "a", send, as: told)]
-            seen.append(try await node.refusal("lab", "a", send, as: .key("k")))
+            var seen = [try await node.errorCode("lab", "a", send, as: told)]
+            seen.append(try await node.errorCode("lab", "a", send, as: .key("k")))
             try await node.send("lab", "a", "asks", #""room""#)
-            try await node.until("room") { try await node.describe("lab", "a").status != "running" }
+            try await node.waitFor("room") { try await node.describe("lab", "a").status != "running" }
             node.crash()
-            seen.append(try await node.refusal("lab", "a", send, as: told))
-            seen.append(try await node.refusal("lab", "a", send, as: .key("k")))
+            seen.append(try await node.errorCode("lab", "a", send, as: told))
+            seen.append(try await node.errorCode("lab", "a", send, as: .key("k")))
             return seen
         }
     }
@@ -127,7 +127,7 @@ struct RequestTests {
             for _ in 0..<2 {
                 for sequence in [UInt64(1), 64, 200] {
                     seen.append(
-                        try await node.refusal(
+                        try await node.errorCode(
                             "lab", "a", .action("add", input: Payload("1")),
                             as: .session(session, sequence: sequence, acknowledged: 0)))
                 }
@@ -199,7 +199,7 @@ struct RequestTests {
         ) { node in
             var seen: [String?] = []
             func send(_ queue: String, _ body: String) async throws {
-                seen.append(try await node.refusal("lab", "a", .send(queue: queue, body: Payload(body))))
+                seen.append(try await node.errorCode("lab", "a", .send(queue: queue, body: Payload(body))))
             }
             try await send("jobs", "7")
             try await send("jobs", #""\#(String(repeating: "x", count: 63))""#)
@@ -207,9 +207,9 @@ struct RequestTests {
             try await send("nothing", "7")
             for _ in 0..<4 { try await send("jobs", #""x""#) }
             try await send("jobs", #""x""#)
-            seen.append(try await node.refusal("lab", "a", .action("nothing", input: .null)))
+            seen.append(try await node.errorCode("lab", "a", .action("nothing", input: .null)))
             seen.append(
-                try await node.refusal(
+                try await node.errorCode(
                     "lab", "a", .request(queue: "jobs", body: Payload(#""x""#), timeoutMillis: 5)))
             return seen
         }
@@ -277,7 +277,7 @@ struct RequestTests {
             }
             for _ in 0..<3 {
                 _ = try await node.call("lab", "a", "add", "1")
-                _ = try await node.refusal("lab", "a", .action("refuse", input: Payload("1")))
+                _ = try await node.errorCode("lab", "a", .action("refuse", input: Payload("1")))
             }
             await node.host.waitUntilReady()
             do {
@@ -308,9 +308,9 @@ struct RequestTests {
             }
             // A subscription is not retried after a crash, so accept a prefix of the events in that case.
             func collect(expecting all: [String], _ body: () async throws -> Void) async throws -> [String] {
-                let incarnations = node.incarnations
+                let incarnations = node.incarnationCount
                 let receivedEvents = try await collect("kept", body)
-                let isCut = node.incarnations > incarnations || node.store.isCrashed
+                let isCut = node.incarnationCount > incarnations || node.store.isCrashed
                 return isCut && all.starts(with: receivedEvents) ? all : receivedEvents
             }
             var seen = [try await collect("kept") {}]

@@ -10,10 +10,10 @@ import WorkflowTrials
 @Suite("Rewinding and restarting runs")
 struct RewindTests {
     private static let order: LabActor.Script = { workflow, log in
-        try await workflow.step("charge") { log.note("charge") }
+        try await workflow.step("charge") { log.record("charge") }
         try await workflow.turn("paid") { $0.state.count += 1 }
         try await workflow.sleep("rest", for: .seconds(5))
-        try await workflow.step("ship") { log.note("ship") }
+        try await workflow.step("ship") { log.record("ship") }
     }
 
     @Test("W81: a rewind repeats the step and all later ones with new idempotency keys")
@@ -26,12 +26,12 @@ struct RewindTests {
         ) { node in
             try await node.create()
             var seen = [try await node.settledStatus()]
-            seen.append(try await node.steer("lab", "a", .rewind(step: "charge", isPreview: true)))
-            seen.append(try await node.steer("lab", "a", .rewind(step: "paid")))
+            seen.append(try await node.manage("lab", "a", .rewind(step: "charge", isPreview: true)))
+            seen.append(try await node.manage("lab", "a", .rewind(step: "paid")))
             seen.append(try await node.settledStatus())
-            seen.append(try await node.steer("lab", "a", .rewind(step: "charge")))
+            seen.append(try await node.manage("lab", "a", .rewind(step: "charge")))
             seen.append(try await node.settledStatus())
-            seen.append(try await node.steer("lab", "a", .rewind(step: "refund")))
+            seen.append(try await node.manage("lab", "a", .rewind(step: "refund")))
             return seen + [try await node.call("lab", "a", "count")]
         }
         #expect(effects.filter { $0.name == "charge" }.count == 2)
@@ -43,10 +43,10 @@ struct RewindTests {
     func rewindCancelsCurrentWait() async throws {
         let effects = try await inAllModes(expecting: ["done", "completed", "2"], Self.order) { node in
             try await node.create()
-            try await node.until("the run sleeps") {
+            try await node.waitFor("the run sleeps") {
                 try await node.describe("lab", "a").status == "sleeping"
             }
-            let done = try await node.steer("lab", "a", .rewind(step: "charge"))
+            let done = try await node.manage("lab", "a", .rewind(step: "charge"))
             return [done, try await node.settledStatus(), try await node.call("lab", "a", "count")]
         }
         #expect(Set(effects.map(\.name)) == ["charge", "ship"])
@@ -57,7 +57,7 @@ struct RewindTests {
         let worker: LabActor.Script = { workflow, log in
             try await workflow.loop("jobs") { loop in
                 let job = try await loop.next("take", from: \.jobs)
-                try await loop.step("work") { log.note(job.body) }
+                try await loop.step("work") { log.record(job.body) }
                 try await loop.turn("done") { $0.state.notes.append(job.body) }
             }
         }
@@ -71,10 +71,10 @@ struct RewindTests {
                 try await node.send("lab", "a", "jobs", "\"\(job)\"")
                 _ = try await node.settledStatus()
             }
-            var seen = [try await node.steer("lab", "a", .rewind(step: "work"))]
+            var seen = [try await node.manage("lab", "a", .rewind(step: "work"))]
             seen.append(try await node.settledStatus())
             seen.append(try await node.notes())
-            seen.append(try await node.steer("lab", "a", .rewind(step: "jobs/#0/take")))
+            seen.append(try await node.manage("lab", "a", .rewind(step: "jobs/#0/take")))
             seen.append(try await node.settledStatus())
             return seen + [try await node.notes(), try await node.queuedCount("lab", "a")]
         }
@@ -87,15 +87,15 @@ struct RewindTests {
         ]) { workflow, log in
             try await workflow.join(
                 "all",
-                Branch("card") { try await $0.step("charge") { log.note("charge") } },
+                Branch("card") { try await $0.step("charge") { log.record("charge") } },
                 Branch("parcel") { branch in
-                    try await branch.step("pack") { log.note("pack") }
-                    try await branch.step("ship") { log.note("ship") }
+                    try await branch.step("pack") { log.record("pack") }
+                    try await branch.step("ship") { log.record("ship") }
                 })
             _ = try await workflow.race(
                 "first",
                 Branch("quick") { branch -> Int in
-                    try await branch.step("try") { log.note("try") }
+                    try await branch.step("try") { log.record("try") }
                     return 1
                 },
                 Branch("slow") { branch -> Int in
@@ -105,10 +105,10 @@ struct RewindTests {
         } _: { node -> [String] in
             try await node.create()
             var seen = [try await node.settledStatus()]
-            seen.append(try await node.steer("lab", "a", .rewind(step: "try")))
-            seen.append(try await node.steer("lab", "a", .rewind(step: "first")))
+            seen.append(try await node.manage("lab", "a", .rewind(step: "try")))
+            seen.append(try await node.manage("lab", "a", .rewind(step: "first")))
             seen.append(try await node.settledStatus())
-            seen.append(try await node.steer("lab", "a", .rewind(step: "all/parcel/ship")))
+            seen.append(try await node.manage("lab", "a", .rewind(step: "all/parcel/ship")))
             return seen + [try await node.settledStatus()]
         }
         let counts = ["charge", "pack", "ship", "try"].map { name -> Int in
@@ -121,22 +121,22 @@ struct RewindTests {
     func rewindCannotSkipCompensatedStep() async throws {
         let expected = ["failed", "actor.not_recoverable", "done", "completed"]
         try await inAllModes(expecting: expected) { workflow, log in
-            try await workflow.step("look") { log.note("look") }
+            try await workflow.step("look") { log.record("look") }
             try await workflow.step("reserve") {
-                log.note("reserve")
+                log.record("reserve")
             } rollback: {
-                log.note("release")
+                log.record("release")
             }
             try await workflow.step("charge", retry: .upTo(1)) {
-                log.note("charge")
+                log.record("charge")
                 guard log.entries.count(where: { $0.name == "fixed" }) > 0 else { throw Oops("no") }
             }
         } _: { node in
             try await node.create()
             var seen = [try await node.settledStatus()]
-            node.effects.note("fixed")
-            seen.append(try await node.steer("lab", "a", .rewind(step: "charge")))
-            seen.append(try await node.steer("lab", "a", .rewind(step: "reserve")))
+            node.effects.record("fixed")
+            seen.append(try await node.manage("lab", "a", .rewind(step: "charge")))
+            seen.append(try await node.manage("lab", "a", .rewind(step: "reserve")))
             return seen + [try await node.settledStatus()]
         }
     }
@@ -148,7 +148,7 @@ struct RewindTests {
     func restartAcceptsNewInput() async throws {
         let script: LabActor.Script = { workflow, log in
             let start = try workflow.input?.start ?? 0
-            try await workflow.step("begin") { log.note("begin \(start)") }
+            try await workflow.step("begin") { log.record("begin \(start)") }
             let job = try await workflow.next("take", from: \.asks)
             try await workflow.turn("taken") { $0.state.notes.append("\(start) \(job.body)") }
             try await workflow.sleep("long", for: .days(1))
@@ -162,14 +162,14 @@ struct RewindTests {
         ) { node in
             try await node.create("lab", "a", input: #"{"start":1}"#)
             try await node.send("lab", "a", "asks", #""job""#)
-            try await node.until("the run sleeps") {
+            try await node.waitFor("the run sleeps") {
                 try await node.describe("lab", "a").status == "sleeping"
             }
-            var seen = [try await node.steer("lab", "a", .restart(input: Payload(#"{"start":"x"}"#)))]
-            seen.append(try await node.steer("lab", "a", .restart(input: Payload(#"{"start":2}"#))))
+            var seen = [try await node.manage("lab", "a", .restart(input: Payload(#"{"start":"x"}"#)))]
+            seen.append(try await node.manage("lab", "a", .restart(input: Payload(#"{"start":2}"#))))
             seen.append(try await node.settledStatus())
             seen.append(try await node.notes())
-            seen.append(try await node.steer("lab", "a", .restart()))
+            seen.append(try await node.manage("lab", "a", .restart()))
             seen.append(try await node.settledStatus())
             let previous = try await node.previousHistory("lab", "a")
             seen.append(previous.contains(#""path":"long""#) ? "kept" : previous)

@@ -22,24 +22,24 @@ struct RollbackTests {
             "failed", "no stock", "failed", "before", "reserve", "charge r-1", "refund 42", "release r-1",
         ]) { workflow, log in
             try await workflow.step("before") {
-                log.note("before")
+                log.record("before")
             } rollback: {
-                log.note("undo before")
+                log.record("undo before")
             }
             try await workflow.rollbackCheckpoint("from-here")
             let id = try await workflow.step("reserve") {
-                log.note("reserve")
+                log.record("reserve")
                 return "r-1"
             } rollback: { id in
-                log.note("release \(id)")
+                log.record("release \(id)")
             }
             _ = try await workflow.step("charge") {
-                log.note("charge \(id)")
+                log.record("charge \(id)")
                 return 42
             } commit: { turn, amount in
                 turn.state.count = amount
             } rollback: { amount in
-                log.note("refund \(amount)")
+                log.record("refund \(amount)")
             }
             try await workflow.sleep("nap", for: .seconds(5))
             throw Oops("no stock")
@@ -60,9 +60,9 @@ struct RollbackTests {
         ) { workflow, log in
             @Sendable func make(_ name: String, _ scope: inout Workflow<LabActor>) async throws {
                 try await scope.step(name) {
-                    log.note(name)
+                    log.record(name)
                 } rollback: {
-                    log.note("undo \(name)")
+                    log.record("undo \(name)")
                 }
             }
             try await make("root", &workflow)
@@ -103,11 +103,11 @@ struct RollbackTests {
             workflow, log in
             try await workflow.step("first") {
             } rollback: {
-                log.note("undo first")
+                log.record("undo first")
             }
             try await workflow.step("second") {
             } rollback: {
-                log.note("try")
+                log.record("try")
                 throw Unretryable("the shop is closed")
             }
             throw Oops("end")
@@ -125,13 +125,13 @@ struct RollbackTests {
                 try await workflow.step("plain") {
                     throw Unretryable("no")
                 } rollback: {
-                    log.note("never")
+                    log.record("never")
                 }
             } catch is StepFailure {}
             try await workflow.step("partly", rollbackOnFailure: true) {
                 throw Unretryable("half")
             } rollback: {
-                log.note("undo partly")
+                log.record("undo partly")
             }
         } _: { node in
             // The failure message has the attempt count, which depends on the crash point.
@@ -147,16 +147,16 @@ struct RollbackTests {
                 workflow, log in
                 try await workflow.step("reserve") {
                 } rollback: {
-                    log.note("release")
+                    log.record("release")
                 }
                 do {
                     _ = try await workflow.step("charge") {
-                        log.note("charge")
+                        log.record("charge")
                         return 42
                     } commit: { _, _ in
                         throw Oops("no such order")
                     } rollback: { amount in
-                        log.note("refund \(amount)")
+                        log.record("refund \(amount)")
                     }
                 } catch let failure as StepFailure where isCaught {
                     let text = failure.message
@@ -181,13 +181,13 @@ struct RollbackTests {
         let (seen, _) = try await labHarness { workflow, log in
             try await workflow.step("outer") {
             } rollback: {
-                log.note("undo outer")
+                log.record("undo outer")
             }
             let good = try await workflow.attempt("good") { scope in
                 try await scope.step("kept") {
                     5
                 } rollback: {
-                    log.note("undo kept \($0)")
+                    log.record("undo kept \($0)")
                 }
             }
             let bad = try await workflow.attempt("bad", rollback: true) { scope in
@@ -196,7 +196,7 @@ struct RollbackTests {
                     Branch("x") { branch in
                         try await branch.step("x") {
                         } rollback: {
-                            log.note("undo x")
+                            log.record("undo x")
                         }
                     },
                     Branch("y") { branch in try await branch.step("y") { throw Unretryable("y") } })
@@ -221,23 +221,23 @@ struct RollbackTests {
                 let order = try await loop.next("wait-order", from: \.jobs)
                 try await loop.rollbackCheckpoint("checkout-checkpoint")
                 _ = try await loop.step("reserve-inventory") {
-                    log.note("reserve \(order.body)")
+                    log.record("reserve \(order.body)")
                     return order.body
                 } rollback: { reservation in
-                    log.note("release \(reservation)")
+                    log.record("release \(reservation)")
                 }
                 _ = try await loop.step("charge-card") {
                     if order.body == "c" { throw Unretryable("refused") }
-                    log.note("charge \(order.body)")
+                    log.record("charge \(order.body)")
                     return order.body
                 } rollback: { charge in
-                    log.note("refund \(charge)")
+                    log.record("refund \(charge)")
                 }
                 try await loop.turn("confirm") { $0.state.notes.append(order.body) }
             }
         } _: { node in
             for order in ["a", "b", "c"] { try await node.send("lab", "a", "jobs", "\"\(order)\"") }
-            try await node.until("the end") { try await node.describe("lab", "a").status == "failed" }
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "failed" }
             return node.effects.distinctNames + [try await node.notes()]
         }
     }
@@ -249,7 +249,7 @@ struct RollbackTests {
                 if hasRollback {
                     try await workflow.step("make") {
                     } rollback: {
-                        log.note("undo")
+                        log.record("undo")
                     }
                 } else {
                     try await workflow.step("make") {}
@@ -282,9 +282,9 @@ struct RollbackTests {
                 "r", Branch("quick") { branch in try await branch.next("take", from: \.numbers).body },
                 Branch("slow") { branch in
                     try await branch.step("make") {
-                        log.note("make")
+                        log.record("make")
                     } rollback: {
-                        log.note("undo")
+                        log.record("undo")
                     }
                     try await branch.sleep("long", for: .days(1))
                     return 0
@@ -292,9 +292,9 @@ struct RollbackTests {
             throw Oops("end")
         } _: { node in
             try await node.create()
-            try await node.until("made") { try await node.history("lab", "a").contains("rollback") }
+            try await node.waitFor("made") { try await node.history("lab", "a").contains("rollback") }
             try await node.send("lab", "a", "numbers", "7")
-            try await node.until("the end") { try await node.describe("lab", "a").status == "failed" }
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "failed" }
             return node.effects.distinctNames
         }
     }
@@ -333,22 +333,22 @@ struct RollbackTests {
                 Branch("a") { branch in
                     try await branch.step("a") {
                     } rollback: {
-                        log.note("undo a")
+                        log.record("undo a")
                     }
                 },
                 Branch("b") { branch in
                     try await branch.step("b") {
                     } rollback: {
-                        log.note("deadly")
+                        log.record("deadly")
                     }
                 })
             throw Oops("end")
         } _: { node in
-            node.effects.when("deadly") { [weak node] in node?.crash() }
+            node.effects.onEffect("deadly") { [weak node] in node?.crash() }
             try await node.create()
             let end = try await node.settledStatus()
             let deaths = node.effects.entries.count
-            node.effects.when("deadly") {}
+            node.effects.onEffect("deadly") {}
             node.crash()
             _ = try await node.call("lab", "a", "count")
             return [end, "\(deaths)", try await node.settledStatus()] + node.effects.distinctNames

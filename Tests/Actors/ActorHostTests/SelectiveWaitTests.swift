@@ -30,14 +30,14 @@ struct SelectiveWaitTests {
     func unmatchedMessagesAllowHibernation() async throws {
         let harness = WorkflowHarness { log in
             Lab(log) { workflow, log in
-                log.note("execution")
+                log.record("execution")
                 let found = try await workflow.next("wait", from: \.numbers, within: .seconds(60)) { $0 > 5 }
                 try await workflow.turn("note") { $0.state.notes = ["\(found?.body ?? -1)"] }
             }
         }
         let (seen, _, _) = try await harness.run(.hibernatedAtEveryWait) { node in
             try await node.send("lab", "a", "numbers", "1")
-            try await node.until("it hibernates") { try await !node.describe("lab", "a").isAwake }
+            try await node.waitFor("it hibernates") { try await !node.describe("lab", "a").isAwake }
             let executions = node.effects.entries.count
             node.clock.advance(by: .seconds(59))
             let status = try await node.settledStatus()
@@ -82,7 +82,7 @@ struct SelectiveWaitTests {
             try await node.send("lab", "a", "jobs", #""stale""#)
             for (queue, body) in [("numbers", "1"), ("many", "7"), ("numbers", "2"), ("jobs", #""now""#)] {
                 try await node.send("lab", "a", queue, body)
-                if queue == "many" { try await node.until("it is noted") { try await node.notes() != "[]" } }
+                if queue == "many" { try await node.waitFor("it is noted") { try await node.notes() != "[]" } }
             }
             return [
                 try await node.waitForFinalStatus(), try await node.notes(), try await node.call("lab", "a", "count"),
@@ -96,7 +96,7 @@ struct SelectiveWaitTests {
             _ = try await workflow.next("start", from: \.numbers)
             try await workflow.run("job", until: \.jobs) { work in
                 try await work.join(
-                    "all", Branch("step") { try await $0.step("effect") { log.note("effect") } },
+                    "all", Branch("step") { try await $0.step("effect") { log.record("effect") } },
                     Branch("turn") { try await $0.turn("change") { $0.state.notes = ["changed"] } },
                     Branch("send") { try await $0.send("tell", 1, to: \.many, of: \Lab.lab, "b") })
                 return 0
@@ -105,7 +105,7 @@ struct SelectiveWaitTests {
             try await node.send("lab", "a", "jobs", #""stop""#)
             try await node.send("lab", "a", "numbers", "1")
             let status = try await node.waitForFinalStatus()
-            let other = try await node.refusal("lab", "b", .describe) ?? ""
+            let other = try await node.errorCode("lab", "b", .describe) ?? ""
             return [status, try await node.notes(), "\(node.effects.names)", other]
         }
     }
@@ -115,19 +115,19 @@ struct SelectiveWaitTests {
         try await inAllModes(expecting: ["completed", "acknowledged", "undo"]) { workflow, log in
             try await workflow.run("job", until: \.jobs) { work in
                 try await work.step("long", timeout: nil, rollbackOnFailure: true) {
-                    log.note("attempt")
+                    log.record("attempt")
                     try await Task.sleep(for: .seconds(600))
                 } rollback: {
-                    log.note("undo")
+                    log.record("undo")
                 }
             }
         } _: { node in
             try await node.create()
-            try await node.until("it has begun") {
+            try await node.waitFor("it has begun") {
                 try await node.describe("lab", "a").status == "running" && !node.effects.entries.isEmpty
             }
             try await node.send("lab", "a", "jobs", #""stop""#)
-            node.effects.note("acknowledged")
+            node.effects.record("acknowledged")
             let status = try await node.waitForFinalStatus()
             let names = node.effects.entries.map(\.name)
             let last = names.last { $0 != "undo" } ?? ""
@@ -187,13 +187,13 @@ struct SelectiveWaitTests {
             try await workflow.turn("note") { [notes] in $0.state.notes = notes }
         } _: { node in
             try await node.create()
-            try await node.until("b exists") { try await node.refusal("lab", "b", .describe) == nil }
+            try await node.waitFor("b exists") { try await node.errorCode("lab", "b", .describe) == nil }
             node.clock.advance(by: .days(3))
             // A request with a key makes the actor forget its expired keys.
             _ = try await node.perform("lab", "b", .action("add", input: Payload("0")), as: .key("sweep"))
             node.crash()
             try await node.send("lab", "b", "numbers", "1")
-            try await node.until("b has replied") { try await node.history("lab", "b").contains("copies") }
+            try await node.waitFor("b has replied") { try await node.history("lab", "b").contains("copies") }
             node.clock.advance(by: .seconds(5))
             _ = try await node.waitForFinalStatus()
             return [try await node.notes(), try await node.call("lab", "b", "count")]
@@ -215,7 +215,7 @@ struct SelectiveWaitTests {
             try await workflow.turn("note") { [notes] in $0.state.notes = notes + [reply ?? "none"] }
         } _: { node in
             try await node.create()
-            try await node.until("it has asked") { try await node.history("lab", "a").contains(#""ask""#) }
+            try await node.waitFor("it has asked") { try await node.history("lab", "a").contains(#""ask""#) }
             node.clock.advance(by: .seconds(9))
             _ = try await node.waitForFinalStatus()
             return try await node.notes()
@@ -228,7 +228,7 @@ extension HarnessNode where R == Lab {
     /// the run sleeps.
     fileprivate func waitForFinalStatus() async throws -> String {
         var status = ""
-        try await until("the run ends") {
+        try await waitFor("the run ends") {
             status = try await describe("lab", "a").status
             if status == "sleeping" { clock.advance(by: .seconds(1)) }
             return ["completed", "failed", "stalled"].contains(status)

@@ -10,12 +10,12 @@ struct ShorthandTests {
     func workflowShorthandsRun() async throws {
         let effects = try await inAllModes(expecting: ["completed", #"["32 3"]"#]) { workflow, log in
             let key = try await workflow.step("charge") { attempt in
-                log.note("charge")
+                log.record("charge")
                 if attempt.number == 1 { throw Oops("again") }
                 return attempt.idempotencyKey
             }
             try await workflow.forEach("letters", over: ["a", "b"]) { branch, letter in
-                try await branch.step("send") { log.note(letter) }
+                try await branch.step("send") { log.record(letter) }
             }
             let tries = try await workflow.loop("until-three") { loop in
                 let count = try await loop.turn("count") { turn in

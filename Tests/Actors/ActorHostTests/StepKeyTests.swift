@@ -11,26 +11,26 @@ struct StepKeyTests {
     /// A workflow that receives messages directly, in a nested loop or in a race, and then runs a charge
     /// step.
     private static let checkout: LabActor.Script = { workflow, log in
-        try await workflow.step("open") { log.note("open") }
+        try await workflow.step("open") { log.record("open") }
         try await workflow.loop("orders") { loop in
             _ = try await loop.race(
                 "first",
                 Branch("order") { try await $0.next("take", from: \.jobs).body },
                 Branch("never") { try await $0.next("take", from: \.chores).body })
             let number = loop.uuid()
-            try await loop.step("charge") { log.note(number) }
+            try await loop.step("charge") { log.record(number) }
         }
     }
 
     private func effects(
-        input: Int = 0, _ orders: [String], key: String? = nil, _ way: WorkflowHarness<Lab>.Way = .live
+        input: Int = 0, _ orders: [String], key: String? = nil, _ way: WorkflowHarness<Lab>.Mode = .live
     ) async throws -> [String] {
         try await WorkflowHarness { Lab($0, Self.checkout) }.run(way) { node -> [String] in
             try await node.create("lab", "a", input: #"{"start":\#(input)}"#)
             for (index, order) in orders.enumerated() {
                 _ = try await node.perform(
                     "lab", "a", .send(queue: "jobs", body: Payload("\"\(order)\"")), as: key.map { .key($0) })
-                try await node.until("the charge") {
+                try await node.waitFor("the charge") {
                     try await node.settledStatus() == "waiting" && node.effects.distinctNames.count == index + 2
                 }
             }
@@ -57,7 +57,7 @@ struct StepKeyTests {
         let script: LabActor.Script = { workflow, log in
             _ = try await workflow.next("take", from: \.jobs)
             try await workflow.step("charge", timeout: nil) {
-                log.note("charge")
+                log.record("charge")
                 if log.entries.count == 1 { try await Task.sleep(for: .seconds(3_600)) }
             }
         }
@@ -65,7 +65,7 @@ struct StepKeyTests {
             node.store.formatVersion = .v2
             try await node.create("lab", "a", input: #"{"start":1}"#)
             try await node.send("lab", "a", "jobs", #""A""#)
-            try await node.until("the charge") { node.effects.entries.count == 1 }
+            try await node.waitFor("the charge") { node.effects.entries.count == 1 }
             node.store.formatVersion = .v3
             node.crash()
             #expect(try await node.settledStatus() == "completed")

@@ -14,11 +14,11 @@ struct StepTests {
     func keysAreStableAndUnique() async throws {
         let script: LabActor.Script = { workflow, log in
             try await workflow.step("flaky") {
-                log.note("flaky")
+                log.record("flaky")
                 if (StepAttempt.current?.number ?? 0) < 3 { throw Oops("not yet") }
             }
             _ = try await workflow.loop("loop", state: 0) { loop, round in
-                try await loop.step("flaky") { log.note("in loop") }
+                try await loop.step("flaky") { log.record("in loop") }
                 round += 1
                 return round == 2 ? .done(round) : .again
             }
@@ -44,7 +44,7 @@ struct StepTests {
     @Test("W11: a recreated actor gets a different key for the same step")
     func recreatedActorGetsNewKeys() async throws {
         try await runLive { workflow, log in
-            try await workflow.step("s") { log.note("s") }
+            try await workflow.step("s") { log.record("s") }
         } _: { node in
             for _ in 0..<2 {
                 try await node.create()
@@ -63,7 +63,7 @@ struct StepTests {
         try await labHarness { workflow, log in
             do {
                 try await workflow.step("work", retry: policy, retryIf: { "\($0)" != "final" }) {
-                    log.note("work")
+                    log.record("work")
                     try effect(StepAttempt.current?.number ?? 0)
                 }
             } catch is StepFailure {}
@@ -148,7 +148,7 @@ struct StepTests {
             workflow, log in
             do {
                 try await workflow.step("work", retry: .upTo(4)) {
-                    log.note("work \(StepAttempt.current?.number ?? 0)")
+                    log.record("work \(StepAttempt.current?.number ?? 0)")
                     throw Oops("no \(StepAttempt.current?.number ?? 0)")
                 }
             } catch let failure as StepFailure {
@@ -175,7 +175,7 @@ struct StepTests {
             var seen: [String] = []
             do {
                 _ = try await workflow.step("card", retry: .upTo(2)) { () -> Int in
-                    log.note("card")
+                    log.record("card")
                     throw Oops("declined \(StepAttempt.current?.number ?? 0)")
                 }
             } catch let failure as StepFailure {
@@ -183,13 +183,13 @@ struct StepTests {
             }
             do {
                 try await workflow.step("hopeless", retry: .forever) {
-                    log.note("hopeless")
+                    log.record("hopeless")
                     throw Unretryable("no such card")
                 }
             } catch let failure as StepFailure {
                 seen += [failure.type, failure.message, "\(failure.attempts)", "\(failure)"]
             }
-            log.note("after \(seen)")
+            log.record("after \(seen)")
             _ = try await workflow.next("wait", from: \.jobs)
             try await workflow.turn("note") { [seen] in $0.state.notes = seen }
         } _: { node in
@@ -213,7 +213,7 @@ struct StepTests {
             for number in 0..<3 {
                 do {
                     try await workflow.step("hopeless \(number)", retry: .forever) {
-                        log.note("hopeless \(number)")
+                        log.record("hopeless \(number)")
                         throw Unretryable("no such card")
                     }
                 } catch is StepFailure {
@@ -235,7 +235,7 @@ struct StepTests {
         ]) { workflow, log in
             for number in 1...3 {
                 _ = try await workflow.step("pay \(number)") {
-                    log.note("pay")
+                    log.record("pay")
                     return number
                 } commit: { turn, value in
                     turn.state.count += value
@@ -276,9 +276,9 @@ struct StepTests {
                     var policy = RetryPolicy.upTo(1)
                     policy.retryOnTimeout = again
                     try await workflow.step(name, retry: policy, timeout: .seconds(5)) {
-                        log.note("begin \(name)")
+                        log.record("begin \(name)")
                         do { try await Task.sleep(for: .seconds(3_600)) } catch {
-                            log.note("cancelled \(name)")
+                            log.record("cancelled \(name)")
                             throw error
                         }
                     }
@@ -288,7 +288,7 @@ struct StepTests {
                 }
             }
             try await workflow.step("patient", timeout: nil) {
-                log.note("begin patient")
+                log.record("begin patient")
                 while !log.entries.contains(where: { $0.name == "release" }) { await Task.yield() }
             }
         } _: { node in
@@ -296,29 +296,29 @@ struct StepTests {
             var seen: [String] = []
             for (step, attempt) in [("terminal", 1), ("again", 1), ("again", 2)] {
                 let detail = "step \"\(step)\", attempt \(attempt)"
-                try await node.until(detail) { try await node.describe("lab", "a").waitingFor == detail }
+                try await node.waitFor(detail) { try await node.describe("lab", "a").waitingFor == detail }
                 seen.append(try await node.describe("lab", "a").status)
                 node.clock.advance(by: .milliseconds(4_999))
                 await node.host.waitUntilReady()
                 seen.append(try await node.describe("lab", "a").waitingFor == detail ? "still" : "early")
                 node.clock.advance(by: .milliseconds(2))
-                try await node.until("cancellation") {
+                try await node.waitFor("cancellation") {
                     node.effects.entries.filter { $0.name == "cancelled \(step)" }.count == attempt
                 }
                 if (step, attempt) == ("again", 1) {
-                    try await node.until("retrying") {
+                    try await node.waitFor("retrying") {
                         try await node.describe("lab", "a").status == "retrying"
                     }
                     node.clock.advance(by: .milliseconds(200))
                 }
             }
             let detail = "step \"patient\", attempt 1"
-            try await node.until(detail) { try await node.describe("lab", "a").waitingFor == detail }
+            try await node.waitFor(detail) { try await node.describe("lab", "a").waitingFor == detail }
             node.clock.advance(by: .days(300))
             await node.host.waitUntilReady()
             seen.append(try await node.describe("lab", "a").status)
-            node.effects.note("release")
-            try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
+            node.effects.record("release")
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
             return seen + [try await node.notes()]
         }
     }
@@ -328,9 +328,9 @@ struct StepTests {
         try await withoutCrashes(expecting: [#"["true"]"#, "completed", "0"]) { workflow, log in
             do {
                 try await workflow.step("deaf", retry: .upTo(3), timeout: .seconds(5)) {
-                    log.note("begin")
+                    log.record("begin")
                     while !log.entries.contains(where: { $0.name == "release" }) { await Task.yield() }
-                    log.note("late")
+                    log.record("late")
                 }
             } catch let failure as StepFailure {
                 try await workflow.turn("note") { $0.state.notes = ["\(failure.timedOut)"] }
@@ -338,11 +338,11 @@ struct StepTests {
             _ = try await workflow.next("wait", from: \.jobs)
         } _: { node in
             try await node.create()
-            try await node.until("begin") { node.effects.names == ["begin"] }
+            try await node.waitFor("begin") { node.effects.names == ["begin"] }
             node.clock.advance(by: .seconds(6))
-            try await node.until("waiting") { try await node.describe("lab", "a").status == "waiting" }
-            node.effects.note("release")
-            try await node.until("late") { node.effects.names.contains("late") }
+            try await node.waitFor("waiting") { try await node.describe("lab", "a").status == "waiting" }
+            node.effects.record("release")
+            try await node.waitFor("late") { node.effects.names.contains("late") }
             await node.host.waitUntilReady()
             try await node.send("lab", "a", "jobs", #""go""#)
             return [try await node.notes(), try await node.settledStatus(), try await node.call("lab", "a", "count")]

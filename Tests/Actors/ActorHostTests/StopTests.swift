@@ -17,18 +17,18 @@ import WorkflowTrials
         let harness = WorkflowHarness<Lab>(stepStopTimeout: .seconds(3_600)) {
             Lab($0) { workflow, log in
                 try await workflow.step("one", timeout: nil) {
-                    log.note("one")
+                    log.record("one")
                     while !isOpen.load(ordering: .relaxed) {
                         try Task.checkCancellation()
                         await Task.yield()
                     }
                 }
-                try await workflow.step("two") { log.note("two") }
+                try await workflow.step("two") { log.record("two") }
             }
         }
         let (seen, _, _) = try await harness.run(.live) { node in
             try await node.create()
-            try await node.until("its start") { node.effects.names == ["one"] }
+            try await node.waitFor("its start") { node.effects.names == ["one"] }
             let host = node.host
             async let restart: Void = node.restart()
             // Give a faulty implementation time to cancel the step early.
@@ -48,17 +48,17 @@ import WorkflowTrials
             Lab($0) { workflow, log in
                 try await workflow.step("long", timeout: nil) { attempt in
                     attempt.delayHandover(upTo: .seconds(120))
-                    log.note("long")
+                    log.record("long")
                     while !isOpen.load(ordering: .relaxed) { try await Task.sleep(for: .milliseconds(1)) }
                 }
             }
         }
         let (seen, _, _) = try await harness.run(.live) { node in
             try await node.create()
-            try await node.until("its start") { node.effects.names == ["long"] }
+            try await node.waitFor("its start") { node.effects.names == ["long"] }
             let host = node.host
             async let restart: Void = node.restart()
-            try await node.until("the usual limit") { host.stopDelay == .seconds(120) }
+            try await node.waitFor("the usual limit") { host.stopDelay == .seconds(120) }
             isOpen.store(true, ordering: .relaxed)
             try await restart
             return [try await node.settledStatus()] + node.effects.entries.map { "\($0.name) \($0.attempt)" }
@@ -72,25 +72,25 @@ import WorkflowTrials
     func crashIsCountedDespiteEarlyStop(isPaused: Bool) async throws {
         let harness = WorkflowHarness<Lab> {
             Lab($0) { workflow, log in
-                log.note("start")
+                log.record("start")
                 if log.entries.count(where: { $0.name == "start" }) == 2 {
                     try await Task.sleep(for: .seconds(3_600))
                 }
-                try await workflow.step("work") { log.note("work") }
+                try await workflow.step("work") { log.record("work") }
             }
         }
         let (seen, _, _) = try await harness.run(.live) { node in
-            node.effects.when("work") { [weak node] in
+            node.effects.onEffect("work") { [weak node] in
                 if node?.effects.entries.count == 2 { node?.crash() }
             }
             try await node.create()
-            try await node.until("its second life") {
+            try await node.waitFor("its second life") {
                 _ = try await node.describe("lab", "a")
                 return node.effects.entries.map(\.name) == ["start", "work", "start"]
             }
             if isPaused {
-                _ = try await node.steer("lab", "a", .pause(reason: ""))
-                _ = try await node.steer("lab", "a", .resume)
+                _ = try await node.manage("lab", "a", .pause(reason: ""))
+                _ = try await node.manage("lab", "a", .resume)
             } else {
                 try await node.restart()
             }
@@ -106,7 +106,7 @@ import WorkflowTrials
         let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
         let script: LabActor.Script = { workflow, log in
             _ = try await workflow.next("wait", from: \.jobs)
-            try await workflow.step("once", retry: .never) { log.note("once") }
+            try await workflow.step("once", retry: .never) { log.record("once") }
         }
         func host(_ store: HeldStore) throws -> ActorHost {
             ActorHost(

@@ -24,8 +24,8 @@ struct TombstoneTests {
                 seen.append("\(try await node.perform("lab", "a", .destroy, as: identity))")
                 node.crash()
                 seen.append("\(try await node.perform("lab", "a", .destroy, as: identity))")
-                seen.append(try await node.refusal("lab", "a", .describe) ?? "there")
-                seen.append(try await node.refusal("lab", "a", .destroy) ?? "destroyed")
+                seen.append(try await node.errorCode("lab", "a", .describe) ?? "there")
+                seen.append(try await node.errorCode("lab", "a", .destroy) ?? "destroyed")
                 try await node.create("lab", "a", input: #"{"start":7}"#)
                 seen.append("\(try await node.perform("lab", "a", .destroy, as: identity))")
                 try await restart()
@@ -62,7 +62,7 @@ struct TombstoneTests {
                 seen.append(try await node.perform("lab", "a", end, as: second))
                 node.crash()
             }
-            let gone = try await node.refusal("lab", "a", .describe)
+            let gone = try await node.errorCode("lab", "a", .describe)
             try await node.create("lab", "a", input: #"{"start":7}"#)
             seen.append(try await node.perform("lab", "a", end, as: second))
             seen.append(try await node.perform("lab", "a", .action("count", input: .null)))
@@ -78,11 +78,11 @@ struct TombstoneTests {
         try await inAllModes(expecting: ["actor.destroyed", "actor.destroyed", "0"] as [String?], Self.idleScript) {
             node in
             let slow = ActorRequest.Operation.action("slow", input: Payload("13"))
-            #expect(try await node.refusal("lab", "a", slow, as: .key("slow")) == "user.unlucky")
+            #expect(try await node.errorCode("lab", "a", slow, as: .key("slow")) == "user.unlucky")
             _ = try await node.perform("lab", "a", .destroy)
-            let afterDestruction = try await node.refusal("lab", "a", slow, as: .key("slow"))
+            let afterDestruction = try await node.errorCode("lab", "a", slow, as: .key("slow"))
             try await node.create()
-            let inNewActor = try await node.refusal("lab", "a", slow, as: .key("slow"))
+            let inNewActor = try await node.errorCode("lab", "a", slow, as: .key("slow"))
             return [afterDestruction, inNewActor, try await node.call("lab", "a", "count")]
         }
     }
@@ -98,11 +98,11 @@ struct TombstoneTests {
             _ = try await node.perform("lab", "a", .destroy)
             var seen: [String?] = []
             for _ in 0..<2 {
-                seen.append(try await node.refusal("lab", "a", .create(input: nil), as: .key("made")))
-                seen.append(try await node.refusal("lab", "a", ask, as: .key("asked")))
+                seen.append(try await node.errorCode("lab", "a", .create(input: nil), as: .key("made")))
+                seen.append(try await node.errorCode("lab", "a", ask, as: .key("asked")))
                 node.crash()
             }
-            return seen + [try await node.refusal("lab", "a", .create(input: nil), as: .key("new"))]
+            return seen + [try await node.errorCode("lab", "a", .create(input: nil), as: .key("new"))]
         }
     }
 
@@ -133,11 +133,11 @@ struct TombstoneTests {
             #expect(isStored())
             node.crash()
             node.clock.advance(by: .seconds(2 * 3_600))
-            try await node.until("forgotten") {
+            try await node.waitFor("forgotten") {
                 await node.host.waitUntilReady()
                 return !isStored()
             }
-            return try await node.refusal("lab", "a", .destroy, as: .key("end"))
+            return try await node.errorCode("lab", "a", .destroy, as: .key("end"))
         }
     }
 }

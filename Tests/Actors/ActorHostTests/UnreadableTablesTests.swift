@@ -11,7 +11,7 @@ struct UnreadableTablesTests {
         let node = try MovingNode(settings: HostSettings(shards: 1, idleOverride: .seconds(1))) {
             workflow, log in
             try await workflow.sleep("nap", for: .seconds(60))
-            try await workflow.step("ring") { log.note("rung") }
+            try await workflow.step("ring") { log.record("rung") }
         }
         await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil))
@@ -38,7 +38,7 @@ struct UnreadableTablesTests {
         let node = try MovingNode { workflow, log in
             try await workflow.sleep("nap", for: .seconds(60))
             try await workflow.turn("note") { _ = try $0.db.execute("CREATE TABLE notes (text)") }
-            try await workflow.step("ring") { log.note("rung") }
+            try await workflow.step("ring") { log.record("rung") }
         }
         await node.acquirePartition()
         _ = try await node.perform(.getOrCreate(input: nil))

@@ -51,7 +51,7 @@ struct ValueTests {
     func unencodableValueFailsTurn(action: String) async throws {
         let (seen, _) = try await WorkflowHarness { _ in Program() }.run { node in
             try await node.create("till", "a")
-            let refusal = try await node.refusal("till", "a", .action(action, input: .null))
+            let refusal = try await node.errorCode("till", "a", .action(action, input: .null))
             let found = try await node.describe("till", "a")
             let list = try await node.host.list(kind: nil, after: nil, limit: 10)
             _ = try JSONScanner.validate(list.bytes.span)
@@ -65,7 +65,7 @@ struct ValueTests {
         let (seen, _) = try await WorkflowHarness { _ in Program() }.run { node in
             try await node.create("till", "a")
             try await node.send("till", "a", "runs", "0")
-            try await node.until("the end") { try await node.describe("till", "a").status == "failed" }
+            try await node.waitFor("the end") { try await node.describe("till", "a").status == "failed" }
             _ = try JSONScanner.validate(Array(try await node.history("till", "a").utf8).span)
             return try await node.describe("till", "a").status
         }
@@ -102,9 +102,9 @@ struct ValueTests {
             let list = try await node.host.list(kind: nil, after: nil, limit: 10)
             _ = try JSONScanner.validate(list.bytes.span)
             seen.append(
-                try await node.refusal("till", "a", .action("setDecimal", input: .null)) ?? "accepted")
-            seen.append(try await node.refusal("till", "a", .destroy) ?? "destroyed")
-            seen.append(try await node.refusal("till", "a", .describe) ?? "there")
+                try await node.errorCode("till", "a", .action("setDecimal", input: .null)) ?? "accepted")
+            seen.append(try await node.errorCode("till", "a", .destroy) ?? "destroyed")
+            seen.append(try await node.errorCode("till", "a", .describe) ?? "there")
             return seen
         }
         #expect(

@@ -9,32 +9,32 @@ import WorkflowTrials
 struct VersionTests {
     /// The first release of the workflow.
     static let originalScript: LabActor.Script = { workflow, log in
-        try await workflow.step("first") { log.note("first") }
-        try await workflow.step("second") { log.note("second") }
+        try await workflow.step("first") { log.record("first") }
+        try await workflow.step("second") { log.record("second") }
         _ = try await workflow.next("wait", from: \.jobs)
-        try await workflow.step("last") { log.note("last") }
+        try await workflow.step("last") { log.record("last") }
     }
 
     /// A release that adds two versioned steps: before the second step, and after the wait.
     static let scriptWithAddedSteps: LabActor.Script = { workflow, log in
-        try await workflow.step("first") { log.note("first") }
+        try await workflow.step("first") { log.record("first") }
         if try await workflow.version("checks", latest: 2) > 1 {
-            try await workflow.step("check") { log.note("check") }
+            try await workflow.step("check") { log.record("check") }
         }
-        try await workflow.step("second") { log.note("second") }
+        try await workflow.step("second") { log.record("second") }
         _ = try await workflow.next("wait", from: \.jobs)
         if try await workflow.version("end", latest: 3) == 3 {
-            try await workflow.step("report") { log.note("report") }
+            try await workflow.step("report") { log.record("report") }
         }
-        try await workflow.step("last") { log.note("last") }
+        try await workflow.step("last") { log.record("last") }
     }
 
     /// A release that removes the second step.
     static let scriptWithRemovedStep: LabActor.Script = { workflow, log in
-        try await workflow.step("first") { log.note("first") }
+        try await workflow.step("first") { log.record("first") }
         try await workflow.removed("second", was: .step)
         _ = try await workflow.next("wait", from: \.jobs)
-        try await workflow.step("last") { log.note("last") }
+        try await workflow.step("last") { log.record("last") }
     }
 
     private func effects(
@@ -68,12 +68,12 @@ struct VersionTests {
         let script = { @Sendable (isNew: Bool) -> LabActor.Script in
             { workflow, log in
                 _ = try await workflow.attempt("part") { part in
-                    try await part.step("inner") { log.note("inner") }
+                    try await part.step("inner") { log.record("inner") }
                     if isNew, try await part.version("checks", latest: 2) > 1 {
-                        try await part.step("check") { log.note("check") }
+                        try await part.step("check") { log.record("check") }
                     }
                 }
-                try await workflow.step("outer") { log.note("outer") }
+                try await workflow.step("outer") { log.record("outer") }
                 _ = try await workflow.next("wait", from: \.jobs)
             }
         }
@@ -92,7 +92,7 @@ struct VersionTests {
                 } else {
                     first = try await workflow.next("wait", from: \.jobs).body
                 }
-                try await workflow.step("end") { log.note(first ?? "nothing") }
+                try await workflow.step("end") { log.record(first ?? "nothing") }
             }
         }
         let end = try await WorkflowHarness { Lab($0, script(.seconds(60))) }.run { node -> [String] in
@@ -123,7 +123,7 @@ struct VersionTests {
             _ = try await node.settle("lab", "a")
             try node.deploy(
                 Lab(node.effects) { workflow, log in
-                    try await workflow.step("first") { log.note("first") }
+                    try await workflow.step("first") { log.record("first") }
                     _ = try await workflow.version("checks", latest: 1)
                 })
             return try await node.settle("lab", "a")
@@ -145,17 +145,17 @@ struct VersionTests {
         Release(testDescription: "with gates", code: scriptWithAddedSteps),
         Release(testDescription: "shorter", code: scriptWithRemovedStep),
         Release(testDescription: "with errors of its own") { workflow, log in
-            try await workflow.step("first") { log.note("first") }
-            try await workflow.step("second") { log.note("second") }
+            try await workflow.step("first") { log.record("first") }
+            try await workflow.step("second") { log.record("second") }
             do { _ = try await workflow.next("wait", from: \.jobs) } catch { throw Oops("around \(error)") }
         },
         Release(testDescription: "without its second step", mismatch: "step second") { workflow, log in
-            try await workflow.step("first") { log.note("first") }
+            try await workflow.step("first") { log.record("first") }
             _ = try await workflow.next("wait", from: \.jobs)
         },
         Release(testDescription: "with an error", mismatch: "of the new release") { workflow, log in
-            try await workflow.step("first") { log.note("first") }
-            try await workflow.step("second") { log.note("second") }
+            try await workflow.step("first") { log.record("first") }
+            try await workflow.step("second") { log.record("second") }
             throw Oops("of the new release")
         },
     ]

@@ -22,7 +22,7 @@ struct WaitTests {
                     throw Oops("half way")
                 }
             } catch let error as StepFailure { failure = "\(error.type): \(error.message)" }
-            log.note(failure)
+            log.record(failure)
             let value = try await workflow.turn("good") { turn in
                 turn.state.count += 1
                 return turn.state.count
@@ -77,13 +77,13 @@ struct WaitTests {
         } _: { node in
             try await node.create()
             // Wait until the run has reached its sleep before advancing the clock.
-            try await node.until("sleeping") { try await node.describe("lab", "a").status == "sleeping" }
+            try await node.waitFor("sleeping") { try await node.describe("lab", "a").status == "sleeping" }
             node.clock.advance(by: .days(364))
             await node.host.waitUntilReady()
             let before = try await node.notes()
             for _ in 0..<8 where try await node.notes() == "[]" { node.clock.advance(by: .days(1)) }
-            try await node.until("notes") { try await node.notes() != "[]" }
-            try await node.until("ages") { try await node.describe("lab", "a").status == "sleeping" }
+            try await node.waitFor("notes") { try await node.notes() != "[]" }
+            try await node.waitFor("ages") { try await node.describe("lab", "a").status == "sleeping" }
             let history = try await node.history("lab", "a").contains("ages")
             return [before, try await node.notes(), "\(history)"]
         }
@@ -96,13 +96,13 @@ struct WaitTests {
         } _: { node in
             try await node.create()
             for _ in 0..<4 {
-                try await node.until("sleeping") { try await node.describe("lab", "a").status == "sleeping" }
+                try await node.waitFor("sleeping") { try await node.describe("lab", "a").status == "sleeping" }
                 node.clock.advance(by: .minutes(14))
                 node.crash()
             }
-            try await node.until("sleeping") { try await node.describe("lab", "a").status == "sleeping" }
+            try await node.waitFor("sleeping") { try await node.describe("lab", "a").status == "sleeping" }
             node.clock.advance(by: .minutes(4))
-            try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
             return 1
         }
         #expect(seen == 1)
@@ -139,16 +139,16 @@ struct WaitTests {
             for body in ["d", "e"] { try await node.send("lab", "a", "jobs", #""\#(body)""#) }
             node.clock.advance(by: .seconds(3))
             let full =
-                try await node.refusal("lab", "a", .send(queue: "jobs", body: Payload(#""f""#))) ?? "taken"
+                try await node.errorCode("lab", "a", .send(queue: "jobs", body: Payload(#""f""#))) ?? "taken"
             try await node.send("lab", "a", "asks", #""begin""#)
-            try await node.until("room") { try await node.describe("lab", "a").status != "running" }
+            try await node.waitFor("room") { try await node.describe("lab", "a").status != "running" }
             try await node.send("lab", "a", "jobs", #""f""#)
             for _ in 0..<4 where try await node.notes() == "[]" {
-                try await node.until("wait") { try await node.describe("lab", "a").status == "waiting" }
+                try await node.waitFor("wait") { try await node.describe("lab", "a").status == "waiting" }
                 node.clock.advance(by: .seconds(11))
                 await node.host.waitUntilReady()
             }
-            try await node.until("notes") { try await node.notes() != "[]" }
+            try await node.waitFor("notes") { try await node.notes() != "[]" }
             try await node.send("lab", "a", "jobs", #""g""#)
             return [full, try await node.settledStatus(), try await node.notes()]
         }
@@ -187,7 +187,7 @@ struct WaitTests {
                 }
             } catch { seen.append("thrown") }
             try await third.complete("after the error")
-            log.note("\(seen)")
+            log.record("\(seen)")
             _ = try await workflow.next("wait", from: \.jobs)
             try await workflow.turn("note") { [seen] in $0.state.notes = seen + [reply] }
         } _: { node in
@@ -198,7 +198,7 @@ struct WaitTests {
             node.crash()
             seen.append(try await node.call("lab", "a", "count"))
             try await node.send("lab", "a", "jobs", #""go""#)
-            try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
             seen.append("completed")
             seen.append(try await node.notes())
             #expect(Set(node.effects.entries.map(\.name)).count == 1)
@@ -214,7 +214,7 @@ struct WaitTests {
         try await inAllModes(expecting: [one, one, one, two, two, two, "2"]) { workflow, log in
             try await workflow.loop("asks") { loop in
                 let ask = try await loop.next("take", from: \.asks)
-                log.note("took \(ask.body)")
+                log.record("took \(ask.body)")
                 try await loop.turn("answer", answering: ask) { turn in
                     turn.state.count += 1
                     return "\(ask.body) is \(turn.state.count)"
@@ -275,7 +275,7 @@ struct WaitTests {
         }.run(.hibernatedAtEveryWait) { node in
             var seen: [String] = []
             func asleep() async throws {
-                try await node.until("asleep") { try await !node.describe("lab", "a").isAwake }
+                try await node.waitFor("asleep") { try await !node.describe("lab", "a").isAwake }
                 let found = try await node.describe("lab", "a")
                 seen += [found.status, found.waitingFor]
             }
@@ -288,7 +288,7 @@ struct WaitTests {
             let sleeping = await node.host.status().text
             seen.append("\(sleeping.contains(#""actorsAwake":0"#)) \(sleeping.contains(#""timers":1"#))")
             node.clock.advance(by: .hours(1))
-            try await node.until("the end") { try await node.describe("lab", "a").status == "completed" }
+            try await node.waitFor("the end") { try await node.describe("lab", "a").status == "completed" }
             return seen
         }
         #expect(
@@ -312,10 +312,10 @@ struct WaitTests {
             let ask = ActorRequest.Operation.request(
                 queue: "asks", body: Payload(#""x""#), timeoutMillis: nil)
             for _ in 0..<3 {
-                seen.append(try await node.refusal("lab", "a", ask, as: .key("k")))
+                seen.append(try await node.errorCode("lab", "a", ask, as: .key("k")))
                 node.crash()
             }
-            seen.append(try await node.refusal("lab", "a", ask, as: .key("other")))
+            seen.append(try await node.errorCode("lab", "a", ask, as: .key("other")))
             return seen + [try await node.settledStatus()]
         }
     }

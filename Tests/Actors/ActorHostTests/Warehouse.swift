@@ -96,7 +96,7 @@ func fillerText(_ count: Int) -> String { String(repeating: "a", count: count) }
 
 /// Runs `body` on a single node whose store uses the given format version.
 func inWarehouse(
-    at version: FormatVersion = .current, _ way: WorkflowHarness<Warehouse>.Way = .live,
+    at version: FormatVersion = .current, _ way: WorkflowHarness<Warehouse>.Mode = .live,
     script: @escaping Depot.Script = { _, _ in nil },
     _ body: @Sendable (HarnessNode<Warehouse>) async throws -> Void
 ) async throws {
@@ -109,7 +109,7 @@ func inWarehouse(
 
 extension HarnessNode where R == Warehouse {
     func refusal(of action: String, _ input: String = "null", at key: String = "a") async throws -> String? {
-        try await refusal("depot", key, .action(action, input: Payload(input)))
+        try await errorCode("depot", key, .action(action, input: Payload(input)))
     }
 
     func count(_ key: String = "a") async throws -> String { try await call("depot", key, "count") }

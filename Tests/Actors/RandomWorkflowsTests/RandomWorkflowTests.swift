@@ -44,7 +44,7 @@ struct RandomWorkflowTests {
     func modelDetectsViolations(name: String, rule: HostRules) {
         let isFound = (0..<3_000 as Range<UInt64>).contains { seed in
             var run = ProgramRun(seed: seed)
-            run.broken = rule
+            run.disabledHostRules = rule
             do { try run.check() } catch { return true }
             return false
         }
@@ -55,7 +55,7 @@ struct RandomWorkflowTests {
     func failingProgramShrinks() throws {
         for seed in 0..<3_000 as Range<UInt64> {
             var run = ProgramRun(seed: seed)
-            run.broken = .recordedSteps
+            run.disabledHostRules = .recordedSteps
             guard "\(run)".split(separator: "\n").count > 15 else { continue }
             do { try run.check() } catch {
                 let smallest = run.shrunk(error).run

@@ -47,10 +47,10 @@ final class DiskHarness {
 
     func run(incarnations: Int) throws {
         for incarnation in 0..<incarnations {
-            if ignoresSyncs { disk.setLying(incarnation > 0) }
+            if ignoresSyncs { disk.setIgnoresSyncs(incarnation > 0) }
             try runIncarnation()
         }
-        disk.setLying(false)
+        disk.setIgnoresSyncs(false)
         guard Bool.random(using: &random) else { return }
         try injectBitFlip()
     }
@@ -59,7 +59,7 @@ final class DiskHarness {
         let kind = Int.random(in: 0..<4, using: &random)
         let after = Int.random(in: 0..<40, using: &random)
         trace.append("life of kind \(kind), \(after)")
-        if kind == 0 { disk.die(after: after) }
+        if kind == 0 { disk.failAll(after: after) }
         if kind == 1 {
             let faults = FaultyDisk.Fault.allCases
             disk.fail(faults[Int.random(in: 0..<faults.count, using: &random)], after: after / 4)
@@ -159,7 +159,7 @@ final class DiskHarness {
         bitFlips += 1
         let files = ["control.db", "control.db-wal", "witness"]
         let file = files[Int.random(in: 0..<files.count, using: &random)]
-        guard let place = disk.rot(directory + "/" + file, seed: random.next()) else { return }
+        guard let place = disk.flipBit(directory + "/" + file, seed: random.next()) else { return }
         trace.append("byte \(place) of \(file) rots")
         let found: Raft.PersistentState
         do throws(ConsensusStoreError) {

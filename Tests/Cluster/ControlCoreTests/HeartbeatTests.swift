@@ -71,14 +71,14 @@ import Testing
     }
 
     @Test("D33: a voter does not count its own pause as silence of other nodes")
-    mutating func ownPause() {
+    mutating func ownPauseIsNotPeerSilence() {
         run(ticks: 200, paused: [leader])
         run(ticks: 3, silent: [(leader + 1) % 3])
         #expect(evidence.isEmpty)
     }
 
     @Test("D34 D35: a leaving or persistently unhealthy node is unfit, and a blocked node is silent")
-    mutating func condition() {
+    mutating func unhealthyNodeIsUnfit() {
         let (sick, leaving) = ((leader + 1) % 3, (leader + 2) % 3)
         clients[sick].condition = .init(health: 6)
         run(ticks: 190)

@@ -78,26 +78,26 @@ import Testing
         #expect(!client.isIsolated)
     }
 
-    struct Refused: Sendable {
+    struct RejectionCase: Sendable {
         var registration: Registration
-        var refusal: CommandRejection
+        var expectedRejection: CommandRejection
     }
 
     /// R15, D9: a rolled-back, unknown or foreign store is rejected, and the client stops retrying.
     @Test(
         "A registration with inconsistent disk state is rejected",
         arguments: [
-            Refused(
+            RejectionCase(
                 registration: InMemoryVoterGroup.registration(node: 0, store: 1, last: 1),
-                refusal: .rolledBack(held: Incarnation(rawValue: 2))),
-            Refused(
+                expectedRejection: .rolledBack(held: Incarnation(rawValue: 2))),
+            RejectionCase(
                 registration: InMemoryVoterGroup.registration(node: 0, store: 9, last: 4),
-                refusal: .unknownStore),
-            Refused(
+                expectedRejection: .unknownStore),
+            RejectionCase(
                 registration: InMemoryVoterGroup.registration(node: 1, store: 1, last: 2),
-                refusal: .storeOfAnotherNode(NodeID(rawValue: 1))),
+                expectedRejection: .storeOfAnotherNode(NodeID(rawValue: 1))),
         ])
-    func registrationWithInconsistentDiskStateIsRejected(example: Refused) throws {
+    func registrationWithInconsistentDiskStateIsRejected(example: RejectionCase) throws {
         var voterGroup = try InMemoryVoterGroup()
         _ = try Self.bringUp(&voterGroup, InMemoryVoterGroup.registration(node: 0, store: 1))
         var client = Self.client(example.registration)
@@ -105,7 +105,7 @@ import Testing
         let effect = voterGroup.wait(for: &client, at: peer) {
             if case .refused = $0 { true } else { false }
         }
-        #expect(effect == .refused(example.refusal))
+        #expect(effect == .refused(example.expectedRejection))
         for _ in 0..<100 { #expect(client.handle(.tick).isEmpty) }
         #expect(client.instance == nil)
     }

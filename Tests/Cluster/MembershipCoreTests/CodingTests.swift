@@ -17,26 +17,26 @@ struct CodingTests {
     private static let sender = Presence(node: node, incarnation: incarnation, swimIncarnation: 6, meta: meta)
     private static let senderBytes: [UInt8] = [5, 0xAC, 2, 6, 1, 0xAC, 2, 8, 2, 1]
 
-    private static func rumour(_ content: GossipUpdate.Content) -> GossipUpdate {
+    private static func update(_ content: GossipUpdate.Content) -> GossipUpdate {
         GossipUpdate(
             node: NodeID(rawValue: 7), incarnation: incarnation, swimIncarnation: 9, content: content)
     }
 
     /// Released encodings must remain readable. Changing these bytes requires a new version.
-    private static let golden:
+    private static let goldenEncodings:
         [(body: SwimMessage.Body, rumours: [GossipUpdate], kind: UInt8, rest: [UInt8])] = [
             (.ping(300), [], 1, [0xAC, 2, 0]),
-            (.ack(1), [rumour(.suspect(by: node))], 2, [1, 1, 2, 7, 0xAC, 2, 9, 5]),
+            (.ack(1), [update(.suspect(by: node))], 2, [1, 1, 2, 7, 0xAC, 2, 9, 5]),
             (.pingRequest(2, target: NodeID(rawValue: 8)), [], 3, [2, 8, 0]),
-            (.nack(3), [rumour(.left)], 4, [3, 1, 4, 7, 0xAC, 2, 9]),
-            (.gossip, [rumour(.unreachable(by: node))], 5, [1, 3, 7, 0xAC, 2, 9, 5]),
-            (.pull, [rumour(.alive(meta))], 6, [1, 1, 7, 0xAC, 2, 9, 1, 0xAC, 2, 8, 2, 1]),
+            (.nack(3), [update(.left)], 4, [3, 1, 4, 7, 0xAC, 2, 9]),
+            (.gossip, [update(.unreachable(by: node))], 5, [1, 3, 7, 0xAC, 2, 9, 5]),
+            (.pull, [update(.alive(meta))], 6, [1, 1, 7, 0xAC, 2, 9, 1, 0xAC, 2, 8, 2, 1]),
             (.push, [], 7, [0]),
         ]
 
     @Test("Every kind of message matches its golden bytes")
     func goldenBytes() throws {
-        for row in Self.golden {
+        for row in Self.goldenEncodings {
             let message = SwimMessage(sender: Self.sender, body: row.body, rumours: row.rumours)
             let bytes = [1, row.kind] + Self.senderBytes + row.rest
             #expect(message.encoded() == bytes)

@@ -24,7 +24,7 @@ struct MembersTests {
     }
 
     @Test("D25 D33: an isolated node reports its isolation and does not spread its own suspicions")
-    func isolationChanged() throws {
+    func isolatedNodeSpreadsNoSuspicion() throws {
         var harness = SwimHarness(8)
         while !harness.swim.isIsolated, harness.now < .seconds(200) { harness.tick(for: .milliseconds(100)) }
         #expect(harness.effects.contains(.isolationChanged(true)))
@@ -33,7 +33,7 @@ struct MembersTests {
         // The node relays other nodes' suspicions without confirming them.
         let other = try #require(later.first)
         harness.receive(other == 8 ? 7 : 8, .gossip, [SwimHarness.suspect(other, by: 99)])
-        let sent = SwimHarness.sent(harness.tick(for: .seconds(120))).filter { $0.body != .pull }
+        let sent = SwimHarness.sentMessages(harness.tick(for: .seconds(120))).filter { $0.body != .pull }
         #expect(later.count > 1 && later.allSatisfy { harness.state($0) == .unreachable })
         for (_, receiver, rumours) in sent {
             for rumour in rumours where rumour.node != receiver && later.contains(rumour.node.rawValue) {
@@ -56,31 +56,31 @@ struct MembersTests {
     }
 
     @Test("A node missing from the map is tracked as unlisted, is not probed, and expires")
-    func unlistedNodes() {
+    func unlistedNodeExpires() {
         var settings = SwimSettings()
         settings.unlistedMax = 2
         var harness = SwimHarness(3, settings: settings)
         for number in 50...59 as ClosedRange<UInt64> {
-            harness.receive(2, .gossip, [SwimHarness.rumour(number, .alive(NodeMeta()))])
+            harness.receive(2, .gossip, [SwimHarness.update(number, .alive(NodeMeta()))])
         }
         #expect(harness.swim.members.values.count { !$0.isListed } == 2)
         harness.tick(for: .seconds(20), answering: [2, 3])
-        #expect(SwimHarness.sent(harness.effects).allSatisfy { $0.to.rawValue < 50 })
+        #expect(SwimHarness.sentMessages(harness.effects).allSatisfy { $0.to.rawValue < 50 })
         // Acknowledge an unlisted node's ping, because the local map may be outdated.
-        let answer = SwimHarness.sent(harness.receive(50, .ping(3)))
+        let answer = SwimHarness.sentMessages(harness.receive(50, .ping(3)))
         #expect(answer.map(\.body) == [.ack(3)])
-        harness.handle(.members(SwimHarness.listed(1...3) + SwimHarness.listed(50...50)))
+        harness.handle(.members(SwimHarness.listedNodes(1...3) + SwimHarness.listedNodes(50...50)))
         #expect(harness.swim.members[SwimHarness.node(50)]?.isListed == true)
         harness.tick(for: .seconds(300), answering: [2, 3, 50])
         #expect(Set(harness.swim.members.keys.map(\.rawValue)) == [2, 3, 50])
     }
 
     @Test("Removing a node from the map discards all gossip state about it")
-    func removal() {
+    func removalDiscardsGossipState() {
         var harness = SwimHarness(5)
         harness.receive(3, .gossip, [SwimHarness.suspect(2, by: 3)])
         harness.handle(.linkChanged(SwimHarness.node(2)))
-        harness.handle(.members(SwimHarness.listed(3...5)))
+        harness.handle(.members(SwimHarness.listedNodes(3...5)))
         #expect(harness.swim.members.count == 3)
         #expect(harness.swim.suspicions.isEmpty && harness.swim.queue.isEmpty && harness.swim.probes.isEmpty)
         #expect(
@@ -89,10 +89,10 @@ struct MembersTests {
     }
 
     @Test("A node that is not up in the map is unreachable until its process starts")
-    func notUp() {
+    func downNodeIsUnreachable() {
         var harness = SwimHarness(2)
         let zero = Incarnation(rawValue: 0)
-        let (second, third) = (SwimHarness.listed(2...2)[0], SwimHarness.node(3))
+        let (second, third) = (SwimHarness.listedNodes(2...2)[0], SwimHarness.node(3))
         harness.handle(.members([second, .init(third, zero, isUp: false)]))
         #expect(harness.state(3) == .unreachable)
         harness.handle(.members([second, .init(third, Incarnation(rawValue: 1), isUp: true)]))
@@ -103,18 +103,18 @@ struct MembersTests {
     }
 
     @Test("Above 64 nodes, updates are sent to a small, stable active view")
-    func activeView() throws {
+    func largeClusterUsesActiveView() throws {
         #expect(SwimHarness(64).swim.activeView.count == 63)
         var harness = SwimHarness(1_000)
         let view = harness.swim.activeView
         #expect(view.count == 13 && Set(view).count == 13)
-        harness.handle(.members(SwimHarness.listed(1...1_001)))
+        harness.handle(.members(SwimHarness.listedNodes(1...1_001)))
         #expect(harness.swim.activeView == view)
         let lost = try #require(view.first)
-        harness.receive(view[1].rawValue, .gossip, [SwimHarness.rumour(lost.rawValue, .left)])
+        harness.receive(view[1].rawValue, .gossip, [SwimHarness.update(lost.rawValue, .left)])
         #expect(harness.swim.activeView.count == 13 && !harness.swim.activeView.contains(lost))
         #expect(Set(view.dropFirst()).isSubset(of: harness.swim.activeView))
-        let recipients = SwimHarness.sent(harness.tick(for: .seconds(1))).filter { $0.body == .gossip }.map(
+        let recipients = SwimHarness.sentMessages(harness.tick(for: .seconds(1))).filter { $0.body == .gossip }.map(
             \.to)
         #expect(!recipients.isEmpty && Set(recipients).isSubset(of: harness.swim.activeView))
     }
@@ -125,7 +125,7 @@ struct MembersTests {
         var count = 0
         for time in 0..<200 as Range<UInt64> {
             harness.receive(
-                3, .gossip, [SwimHarness.rumour(2, .unreachable(by: SwimHarness.node(3)), swim: time)])
+                3, .gossip, [SwimHarness.update(2, .unreachable(by: SwimHarness.node(3)), swim: time)])
             harness.receive(2, .gossip, swim: time + 1)
             if harness.swim.activeView.contains(SwimHarness.node(2)) { count += 1 }
         }

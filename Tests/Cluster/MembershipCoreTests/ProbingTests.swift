@@ -8,7 +8,7 @@ struct ProbingTests {
     @Test("A ping is acknowledged immediately with its sequence number")
     func pingIsAcknowledgedImmediately() {
         var harness = SwimHarness(3)
-        let sent = SwimHarness.sent(harness.receive(2, .ping(77)))
+        let sent = SwimHarness.sentMessages(harness.receive(2, .ping(77)))
         #expect(sent.map(\.body) == [.ack(77)])
         #expect(sent.map(\.to) == [SwimHarness.node(2)])
     }
@@ -17,7 +17,7 @@ struct ProbingTests {
     func everyMemberIsProbedOncePerRound() {
         var harness = SwimHarness(9)
         harness.tick(for: .seconds(16), answering: Set(2...9))
-        let pinged = SwimHarness.sent(harness.effects).compactMap { sent in
+        let pinged = SwimHarness.sentMessages(harness.effects).compactMap { sent in
             if case .ping = sent.body { sent.to } else { nil }
         }
         #expect(pinged.count >= 16)
@@ -29,7 +29,7 @@ struct ProbingTests {
     func silentMemberBecomesUnreachable() throws {
         var harness = SwimHarness(3)
         let number = try harness.awaitPing(to: 2)
-        let asked = SwimHarness.sent(harness.tick(for: .milliseconds(300)))
+        let asked = SwimHarness.sentMessages(harness.tick(for: .milliseconds(300)))
         let request = SwimMessage.Body.pingRequest(number, target: SwimHarness.node(2))
         #expect(asked.contains { $0.body == request && $0.to == SwimHarness.node(3) })
         #expect(harness.state(2) == .alive)
@@ -45,7 +45,7 @@ struct ProbingTests {
         #expect(harness.state(2) == .unreachable)
         harness.tick(for: .seconds(60), answering: [3])
         #expect(harness.state(2) == .unreachable && harness.state(3) == .alive)
-        #expect(harness.swim.members[SwimHarness.node(2)]?.accusers == [SwimHarness.me])
+        #expect(harness.swim.members[SwimHarness.node(2)]?.accusers == [SwimHarness.localNode])
     }
 
     @Test("An indirect ack counts only from a node that was asked to probe")
@@ -62,11 +62,11 @@ struct ProbingTests {
     }
 
     @Test("Lifeguard: silent helpers worsen the local health score, but nacks do not")
-    func localHealth() throws {
+    func silentHelpersWorsenLocalHealth() throws {
         for (nacks, expected) in [(0, 3), (1, 2), (3, 0)] {
             var harness = SwimHarness(8)
             let number = try harness.awaitPing(to: 2)
-            let asked = SwimHarness.sent(harness.tick(for: .milliseconds(400))).compactMap { sent in
+            let asked = SwimHarness.sentMessages(harness.tick(for: .milliseconds(400))).compactMap { sent in
                 if case .pingRequest(number, _) = sent.body { sent.to } else { nil }
             }
             #expect(asked.count == 3)
@@ -96,22 +96,22 @@ struct ProbingTests {
     func helperRelaysAckOrSendsNack() throws {
         var harness = SwimHarness(4)
         harness.tick(for: .milliseconds(100))
-        let pings = SwimHarness.sent(harness.receive(2, .pingRequest(50, target: SwimHarness.node(3))))
+        let pings = SwimHarness.sentMessages(harness.receive(2, .pingRequest(50, target: SwimHarness.node(3))))
         guard case .ping(let own) = pings.first?.body else {
             Issue.record("\(pings)")
             return
         }
         #expect(pings.first?.to == SwimHarness.node(3))
-        let acks = SwimHarness.sent(harness.receive(3, .ack(own), swim: 4))
+        let acks = SwimHarness.sentMessages(harness.receive(3, .ack(own), swim: 4))
         #expect(acks.map(\.body) == [.ack(50)] && acks.map(\.to) == [SwimHarness.node(2)])
         // The ack includes the target's own status.
         #expect(acks.first?.rumours.first?.status == MemberStatus(.alive, Incarnation(rawValue: 1), 4))
 
         harness.receive(2, .pingRequest(51, target: SwimHarness.node(3)))
-        let nacks = SwimHarness.sent(harness.tick(for: .milliseconds(300))).filter { $0.body == .nack(51) }
+        let nacks = SwimHarness.sentMessages(harness.tick(for: .milliseconds(300))).filter { $0.body == .nack(51) }
         #expect(nacks.map(\.to) == [SwimHarness.node(2)])
         // A request to ping an unknown node gets a nack.
-        let refused = SwimHarness.sent(harness.receive(2, .pingRequest(52, target: SwimHarness.node(99))))
+        let refused = SwimHarness.sentMessages(harness.receive(2, .pingRequest(52, target: SwimHarness.node(99))))
         #expect(refused.map(\.body) == [.nack(52)])
     }
 
@@ -124,16 +124,16 @@ struct ProbingTests {
             harness.receive(2, .pingRequest(number, target: SwimHarness.node(3)))
         }
         #expect(harness.swim.relays.count == 2)
-        #expect(SwimHarness.sent(harness.effects).last?.body == .nack(3))
+        #expect(SwimHarness.sentMessages(harness.effects).last?.body == .nack(3))
     }
 
     @Test("A connection change triggers an immediate probe")
     func connectionChangeTriggersProbe() {
         var harness = SwimHarness(9)
-        let first = SwimHarness.sent(harness.handle(.linkChanged(SwimHarness.node(5))))
+        let first = SwimHarness.sentMessages(harness.handle(.linkChanged(SwimHarness.node(5))))
         #expect(first.map(\.to) == [SwimHarness.node(5)])
         // The same ping is resent, because it may have been lost with the connection.
-        let second = SwimHarness.sent(harness.handle(.linkChanged(SwimHarness.node(5))))
+        let second = SwimHarness.sentMessages(harness.handle(.linkChanged(SwimHarness.node(5))))
         #expect(first.map(\.body) == second.map(\.body))
         #expect(harness.swim.probes.count == 1)
         for number in 2...9 as ClosedRange<UInt64> { harness.handle(.linkChanged(SwimHarness.node(number))) }
@@ -145,9 +145,9 @@ struct ProbingTests {
     @Test("Unreachable members are still probed, so that a healed partition is detected")
     func unreachableMembersAreStillProbed() {
         var harness = SwimHarness(3)
-        harness.receive(3, .gossip, [SwimHarness.rumour(2, .unreachable(by: SwimHarness.node(3)))])
+        harness.receive(3, .gossip, [SwimHarness.update(2, .unreachable(by: SwimHarness.node(3)))])
         #expect(harness.state(2) == .unreachable)
-        let sent = SwimHarness.sent(harness.tick(for: .seconds(3))).filter { $0.to == SwimHarness.node(2) }
+        let sent = SwimHarness.sentMessages(harness.tick(for: .seconds(3))).filter { $0.to == SwimHarness.node(2) }
         #expect(sent.count >= 2)
         // Each message tells the member that it is considered unreachable, because only the member itself can
         // refute that.
@@ -163,7 +163,7 @@ struct ProbingTests {
     }
 
     @Test("A failed probe of an earlier incarnation does not affect the next incarnation")
-    func earlierProcess() throws {
+    func staleProbeFailureIsIgnored() throws {
         var harness = SwimHarness(2)
         _ = try harness.awaitPing(to: 2)
         harness.handle(.members([.init(SwimHarness.node(2), Incarnation(rawValue: 2), isUp: true)]))

@@ -4,7 +4,7 @@ import ApusBase
 
 /// Drives one failure detector with a manual clock and scripted messages.
 struct SwimHarness {
-    static let me = NodeID(rawValue: 1)
+    static let localNode = NodeID(rawValue: 1)
     var swim: Swim
     var now: Duration
     private(set) var effects: [Swim.Effect] = []
@@ -12,14 +12,14 @@ struct SwimHarness {
     /// Creates the detector of node 1 in a cluster of nodes 1 to `size`.
     init(_ size: Int, settings: SwimSettings = SwimSettings(), seed: UInt64 = 7) {
         now = .seconds(100)
-        swim = Swim(Self.me, Incarnation(rawValue: 1), settings: settings, seed: seed, now: now)
-        handle(.members(Self.listed(1...UInt64(size))))
+        swim = Swim(Self.localNode, Incarnation(rawValue: 1), settings: settings, seed: seed, now: now)
+        handle(.members(Self.listedNodes(1...UInt64(size))))
         effects = []
     }
 
     static func node(_ number: UInt64) -> NodeID { NodeID(rawValue: number) }
 
-    static func listed(_ numbers: ClosedRange<UInt64>) -> [Swim.ListedNode] {
+    static func listedNodes(_ numbers: ClosedRange<UInt64>) -> [Swim.ListedNode] {
         numbers.map { Swim.ListedNode(node($0), Incarnation(rawValue: 1), isUp: true) }
     }
 
@@ -47,7 +47,7 @@ struct SwimHarness {
         let end = now + time
         while now < end {
             now += .milliseconds(100)
-            for (body, node, rumours) in Self.sent(handle(.tick)) {
+            for (body, node, rumours) in Self.sentMessages(handle(.tick)) {
                 guard case .ping(let sequence) = body, nodes.contains(node.rawValue) else { continue }
                 let suspicion = rumours.first { $0.node == node }
                 receive(node.rawValue, .ack(sequence), swim: suspicion.map { $0.swimIncarnation + 1 } ?? 0)
@@ -67,7 +67,7 @@ struct SwimHarness {
         return handle(.message(SwimMessage(sender: sender, body: body, rumours: rumours)))
     }
 
-    static func sent(
+    static func sentMessages(
         _ effects: [Swim.Effect]
     ) -> [(body: SwimMessage.Body, to: NodeID, rumours: [GossipUpdate])] {
         effects.compactMap { effect in
@@ -79,7 +79,7 @@ struct SwimHarness {
         }
     }
 
-    static func rumour(
+    static func update(
         _ number: UInt64, _ content: GossipUpdate.Content, incarnation: UInt32 = 1, swim: UInt64 = 0
     ) -> GossipUpdate {
         GossipUpdate(
@@ -88,7 +88,7 @@ struct SwimHarness {
     }
 
     static func suspect(_ number: UInt64, by accuser: UInt64, swim: UInt64 = 0) -> GossipUpdate {
-        rumour(number, .suspect(by: node(accuser)), swim: swim)
+        update(number, .suspect(by: node(accuser)), swim: swim)
     }
 
     func state(_ number: UInt64) -> MemberState? { swim.members[Self.node(number)]?.state }
@@ -98,7 +98,7 @@ struct SwimHarness {
     /// Ticks until the node is pinged, and returns the sequence number. Acknowledges pings to other nodes.
     mutating func awaitPing(to number: UInt64) throws -> UInt64 {
         for _ in 0..<2_000 {
-            for (body, node, _) in Self.sent(tick(for: .milliseconds(100))) {
+            for (body, node, _) in Self.sentMessages(tick(for: .milliseconds(100))) {
                 guard case .ping(let sequence) = body else { continue }
                 if node.rawValue == number { return sequence }
                 receive(node.rawValue, .ack(sequence))

@@ -18,7 +18,7 @@ import Testing
         return mesh
     }
 
-    private static func refusals(_ mesh: VirtualMesh) -> [HandshakeRejection] {
+    private static func rejections(_ mesh: VirtualMesh) -> [HandshakeRejection] {
         mesh.events[2].compactMap { event in
             if case .dialFailed(_, _, _, .refusedByPeer(let refusal), _) = event { refusal } else { nil }
         }
@@ -29,14 +29,14 @@ import Testing
     @Test(
         "A responsive first process stays connected, and the second is rejected with instructions",
         arguments: [UInt32(5), 6], MeshLane.allCases)
-    func answering(incarnation: UInt32, lane: MeshLane) throws {
+    func responsiveProcessIsNotReplaced(incarnation: UInt32, lane: MeshLane) throws {
         var mesh = Self.mesh(incarnation: incarnation)
         mesh.connect(2, to: 1, lanes: [lane])
         mesh.run()
-        #expect(Self.refusals(mesh).map(\.code) == [.identityInUse])
-        #expect(Self.refusals(mesh)[0].needsOperator == false)
+        #expect(Self.rejections(mesh).map(\.code) == [.identityInUse])
+        #expect(Self.rejections(mesh)[0].needsOperator == false)
         mesh.advance(by: .seconds(60))
-        let last = try #require(Self.refusals(mesh).dropFirst().first)
+        let last = try #require(Self.rejections(mesh).dropFirst().first)
         #expect(last.code == .runsElsewhere && last.needsOperator)
         #expect(last.message.contains("start the peer with an empty directory"))
         #expect(!Self.isConnected(mesh, 2) && Self.isConnected(mesh, 0))
@@ -76,17 +76,17 @@ import Testing
         mesh.advance(by: .seconds(20))
         let isConnected = Self.isConnected(mesh, 2)
         #expect(isConnected)
-        #expect(Set(Self.refusals(mesh).map(\.code)) == [.identityInUse])
+        #expect(Set(Self.rejections(mesh).map(\.code)) == [.identityInUse])
     }
 
     @Test("A successor is admitted immediately after a disconnect, or if it sends no process ID")
-    func ended() {
+    func successorIsAdmittedAfterDisconnect() {
         var mesh = Self.mesh()
         if let wire = mesh.wire(0, 1) { mesh.cut(wire) }
         mesh.handle(.disconnect(mesh.id(1)), at: 0)
         mesh.connect(2, to: 1)
         mesh.run()
-        #expect(Self.isConnected(mesh, 2) && Self.refusals(mesh).isEmpty)
+        #expect(Self.isConnected(mesh, 2) && Self.rejections(mesh).isEmpty)
 
         let second = HandshakeTests.identity(1)
         var older = VirtualMesh([HandshakeTests.identity(1), HandshakeTests.identity(2), second])

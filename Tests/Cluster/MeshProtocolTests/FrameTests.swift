@@ -37,7 +37,7 @@ struct FrameTests {
     }
 
     @Test("A stream split at any byte decodes to the same frames")
-    func everySplit() throws {
+    func streamDecodesAtEverySplit() throws {
         for cut in 0...Self.stream.count {
             var decoder = FrameDecoder(lane: .data)
             let first = try decoder.frames(in: Array(Self.stream[..<cut]))
@@ -51,7 +51,7 @@ struct FrameTests {
     }
 
     @Test("Decoding one byte at a time yields the same frames")
-    func singleBytes() throws {
+    func streamDecodesByteByByte() throws {
         var decoder = FrameDecoder(lane: .data)
         var frames: [Frame] = []
         for byte in Self.stream { frames += try decoder.frames(in: [byte]) }
@@ -59,7 +59,7 @@ struct FrameTests {
     }
 
     @Test("A flipped bit causes an error or an incomplete frame, never a different frame")
-    func everyBit() {
+    func flippedBitIsDetected() {
         let bytes = Self.frames[0].encoded(on: .data)
         for bit in 0..<bytes.count * 8 {
             var damaged = bytes
@@ -73,7 +73,7 @@ struct FrameTests {
     }
 
     @Test("Each kind of malformed frame causes a specific error")
-    func errors() {
+    func malformedFramesThrow() {
         func error(_ bytes: [UInt8], limit: Int = 100) -> MeshFrameError? {
             var decoder = FrameDecoder(payloadBytesMax: limit, lane: .data)
             do {

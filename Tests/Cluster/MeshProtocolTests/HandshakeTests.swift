@@ -21,12 +21,12 @@ struct HandshakeTests {
     struct Result: Equatable {
         var dialler: Handshake.Outcome?
         var acceptor: Handshake.Outcome?
-        var refusal: HandshakeRejection? {
+        var rejection: HandshakeRejection? {
             for case .refuse(let refusal)? in [acceptor, dialler] { return refusal }
             return nil
         }
         /// The rejection that the rejected side received.
-        var reportedPeer: HandshakeRejection? {
+        var receivedRejection: HandshakeRejection? {
             for case .refused(let refusal)? in [dialler, acceptor] { return refusal }
             return nil
         }
@@ -79,7 +79,7 @@ struct HandshakeTests {
     }
 
     @Test("Each side learns the peer's node, incarnation, store, lane and version")
-    func established() {
+    func bothSidesLearnPeerIdentity() {
         let result = Self.run(expected: NodeID(rawValue: 2))
         guard case .established(_, let right)? = result.dialler,
             case .established([], let left)? = result.acceptor
@@ -115,7 +115,7 @@ struct HandshakeTests {
     }
 
     @Test("The newest common protocol version is negotiated")
-    func versions() {
+    func newestCommonVersionWins() {
         func versions(_ oldest: UInt32, _ newest: UInt32) -> ProtocolVersions {
             ProtocolVersions(oldest: oldest, newest: newest)
         }
@@ -131,13 +131,13 @@ struct HandshakeTests {
         #expect(peer.version == 1)
     }
 
-    @Test("A peer from another cluster is rejected") func wrongCluster() {
+    @Test("A peer from another cluster is rejected") func rejectsOtherCluster() {
         var other = Self.dialler
         other.cluster = ClusterID(high: 3, low: 4)
         expect(Self.run(other), .wrongCluster, "correct the peer's seed addresses")
     }
 
-    @Test("An incompatible protocol version is rejected") func otherVersion() {
+    @Test("An incompatible protocol version is rejected") func rejectsOtherVersion() {
         var other = Self.dialler
         other.versions = ProtocolVersions(oldest: 2, newest: 3)
         expect(
@@ -145,7 +145,7 @@ struct HandshakeTests {
         )
     }
 
-    @Test("R16: different map constants are rejected") func otherConstants() {
+    @Test("R16: different map constants are rejected") func rejectsOtherConstants() {
         var other = Self.dialler
         other.constants.partitionCount = 64
         expect(Self.run(other), .constantsMismatch, "(256 partitions on this node, 64 on the peer)")
@@ -178,7 +178,7 @@ struct HandshakeTests {
         #expect(misplaced.count > 90, "two owners, and two lives of nearly every actor (D28)")
     }
 
-    @Test("R12: a node with a store other than its registered store is rejected") func copiedDirectory() {
+    @Test("R12: a node with a store other than its registered store is rejected") func rejectsOtherStore() {
         var known = PeerDirectory()
         known.update(
             Self.dialler.node, .init(store: StoreID(high: 4, low: 4), incarnation: .init(rawValue: 1)))
@@ -190,7 +190,7 @@ struct HandshakeTests {
         expect(Self.run(diallerKnows: known), .storeMismatch, "with an empty data directory")
     }
 
-    @Test("R15: an outdated incarnation is rejected") func oldIncarnation() {
+    @Test("R15: an outdated incarnation is rejected") func rejectsOldIncarnation() {
         var known = PeerDirectory()
         known.update(Self.dialler.node, .init(store: Self.dialler.store, incarnation: .init(rawValue: 6)))
         expect(
@@ -201,11 +201,11 @@ struct HandshakeTests {
         expect(Self.run(acceptorKnows: known), .oldIncarnation, "its disk was reverted")
         known = PeerDirectory()
         known.update(Self.dialler.node, .init(store: Self.dialler.store, incarnation: .init(rawValue: 5)))
-        #expect(Self.run(acceptorKnows: known).refusal == nil)
+        #expect(Self.run(acceptorKnows: known).rejection == nil)
     }
 
     @Test("A removed node is rejected despite a valid certificate, and a joining node is accepted")
-    func removed() {
+    func rejectsRemovedNode() {
         var known = PeerDirectory()
         known.update(members: [NodeID(rawValue: 2), NodeID(rawValue: 3)])
         let certificate = CertificateIdentity(cluster: Self.cluster, node: Self.dialler.node)
@@ -215,18 +215,18 @@ struct HandshakeTests {
         // Outgoing connections to a removed node are also rejected.
         known.update(members: [NodeID(rawValue: 1), NodeID(rawValue: 3)])
         expect(Self.run(diallerKnows: known), .removed, "node 2 was removed")
-        #expect(Self.run(Self.identity(4), acceptorKnows: known).refusal == nil)
+        #expect(Self.run(Self.identity(4), acceptorKnows: known).rejection == nil)
         known.update(members: (1...3).map { NodeID(rawValue: $0) })
-        #expect(Self.run(acceptorKnows: known).refusal == nil)
+        #expect(Self.run(acceptorKnows: known).rejection == nil)
         known.update(members: (1...3).map { NodeID(rawValue: $0) }, issued: NodeID(rawValue: 4))
         expect(Self.run(Self.identity(4), acceptorKnows: known), .removed, "node 4 was removed")
     }
 
-    @Test("A node's connection to itself is rejected") func oneself() {
+    @Test("A node's connection to itself is rejected") func rejectsSelfConnection() {
         expect(Self.run(Self.dialler, Self.dialler), .selfConnection, "remove its own address from its peers")
     }
 
-    @Test("D30: another process with this node's identity is rejected") func copiedIdentity() {
+    @Test("D30: another process with this node's identity is rejected") func rejectsCopiedIdentity() {
         var copy = Self.acceptor
         copy.incarnation.rawValue += 1
         expect(Self.run(copy), .copiedIdentity, "two processes run with copies of one data directory")
@@ -235,12 +235,12 @@ struct HandshakeTests {
         expect(Self.run(copy), .copiedIdentity, "also claims to be node 2")
     }
 
-    @Test("A certificate for another node or cluster is rejected") func certificate() {
+    @Test("A certificate for another node or cluster is rejected") func rejectsWrongCertificate() {
         func certificate(_ node: UInt64, _ cluster: ClusterID = Self.cluster) -> CertificateIdentity {
             CertificateIdentity(cluster: cluster, node: NodeID(rawValue: node))
         }
         #expect(
-            Self.run(diallersCertificate: certificate(1), acceptorsCertificate: certificate(2)).refusal == nil
+            Self.run(diallersCertificate: certificate(1), acceptorsCertificate: certificate(2)).rejection == nil
         )
         expect(
             Self.run(diallersCertificate: certificate(3)), .certificateMismatch,
@@ -250,15 +250,15 @@ struct HandshakeTests {
         expect(Self.run(diallersCertificate: foreign), .wrongCluster, "correct the peer's seed addresses")
     }
 
-    @Test("A node other than the dialed node is rejected") func unexpectedNode() {
+    @Test("A node other than the dialed node is rejected") func rejectsUnexpectedNode() {
         expect(
             Self.run(expected: NodeID(rawValue: 3)), .unexpectedNode,
             "expected node 3 at this address, but found node 2")
     }
 
-    @Test("A second connection on the same lane is rejected") func duplicate() {
+    @Test("A second connection on the same lane is rejected") func rejectsDuplicateLink() {
         let result = Self.run(isDuplicate: true)
-        #expect(result.refusal == .duplicate && result.reportedPeer == .duplicate)
+        #expect(result.rejection == .duplicate && result.receivedRejection == .duplicate)
         #expect(!HandshakeRejection.duplicate.needsOperator)
     }
 
@@ -266,18 +266,18 @@ struct HandshakeTests {
         _ result: Result, _ code: HandshakeRejection.Code, _ part: String,
         at location: SourceLocation = #_sourceLocation
     ) {
-        #expect(result.refusal?.code == code, sourceLocation: location)
+        #expect(result.rejection?.code == code, sourceLocation: location)
         #expect(
-            result.refusal?.message.contains(part) == true, "\(result.refusal?.message ?? "none")",
+            result.rejection?.message.contains(part) == true, "\(result.rejection?.message ?? "none")",
             sourceLocation: location)
-        #expect(result.refusal?.needsOperator == true, sourceLocation: location)
+        #expect(result.rejection?.needsOperator == true, sourceLocation: location)
         // The rejected side receives the same message.
-        #expect(result.reportedPeer == result.refusal, sourceLocation: location)
-        #expect(result.refusal.map { $0.message.utf8.count <= HandshakeRejection.closeTextBytesMax } == true)
+        #expect(result.receivedRejection == result.rejection, sourceLocation: location)
+        #expect(result.rejection.map { $0.message.utf8.count <= HandshakeRejection.closeTextBytesMax } == true)
     }
 
     @Test("Frames in the wrong order are rejected")
-    func order() {
+    func rejectsMisorderedFrames() {
         let none = PeerDirectory()
         for kind in [FrameKind.accept, .ping, .pong, FrameKind(rawValue: 20)] {
             var acceptor = Handshake(Self.acceptor, as: .acceptor, certificate: nil)

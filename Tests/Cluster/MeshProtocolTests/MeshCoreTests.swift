@@ -14,7 +14,7 @@ import Testing
     }
 
     @Test("Frames arrive in order, on their lane, with the sender's identity")
-    func exchange() {
+    func framesArriveInOrder() {
         var mesh = connectedPair(lanes: Set(MeshLane.allCases))
         for index in 0..<200 {
             let lane = MeshLane.allCases[index % 3]
@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test("A removed node is disconnected and cannot reconnect")
-    func removed() {
+    func removedNodeCannotReconnect() {
         var mesh = connectedPair(lanes: Set(MeshLane.allCases))
         mesh.handle(.members([mesh.id(1)]), at: 1)
         mesh.run()
@@ -60,7 +60,7 @@ import Testing
     }
 
     @Test("An invalid send is rejected with a reason and leaves the connection open")
-    func invalidSends() {
+    func invalidSendKeepsConnection() {
         var mesh = connectedPair()
         let unknown = Frame(FrameKind(rawValue: 99))
         let (outcome, effects) = mesh.cores[0].send(unknown, to: mesh.id(1), on: .data)
@@ -75,7 +75,7 @@ import Testing
     }
 
     @Test("After simultaneous dials, both nodes keep the same single connection", arguments: 0..<300)
-    func simultaneousDials(seed: UInt64) throws {
+    func simultaneousDialsKeepOneLink(seed: UInt64) throws {
         var mesh = VirtualMesh(count: 2, seed: seed)
         var random = SplitMix64(seed: seed)
         mesh.connect(0, to: 1)
@@ -89,12 +89,12 @@ import Testing
             if let wire = mesh.wires.keys.sorted().randomElement(using: &random) {
                 let side = Int.random(in: 0...1, using: &random)
                 // A socket may not accept the response immediately.
-                mesh.clogged.formUnion(mesh.wires[wire]?.ends ?? [])
+                mesh.blockedEnds.formUnion(mesh.wires[wire]?.ends ?? [])
                 mesh.deliver(wire, side: side, count: Int.random(in: 1...pieceMax, using: &random))
-                if Bool.random(using: &random) { mesh.unclog(wire) }
+                if Bool.random(using: &random) { mesh.unblock(wire) }
             }
         }
-        for wire in mesh.wires.keys.sorted() { mesh.unclog(wire) }
+        for wire in mesh.wires.keys.sorted() { mesh.unblock(wire) }
         mesh.run()
         let wire = try #require(mesh.wire(0, 1))
         #expect(mesh.wire(1, 0) == wire)
@@ -166,7 +166,7 @@ import Testing
     @Test("A lost connection is redialed with bounded exponential backoff")
     func lostConnectionIsRedialed() {
         var mesh = connectedPair()
-        mesh.unreachable = [1]
+        mesh.unreachableNodes = [1]
         if let wire = mesh.wire(0, 1) { mesh.cut(wire) }
         mesh.advance(by: .seconds(120))
         let waits = mesh.events[0].compactMap { event -> Duration? in
@@ -175,14 +175,14 @@ import Testing
         #expect(waits.count > 12)
         #expect(waits.allSatisfy { $0 <= .seconds(10) } && waits.suffix(8).allSatisfy { $0 >= .seconds(5) })
         #expect(waits[0] < .milliseconds(101))
-        mesh.unreachable = []
+        mesh.unreachableNodes = []
         mesh.advance(by: .seconds(10))
         #expect(mesh.wire(0, 1) != nil)
         // A new address is tried at once.
-        mesh.unreachable = [1]
+        mesh.unreachableNodes = [1]
         if let wire = mesh.wire(0, 1) { mesh.cut(wire) }
         mesh.advance(by: .seconds(100))
-        mesh.unreachable = []
+        mesh.unreachableNodes = []
         mesh.handle(
             .connect(mesh.id(1), [VirtualMesh.address(9), VirtualMesh.address(1)], lanes: [.data]), at: 0)
         mesh.run()
@@ -208,7 +208,7 @@ import Testing
     }
 
     @Test("R15: a newer incarnation replaces the old one, which cannot reconnect")
-    func restart() {
+    func newIncarnationReplacesOld() {
         var mesh = VirtualMesh(
             [1, 2, 2].enumerated().map { HandshakeTests.identity($1, incarnation: UInt32($0) + 5) })
         // Core 1 is the old process of node 2, core 2 the new one.
@@ -235,7 +235,7 @@ import Testing
     }
 
     @Test("R8: a process promptly reopens all connections when it gets its incarnation")
-    func nextIncarnation() {
+    func newIncarnationReconnects() {
         var mesh = connectedPair(lanes: Set(MeshLane.allCases))
         mesh.handle(.become(Incarnation(rawValue: 8)), at: 0)
         mesh.run()
@@ -254,7 +254,7 @@ import Testing
     }
 
     @Test("R11: learning that a node's store changed closes the connection to the old store")
-    func storeReplaced() {
+    func storeChangeClosesConnection() {
         var mesh = connectedPair()
         let record = PeerDirectory.Record(store: StoreID(high: 1, low: 1), incarnation: .init(rawValue: 9))
         mesh.handle(.learn(mesh.id(1), record), at: 0)
@@ -268,12 +268,12 @@ import Testing
     }
 
     @Test("An idle peer is pinged, and is disconnected only if it does not respond")
-    func idle() {
+    func idlePeerIsPinged() {
         var mesh = connectedPair()
         mesh.advance(by: .seconds(300))
         #expect(mesh.events.map(\.count) == [1, 1])
         if let wire = mesh.wire(0, 1) { mesh.wires[wire]?.isSilent = true }
-        mesh.unreachable = [1]
+        mesh.unreachableNodes = [1]
         mesh.advance(by: .seconds(8))
         for node in 0...1 {
             guard case .disconnected(_, .noPong)? = mesh.events[node].dropFirst().first else {
@@ -284,14 +284,14 @@ import Testing
     }
 
     @Test("A71: a peer that never reads has a bounded queue and is disconnected at the deadline")
-    func clogged() {
+    func stalledPeerIsDisconnected() {
         var settings = MeshSettings()
         settings.dataQueue = QueueLimits(
             bytesMax: 1 << 20, framesMax: 100, highBytes: 1 << 18, lowBytes: 1 << 16)
         settings.deadlines.writeProgress = .seconds(3)
         var mesh = connectedPair(settings: settings)
         let link = mesh.cores[0].establishedLinks[LinkKey(node: mesh.id(1), lane: .data)] ?? LinkID(rawValue: 0)
-        mesh.clogged = [VirtualMesh.End(node: 0, link: link)]
+        mesh.blockedEnds = [VirtualMesh.End(node: 0, link: link)]
         let payload = [UInt8](repeating: 1, count: 1 << 16)
         var outcomes: [SendOutcome] = []
         for _ in 0..<100 { outcomes.append(mesh.send(payload, from: 0, to: 1)) }
@@ -303,7 +303,7 @@ import Testing
         withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 8) {
             _ = mesh.cores[0].fill($0, for: link, now: mesh.now)
         }
-        mesh.unreachable = [1]
+        mesh.unreachableNodes = [1]
         for _ in 0..<4 {
             // The peer keeps sending, so the idle timeout does not apply.
             _ = mesh.send([1], from: 1, to: 0)
@@ -317,7 +317,7 @@ import Testing
     }
 
     @Test("Incomplete handshakes time out, and concurrent handshakes are limited")
-    func handshakeLimits() {
+    func handshakesAreLimited() {
         var settings = MeshSettings()
         settings.handshakesMax = 3
         var core = MeshCore(HandshakeTests.identity(1), catalog: VirtualMesh.catalog, settings: settings)
@@ -338,7 +338,7 @@ import Testing
     }
 
     @Test("A71: malformed input closes only the affected connection")
-    func malformed() {
+    func malformedInputClosesOneLink() {
         var mesh = VirtualMesh(count: 3)
         mesh.connect(0, to: 1)
         mesh.connect(0, to: 2)
@@ -394,7 +394,7 @@ import Testing
     }
 
     @Test("Stopping notifies all peers and completes when all connections are closed")
-    func stop() {
+    func stopNotifiesPeers() {
         var mesh = VirtualMesh(count: 3)
         mesh.connect(0, to: 1, lanes: [.control, .data])
         mesh.connect(2, to: 0)
@@ -422,7 +422,7 @@ import Testing
     }
 
     @Test("An explicit disconnect lasts until the next connect request")
-    func disconnect() {
+    func disconnectLastsUntilConnect() {
         var mesh = connectedPair()
         mesh.handle(.disconnect(mesh.id(1)), at: 0)
         mesh.run()
@@ -434,7 +434,7 @@ import Testing
     }
 
     @Test("After a tick, an idle core's next deadline is in the future")
-    func noIdleWork() throws {
+    func idleDeadlineIsInFuture() throws {
         var mesh = connectedPair(lanes: Set(MeshLane.allCases))
         for _ in 0..<50 {
             let next = try #require(mesh.cores[0].nextDeadline)

@@ -16,7 +16,7 @@ import Testing
     }
 
     @Test("Frames are written in order for any buffer size", arguments: 1...60)
-    func fill(size: Int) {
+    func framesAreWrittenInOrder(size: Int) {
         let frames = [frame(0), frame(1), frame(30), frame(12), frame(200)]
         var queue = OutgoingQueue(limits: Self.limits, lane: .data)
         for frame in frames { expect(queue.offer(frame) != .full) }
@@ -49,7 +49,7 @@ import Testing
     }
 
     @Test("Bytes in flight count toward the limit")
-    func inFlight() {
+    func inFlightBytesCountTowardLimit() {
         var queue = OutgoingQueue(limits: Self.limits, lane: .data)
         expect(queue.offer(frame(880)) == .takenToHighMark)
         withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 8) { expect(queue.fill($0) == 892) }
@@ -79,7 +79,7 @@ import Testing
     static let settings = DeadlineSettings()
 
     @Test("Traffic does not extend the handshake deadline")
-    func handshake() {
+    func handshakeDeadlineIsFixed() {
         var deadlines = LinkDeadlines(Self.settings, .connecting, now: .zero)
         #expect(deadlines.nextDeadline == Self.settings.connect)
         deadlines.enter(.handshaking, now: .seconds(1))
@@ -92,7 +92,7 @@ import Testing
     }
 
     @Test("An idle connection is pinged, and closed if no response arrives")
-    func idle() {
+    func idleConnectionTimesOut() {
         var deadlines = LinkDeadlines(Self.settings, .open, now: .zero)
         var verdicts: [LinkDeadlines.CheckResult] = []
         verdicts.append(deadlines.check(now: .seconds(2)))
@@ -117,7 +117,7 @@ import Testing
     }
 
     @Test("A stalled write closes the connection even if the peer keeps sending")
-    func stalledWrite() {
+    func stalledWriteClosesConnection() {
         var deadlines = LinkDeadlines(Self.settings, .open, now: .zero)
         deadlines.writingBegan(now: .seconds(1))
         deadlines.writingBegan(now: .seconds(5))

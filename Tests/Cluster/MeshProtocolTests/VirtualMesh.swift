@@ -28,15 +28,15 @@ struct VirtualMesh {
     var cores: [MeshCore]
     var events: [[MeshEvent]]
     var wires: [Int: Wire] = [:]
-    var wireOf: [End: Int] = [:]
+    var wireByEnd: [End: Int] = [:]
     /// Pending connection attempts, in order.
     var dials: [(End, MeshAddress)] = []
-    var unreachable: Set<Int> = []
+    var unreachableNodes: Set<Int> = []
     var now = Duration.zero
     var random: SplitMix64
     private var lastWire = 0
     /// Sockets whose peer does not read.
-    var clogged: Set<End> = []
+    var blockedEnds: Set<End> = []
 
     init(_ identities: [NodeIdentity], settings: MeshSettings = MeshSettings(), seed: UInt64 = 1) {
         cores = identities.map { MeshCore($0, catalog: Self.catalog, settings: settings) }
@@ -80,7 +80,7 @@ struct VirtualMesh {
             case .abort(let link):
                 dials.removeAll { $0.0 == End(node: node, link: link) }
                 finish(End(node: node, link: link))
-                wireOf[End(node: node, link: link)] = nil
+                wireByEnd[End(node: node, link: link)] = nil
             case .read: break
             case .report(let event): events[node].append(event)
             }
@@ -88,12 +88,12 @@ struct VirtualMesh {
     }
 
     private mutating func finish(_ end: End) {
-        guard let wire = wireOf[end], let side = wires[wire]?.ends.firstIndex(of: end) else { return }
+        guard let wire = wireByEnd[end], let side = wires[wire]?.ends.firstIndex(of: end) else { return }
         wires[wire]?.isFinished[1 - side] = true
     }
 
     private mutating func flush(_ end: End) {
-        guard let wire = wireOf[end], !clogged.contains(end), let side = wires[wire]?.ends.firstIndex(of: end)
+        guard let wire = wireByEnd[end], !blockedEnds.contains(end), let side = wires[wire]?.ends.firstIndex(of: end)
         else { return }
         while true {
             let bytes = [UInt8](unsafeUninitializedCapacity: 100) { buffer, count in
@@ -108,21 +108,21 @@ struct VirtualMesh {
     // MARK: The network
 
     /// Unblocks both sockets of a connection and flushes their queues.
-    mutating func unclog(_ wire: Int) {
-        for end in wires[wire]?.ends ?? [] where clogged.remove(end) != nil { flush(end) }
+    mutating func unblock(_ wire: Int) {
+        for end in wires[wire]?.ends ?? [] where blockedEnds.remove(end) != nil { flush(end) }
     }
 
     /// Performs the pending connection attempt at `index`.
     mutating func performDial(_ index: Int = 0) {
         let (end, address) = dials.remove(at: index)
         let target = Int(address.port)
-        guard !unreachable.contains(target), cores.indices.contains(target),
+        guard !unreachableNodes.contains(target), cores.indices.contains(target),
             let accepted = cores[target].accept(from: "n\(end.node)", now: now)
         else { return handle(.ended(end.link, failure: "nobody listens"), at: end.node) }
         lastWire += 1
         let other = End(node: target, link: accepted)
         wires[lastWire] = Wire(ends: [end, other])
-        (wireOf[end], wireOf[other]) = (lastWire, lastWire)
+        (wireByEnd[end], wireByEnd[other]) = (lastWire, lastWire)
         handle(.connected(end.link), at: end.node)
         handle(.secured(end.link, nil), at: end.node)
         handle(.secured(other.link, nil), at: target)
@@ -134,13 +134,13 @@ struct VirtualMesh {
     mutating func deliver(_ wire: Int, side: Int, count: Int = .max) -> Bool {
         guard let state = wires[wire], !state.isSilent else { return false }
         let end = state.ends[side]
-        guard wireOf[end] != nil else { return false }
+        guard wireByEnd[end] != nil else { return false }
         let bytes = Array(state.bytes[side].prefix(count))
         if bytes.isEmpty {
             guard state.isFinished[side] else { return false }
             handle(.ended(end.link, failure: nil), at: end.node)
             finish(end)
-            wireOf[end] = nil
+            wireByEnd[end] = nil
             return true
         }
         wires[wire]?.bytes[side].removeFirst(bytes.count)
@@ -180,8 +180,8 @@ struct VirtualMesh {
     /// Breaks a connection and notifies both ends.
     mutating func cut(_ wire: Int) {
         guard let state = wires.removeValue(forKey: wire) else { return }
-        for end in state.ends where wireOf[end] != nil {
-            wireOf[end] = nil
+        for end in state.ends where wireByEnd[end] != nil {
+            wireByEnd[end] = nil
             handle(.ended(end.link, failure: "cut"), at: end.node)
         }
     }
@@ -189,7 +189,7 @@ struct VirtualMesh {
     /// Returns the established connection to `other`, as seen by `node`.
     func wire(_ node: Int, _ other: Int, _ lane: MeshLane = .data) -> Int? {
         let key = LinkKey(node: id(other), lane: lane)
-        return cores[node].establishedLinks[key].flatMap { wireOf[End(node: node, link: $0)] }
+        return cores[node].establishedLinks[key].flatMap { wireByEnd[End(node: node, link: $0)] }
     }
 
     func payloads(at node: Int) -> [[UInt8]] {

@@ -11,7 +11,7 @@ import Darwin
 #endif
 
 @Suite("Keys, certificates and join tokens") struct CertificateTests {
-    static let cluster = Lab.cluster
+    static let cluster = TestMesh.cluster
     static let node = NodeID(rawValue: 42)
 
     /// Runs `body` with a new temporary directory.
@@ -34,23 +34,23 @@ import Darwin
     }
 
     @Test("A certificate identifies its cluster and node, and verifies only against its issuer")
-    func issue() throws {
-        let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
-        let credentials = try authority.credentials(for: Self.node, at: Lab.time, validFor: .seconds(3600))
+    func certificateIdentifiesNode() throws {
+        let authority = try ClusterAuthority(cluster: Self.cluster, at: TestMesh.time)
+        let credentials = try authority.credentials(for: Self.node, at: TestMesh.time, validFor: .seconds(3600))
         let certificate = credentials.certificate
         #expect(certificate.identity == CertificateIdentity(cluster: Self.cluster, node: Self.node))
         #expect(authority.certificate.identity == nil)
-        #expect(certificate.isValid(at: Lab.time) && !certificate.isValid(at: Lab.time + .seconds(3700)))
+        #expect(certificate.isValid(at: TestMesh.time) && !certificate.isValid(at: TestMesh.time + .seconds(3700)))
         #expect(
-            credentials.renewAt > Lab.time + .seconds(2000) && credentials.renewAt < Lab.time + .seconds(2600)
+            credentials.renewAt > TestMesh.time + .seconds(2000) && credentials.renewAt < TestMesh.time + .seconds(2600)
         )
-        try certificate.check(issuedBy: authority.certificate, at: Lab.time)
+        try certificate.check(issuedBy: authority.certificate, at: TestMesh.time)
         #expect(throws: CertificateError.outsideValidity) {
-            try certificate.check(issuedBy: authority.certificate, at: Lab.time + .seconds(3700))
+            try certificate.check(issuedBy: authority.certificate, at: TestMesh.time + .seconds(3700))
         }
-        let other = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
+        let other = try ClusterAuthority(cluster: Self.cluster, at: TestMesh.time)
         #expect(throws: CertificateError.wrongAuthority) {
-            try certificate.check(issuedBy: other.certificate, at: Lab.time)
+            try certificate.check(issuedBy: other.certificate, at: TestMesh.time)
         }
         #expect(throws: CertificateError.keyMismatch) {
             _ = try NodeCredentials(key: PrivateKey(), certificate: certificate, authorities: [])
@@ -63,15 +63,15 @@ import Darwin
 
     @Test("A member's certificate expires with its authority, regardless of the join time")
     func certificateExpiresWithAuthority() throws {
-        let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
+        let authority = try ClusterAuthority(cluster: Self.cluster, at: TestMesh.time)
         let end = authority.certificate.notAfter
         for years in [0, 9] {
-            let joined = Lab.time + .seconds(years * 365 * 86_400)
+            let joined = TestMesh.time + .seconds(years * 365 * 86_400)
             let credentials = try authority.credentials(for: Self.node, at: joined)
             #expect(credentials.certificate.notAfter == end)
             #expect(credentials.expiryWarning(at: joined) == nil)
         }
-        let credentials = try authority.credentials(for: Self.node, at: Lab.time)
+        let credentials = try authority.credentials(for: Self.node, at: TestMesh.time)
         try credentials.certificate.check(issuedBy: authority.certificate, at: end)
         #expect(credentials.expiryWarning(at: credentials.renewAt)?.contains("expires") == true)
         #expect(credentials.expiryWarning(at: end + .seconds(1))?.contains("has expired") == true)
@@ -93,21 +93,21 @@ import Darwin
     }
 
     @Test("A70: key files are readable only by their owner, and wider permissions are rejected")
-    func files() throws {
+    func keyFilesAreOwnerOnly() throws {
         // Backup commands that other tests run in this process change the umask.
         let mask = umask(0o022)
         defer { umask(mask) }
         try withDirectory { directory in
-            let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
+            let authority = try ClusterAuthority(cluster: Self.cluster, at: TestMesh.time)
             try authority.save(in: directory)
             let again = try ClusterAuthority(cluster: Self.cluster, directory: directory)
             #expect(again.certificate == authority.certificate)
-            let credentials = try again.credentials(for: Self.node, at: Lab.time)
+            let credentials = try again.credentials(for: Self.node, at: TestMesh.time)
             let both = try NodeCredentials(
                 key: credentials.key, certificate: credentials.certificate,
                 authorities: [
                     authority.certificate,
-                    try ClusterAuthority(cluster: Self.cluster, at: Lab.time).certificate,
+                    try ClusterAuthority(cluster: Self.cluster, at: TestMesh.time).certificate,
                 ])
             try both.save(in: directory)
             // Overwrite the existing files.
@@ -126,7 +126,7 @@ import Darwin
 
     @Test("Damaged files cause errors rather than crashes")
     func damagedFilesCauseErrors() throws {
-        let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
+        let authority = try ClusterAuthority(cluster: Self.cluster, at: TestMesh.time)
         let pem = try authority.certificate.pem
         let der = authority.certificate.der
         #expect(try Certificate(pem: pem) == authority.certificate)
@@ -140,8 +140,8 @@ import Darwin
     }
 
     @Test("A70: a node joins with a token; both sides prove that they know it")
-    func join() throws {
-        let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
+    func nodeJoinsWithToken() throws {
+        let authority = try ClusterAuthority(cluster: Self.cluster, at: TestMesh.time)
         let token = try JoinToken(text: try JoinToken(for: authority.certificate).text)
         let key = try PrivateKey()
         let sent = try JoinRequest(with: token, key: key)
@@ -149,7 +149,7 @@ import Darwin
         let request = try JoinRequest(decoding: sent.encoded)
         #expect(request == sent && request.tokenID == token.id)
         try request.verify(memberKey: token.memberKey)
-        let issued = try authority.issue(to: Self.node, for: request.request, at: Lab.time)
+        let issued = try authority.issue(to: Self.node, for: request.request, at: TestMesh.time)
         let answer = JoinResponse(
             issued, from: authority.certificate, to: request, memberKey: token.memberKey)
         let credentials = try JoinResponse(decoding: answer.encoded).credentials(
@@ -169,8 +169,8 @@ import Darwin
             _ = try answer.credentials(for: key, request: second, token: token)
         }
         // Simulate a member of another cluster that has obtained the token's key.
-        let other = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
-        let foreign = try other.issue(to: Self.node, for: request.request, at: Lab.time)
+        let other = try ClusterAuthority(cluster: Self.cluster, at: TestMesh.time)
+        let foreign = try other.issue(to: Self.node, for: request.request, at: TestMesh.time)
         let stolen = JoinResponse(foreign, from: other.certificate, to: request, memberKey: token.memberKey)
         #expect(throws: CertificateError.invalidJoinResponse) {
             _ = try stolen.credentials(for: key, request: sent, token: token)
@@ -179,7 +179,7 @@ import Darwin
 
     @Test("A flipped bit invalidates a join request or response")
     func flippedBitInvalidatesJoin() throws {
-        let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
+        let authority = try ClusterAuthority(cluster: Self.cluster, at: TestMesh.time)
         let token = try JoinToken(for: authority.certificate)
         let key = try PrivateKey()
         let request = try JoinRequest(with: token, key: key, details: [1, 2, 3])
@@ -190,7 +190,7 @@ import Darwin
                 try JoinRequest(decoding: bytes).verify(memberKey: token.memberKey)
             }
         }
-        let issued = try authority.issue(to: Self.node, for: request.request, at: Lab.time)
+        let issued = try authority.issue(to: Self.node, for: request.request, at: TestMesh.time)
         let answer = JoinResponse(
             issued, from: authority.certificate, to: request, details: [4, 5, 6], memberKey: token.memberKey)
         // Corrupt the proof, the details that precede it, and every fifth byte elsewhere.
@@ -204,16 +204,16 @@ import Darwin
         }
         for bytes in [[], [1], [UInt8](repeating: 0, count: 5000)] as [[UInt8]] {
             #expect(throws: CertificateError.badRequest) {
-                _ = try authority.issue(to: Self.node, for: CertificateRequest(der: bytes), at: Lab.time)
+                _ = try authority.issue(to: Self.node, for: CertificateRequest(der: bytes), at: TestMesh.time)
             }
         }
     }
 
     @Test("A71: descriptions, dumps and errors contain no secrets")
     func descriptionsContainNoSecrets() throws {
-        let authority = try ClusterAuthority(cluster: Self.cluster, at: Lab.time)
+        let authority = try ClusterAuthority(cluster: Self.cluster, at: TestMesh.time)
         let token = try JoinToken(for: authority.certificate)
-        let credentials = try authority.credentials(for: Self.node, at: Lab.time)
+        let credentials = try authority.credentials(for: Self.node, at: TestMesh.time)
         let pem = String(decoding: try #require(credentials.key.pem), as: UTF8.self)
         let secretLine = try #require(pem.split(separator: "\n").dropFirst().first)
         var dumped = ""

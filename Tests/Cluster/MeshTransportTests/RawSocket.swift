@@ -106,13 +106,13 @@ final class CuttingProxy: Sendable {
         }
         if code != 0 { throw RawSocket.POSIXFailure(errno: errno) }
         port = UInt16(bigEndian: address.sin_port)
-        inThread { [self] in
+        runOnThread { [self] in
             while case let accepted = accept(listener.descriptor, nil, nil), accepted >= 0 {
                 let near = RawSocket(accepted)
                 guard let far = try? RawSocket(port: self.target) else { continue }
                 sockets.withLock { $0 += [near, far] }
-                inThread { self.pump(near, far) }
-                inThread { self.pump(far, near) }
+                runOnThread { self.pump(near, far) }
+                runOnThread { self.pump(far, near) }
             }
         }
     }
@@ -126,7 +126,7 @@ final class CuttingProxy: Sendable {
     }
 
     /// Shuts down every connection.
-    func cut() {
+    func resetConnections() {
         let cut = sockets.withLock { sockets in
             defer { sockets = [] }
             return sockets
@@ -141,12 +141,12 @@ final class CuttingProxy: Sendable {
 
     func stop() {
         listener.shutDown()
-        cut()
+        resetConnections()
     }
 }
 
 /// Runs `body` on a new thread, to avoid blocking the cooperative thread pool.
-func inThread(_ body: @escaping @Sendable () -> Void) {
+func runOnThread(_ body: @escaping @Sendable () -> Void) {
     final class Work {
         let body: @Sendable () -> Void
         init(_ body: @escaping @Sendable () -> Void) { self.body = body }
@@ -168,8 +168,8 @@ func inThread(_ body: @escaping @Sendable () -> Void) {
 }
 
 /// Runs `body` on a new thread and returns its result.
-func blocking<Value: Sendable>(_ body: @escaping @Sendable () throws -> Value) async throws -> Value {
+func runBlocking<Value: Sendable>(_ body: @escaping @Sendable () throws -> Value) async throws -> Value {
     try await withCheckedThrowingContinuation { continuation in
-        inThread { continuation.resume(with: Result { try body() }) }
+        runOnThread { continuation.resume(with: Result { try body() }) }
     }
 }

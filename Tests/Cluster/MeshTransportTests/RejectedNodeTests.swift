@@ -7,10 +7,10 @@ import Testing
 @Suite("Rejected mesh connections", .timeLimit(.minutes(2)))
 struct RejectedNodeTests {
     /// Connects two nodes and returns the failure reasons reported by the dialer and the acceptor.
-    private func failures(_ dialler: LabNode, _ acceptor: LabNode) async -> (LinkCloseReason, LinkCloseReason)
+    private func failures(_ dialler: LoopbackNode, _ acceptor: LoopbackNode) async -> (LinkCloseReason, LinkCloseReason)
     {
         await dialler.connect(to: acceptor)
-        let reasons = (await dialler.failure(), await acceptor.failure())
+        let reasons = (await dialler.waitForFailure(), await acceptor.waitForFailure())
         await dialler.transport.close()
         await acceptor.transport.close()
         return reasons
@@ -25,10 +25,10 @@ struct RejectedNodeTests {
     }
 
     @Test("A70: a certificate from another authority is rejected")
-    func wrongAuthority() async throws {
-        let lab = try Lab()
-        let other = try ClusterAuthority(cluster: Lab.cluster, at: Lab.time)
-        let untrusted = try other.credentials(for: NodeID(rawValue: 1), at: Lab.time)
+    func rejectsOtherAuthority() async throws {
+        let lab = try TestMesh()
+        let other = try ClusterAuthority(cluster: TestMesh.cluster, at: TestMesh.time)
+        let untrusted = try other.credentials(for: NodeID(rawValue: 1), at: TestMesh.time)
         let reasons = await failures(
             try await lab.node(1, credentials: untrusted), try await lab.node(2))
         // The dialer verifies first and notifies the acceptor with a TLS alert.
@@ -38,11 +38,11 @@ struct RejectedNodeTests {
     }
 
     @Test("A70: the acceptor rejects a foreign certificate even if the dialer trusts the acceptor")
-    func wrongAuthorityOfDialler() async throws {
-        let lab = try Lab()
-        let other = try ClusterAuthority(cluster: Lab.cluster, at: Lab.time)
+    func acceptorRejectsOtherAuthority() async throws {
+        let lab = try TestMesh()
+        let other = try ClusterAuthority(cluster: TestMesh.cluster, at: TestMesh.time)
         let key = try PrivateKey()
-        let issued = try other.issue(to: NodeID(rawValue: 1), for: CertificateRequest(for: key), at: Lab.time)
+        let issued = try other.issue(to: NodeID(rawValue: 1), for: CertificateRequest(for: key), at: TestMesh.time)
         let untrusted = try NodeCredentials(
             key: key, certificate: issued, authorities: [lab.authority.certificate])
         let reasons = await failures(
@@ -53,9 +53,9 @@ struct RejectedNodeTests {
     }
 
     @Test("A70: an expired certificate is rejected on either side")
-    func expired() async throws {
-        let lab = try Lab()
-        let old = Timestamp(rawValue: Lab.time.rawValue - 100_000_000_000)
+    func rejectsExpiredCertificate() async throws {
+        let lab = try TestMesh()
+        let old = Timestamp(rawValue: TestMesh.time.rawValue - 100_000_000_000)
         func expired(_ node: UInt64) throws -> NodeCredentials {
             try lab.authority.credentials(for: NodeID(rawValue: node), at: old, validFor: .seconds(60))
         }
@@ -72,15 +72,15 @@ struct RejectedNodeTests {
 
     @Test("A70: a node can connect again after renewing its certificate")
     func nodeReconnectsAfterRenewal() async throws {
-        let lab = try Lab()
-        let old = Timestamp(rawValue: Lab.time.rawValue - 100_000_000_000)
+        let lab = try TestMesh()
+        let old = Timestamp(rawValue: TestMesh.time.rawValue - 100_000_000_000)
         let expired = try lab.authority.credentials(for: NodeID(rawValue: 1), at: old, validFor: .seconds(60))
-        let node = try await lab.node(1, credentials: expired, settings: Lab.quick)
+        let node = try await lab.node(1, credentials: expired, settings: TestMesh.fastBackoff)
         let other = try await lab.node(2)
         await node.connect(to: other)
-        _ = await node.failure()
+        _ = await node.waitForFailure()
         try await node.transport.renew(lab.credentials(1))
-        await node.isConnected(to: other)
+        await node.waitForConnection(to: other)
         // Renewal must not change the node's identity.
         await #expect(throws: MeshTransportError.self) { try await node.transport.renew(lab.credentials(3)) }
         await node.transport.close()
@@ -88,24 +88,24 @@ struct RejectedNodeTests {
     }
 
     @Test("A70: a certificate copied from another node is rejected")
-    func copiedCertificate() async throws {
-        let lab = try Lab()
+    func rejectsCopiedCertificate() async throws {
+        let lab = try TestMesh()
         await #expect(throws: MeshTransportError.self) {
             _ = try await lab.node(1, credentials: lab.credentials(3))
         }
         // If a client skips the local check, its peer detects the mismatch.
         let other = try await lab.node(2)
         let socket = try TLSClient(try lab.credentials(3), port: other.address.port)
-        try await blocking { try socket.performHandshake(as: Lab.identity(1)) }
-        let reason = await other.failure()
+        try await runBlocking { try socket.performHandshake(as: TestMesh.identity(1)) }
+        let reason = await other.waitForFailure()
         #expect("\(reason)".contains("claims to be node 1, but its certificate was issued to node 3"))
         await other.transport.close()
     }
 
     @Test("A node from another cluster is rejected")
-    func wrongCluster() async throws {
-        let lab = try Lab()
-        var identity = Lab.identity(1)
+    func rejectsOtherCluster() async throws {
+        let lab = try TestMesh()
+        var identity = TestMesh.identity(1)
         identity.cluster = ClusterID(high: 5, low: 5)
         let reasons = await failures(
             try await lab.node(1, identity: identity, plain: true), try await lab.node(2, plain: true))
@@ -117,11 +117,11 @@ struct RejectedNodeTests {
     @Test(
         "Both sides report the same reason for a mismatched version, constants or store"
     )
-    func otherIdentities() async throws {
-        let lab = try Lab()
-        var version = Lab.identity(1)
+    func rejectsMismatchedIdentities() async throws {
+        let lab = try TestMesh()
+        var version = TestMesh.identity(1)
         version.versions = ProtocolVersions(oldest: 2, newest: 2)
-        var constants = Lab.identity(1)
+        var constants = TestMesh.identity(1)
         constants.constants.partitionCount = 64
         for (identity, part) in [(version, "upgrade the older program"), (constants, "64 on the peer")] {
             let reasons = await failures(
@@ -137,13 +137,13 @@ struct RejectedNodeTests {
 
     @Test("A node rejects connections from itself and from a copy of itself")
     func nodeRejectsConnectionFromItself() async throws {
-        let lab = try Lab()
+        let lab = try TestMesh()
         let node = try await lab.node(1)
         await node.transport.discoverNode(node.address)
-        #expect("\(await node.failure())".contains("has connected to itself"))
-        let copy = try await lab.node(1, identity: Lab.identity(1, incarnation: 2))
+        #expect("\(await node.waitForFailure())".contains("has connected to itself"))
+        let copy = try await lab.node(1, identity: TestMesh.identity(1, incarnation: 2))
         await copy.transport.discoverNode(node.address)
-        #expect("\(await copy.failure())".contains("two processes run with copies of one data directory"))
+        #expect("\(await copy.waitForFailure())".contains("two processes run with copies of one data directory"))
         await node.transport.close()
         await copy.transport.close()
     }
@@ -153,44 +153,44 @@ struct RejectedNodeTests {
         var settings = MeshSettings()
         settings.deadlines.idle = .milliseconds(50)
         settings.deadlines.pong = .milliseconds(50)
-        let lab = try Lab()
+        let lab = try TestMesh()
         for half in [0, 5, 12, 100] {
             let node = try await lab.node(1, plain: true, settings: settings)
-            let socket = try await blocking {
+            let socket = try await runBlocking {
                 let socket = try RawSocket(port: node.address.port)
-                try socket.performHandshake(as: Lab.identity(2))
-                let frame = Frame(Lab.kind, [UInt8](repeating: 1, count: 500))
+                try socket.performHandshake(as: TestMesh.identity(2))
+                let frame = Frame(TestMesh.kind, [UInt8](repeating: 1, count: 500))
                 socket.write(Array(frame.encoded(on: .data)[..<half]))
                 return socket
             }
-            #expect(await node.failure() == .noPong)
+            #expect(await node.waitForFailure() == .noPong)
             withExtendedLifetime(socket) {}
             await node.transport.close()
         }
         settings.deadlines.handshake = .milliseconds(100)
         for plain in [true, false] {
             let node = try await lab.node(1, plain: plain, settings: settings)
-            let socket = try await blocking {
+            let socket = try await runBlocking {
                 let socket = try RawSocket(port: node.address.port)
                 socket.write([0x16])
                 return socket
             }
-            #expect(await node.failure() == .handshakeTimedOut)
+            #expect(await node.waitForFailure() == .handshakeTimedOut)
             withExtendedLifetime(socket) {}
             await node.transport.close()
         }
     }
 
     @Test("A71: garbage closes that connection only, before and after the handshake, with and without TLS")
-    func garbage() async throws {
-        let lab = try Lab()
+    func garbageClosesOneConnection() async throws {
+        let lab = try TestMesh()
         for plain in [true, false] {
             let node = try await lab.node(1, plain: plain)
             let friend = try await lab.node(2, plain: plain)
             await friend.connect(to: node)
-            await node.isConnected(to: friend)
+            await node.waitForConnection(to: friend)
             for seed in 0..<20 {
-                try await blocking {
+                try await runBlocking {
                     var random = SplitMix64(seed: UInt64(seed))
                     let socket = try RawSocket(port: node.address.port)
                     socket.write((0..<500).map { _ in UInt8.random(in: 0...255, using: &random) })
@@ -199,28 +199,28 @@ struct RejectedNodeTests {
                 }
             }
             await node.log.wait(20) { if case .rejected = $0 { true } else { false } }
-            #expect(await node.transport.send(Frame(Lab.kind), to: friend.id, on: .data) == .queued)
+            #expect(await node.transport.send(Frame(TestMesh.kind), to: friend.id, on: .data) == .queued)
             _ = await friend.payloads(from: node, count: 1)
             await node.transport.close()
             await friend.transport.close()
         }
         let node = try await lab.node(1, plain: true)
-        try await blocking {
+        try await runBlocking {
             let socket = try RawSocket(port: node.address.port)
-            try socket.performHandshake(as: Lab.identity(2))
+            try socket.performHandshake(as: TestMesh.identity(2))
             socket.write([UInt8](repeating: 0xEE, count: 64))
             while !socket.read().isEmpty {}
         }
-        let reason = await node.failure()
+        let reason = await node.waitForFailure()
         #expect("\(reason)".contains("protocol violation by the peer"))
         await node.transport.close()
     }
 
     @Test("An alert reaches a peer that is still sending")
     func alertBeforeReset() async throws {
-        let lab = try Lab()
+        let lab = try TestMesh()
         let node = try await lab.node(1)
-        let answer = try await blocking {
+        let answer = try await runBlocking {
             let socket = try RawSocket(port: node.address.port)
             // Send a ServerHello, which is invalid from a client, followed by more data than one read
             // consumes.
@@ -234,8 +234,8 @@ struct RejectedNodeTests {
     }
 
     @Test("A TLS mismatch between peers fails with a specific reason", arguments: [true, false])
-    func noTLS(diallerIsPlain: Bool) async throws {
-        let lab = try Lab()
+    func rejectsTLSMismatch(diallerIsPlain: Bool) async throws {
+        let lab = try TestMesh()
         let dialler = try await lab.node(1, plain: diallerIsPlain)
         let acceptor = try await lab.node(2, plain: !diallerIsPlain)
         let reasons = await failures(dialler, acceptor)

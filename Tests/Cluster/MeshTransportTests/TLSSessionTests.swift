@@ -7,7 +7,7 @@ struct TLSSessionTests {
         "Plaintext arrives intact, however ciphertext and reads are split",
         arguments: [1, 700, 100_000], [100, 20_000])
     func plaintextArrivesIntact(cut: Int, room: Int) throws {
-        let lab = try Lab()
+        let lab = try TestMesh()
         let contexts = try [1, 2].map { try TLSContext(lab.credentials($0)) }
         let dialler = try #require(TLSSession(contexts[0].handle, isDialler: true))
         let listener = try #require(TLSSession(contexts[1].handle, isDialler: false))

@@ -8,13 +8,13 @@ import Testing
 struct TransportTests {
     static let allLanes = Set(MeshLane.allCases)
 
-    private func frame(_ payload: [UInt8]) -> Frame { Frame(Lab.kind, payload) }
+    private func frame(_ payload: [UInt8]) -> Frame { Frame(TestMesh.kind, payload) }
 
     @Test(
         "A70: three nodes exchange frames on all lanes over mutual TLS, in order", arguments: [false, true])
-    func exchange(plain: Bool) async throws {
-        let lab = try Lab()
-        var nodes: [LabNode] = []
+    func nodesExchangeFrames(plain: Bool) async throws {
+        let lab = try TestMesh()
+        var nodes: [LoopbackNode] = []
         for id in 1...3 { nodes.append(try await lab.node(UInt64(id), plain: plain)) }
         // All nodes dial each other simultaneously.
         for node in nodes {
@@ -24,7 +24,7 @@ struct TransportTests {
         }
         for node in nodes {
             for other in nodes where other.id != node.id {
-                await node.isConnected(to: other, lanes: Self.allLanes)
+                await node.waitForConnection(to: other, lanes: Self.allLanes)
                 // Simultaneous connections may still replace each other. Only frames queued on the surviving
                 // connection arrive.
                 for index in 0..<100 {
@@ -50,12 +50,12 @@ struct TransportTests {
     }
 
     @Test("A 16 MiB frame and the small frames around it arrive intact", arguments: [false, true])
-    func largeFrames(plain: Bool) async throws {
-        let lab = try Lab()
+    func largeFramesArriveIntact(plain: Bool) async throws {
+        let lab = try TestMesh()
         let left = try await lab.node(1, plain: plain)
         let right = try await lab.node(2, plain: plain)
         await left.connect(to: right, lanes: [.bulk])
-        await left.isConnected(to: right, lanes: [.bulk])
+        await left.waitForConnection(to: right, lanes: [.bulk])
         var random = SplitMix64(seed: 5)
         let sizes = [1, Frame.payloadBytesMax, 0, 100_000, 16_384, 65_536 - 12, 7]
         let payloads = sizes.map { size in
@@ -73,17 +73,17 @@ struct TransportTests {
     }
 
     @Test("A71: a peer that never reads uses bounded memory and hits the write deadline")
-    func neverReads() async throws {
+    func stalledPeerHitsWriteDeadline() async throws {
         var settings = MeshSettings()
         settings.deadlines.writeProgress = .milliseconds(500)
         // The peer also ignores pings, so prevent the idle timeout from firing first.
         settings.deadlines.idle = .seconds(600)
         settings.dataQueue = QueueLimits(
             bytesMax: 2 << 20, framesMax: 1000, highBytes: 1 << 20, lowBytes: 1 << 19)
-        let lab = try Lab()
+        let lab = try TestMesh()
         let node = try await lab.node(1, plain: true, settings: settings)
-        let peer = Lab.identity(2)
-        let socket = try await blocking {
+        let peer = TestMesh.identity(2)
+        let socket = try await runBlocking {
             let socket = try RawSocket(port: node.address.port)
             try socket.performHandshake(as: peer)
             return socket
@@ -98,7 +98,7 @@ struct TransportTests {
             await Task.yield()
         }
         #expect(outcome == .notConnected)
-        #expect(await node.failure() == .notReading)
+        #expect(await node.waitForFailure() == .notReading)
         #expect(node.log.events.contains { if case .backPressure(_, true) = $0 { true } else { false } })
         withExtendedLifetime(socket) {}
         await node.transport.close()
@@ -116,13 +116,13 @@ struct TransportTests {
     }
 
     @Test("A paused receiver applies backpressure, and all frames arrive in order when it resumes")
-    func backPressure() async throws {
-        let lab = try Lab()
+    func pausingAppliesBackpressure() async throws {
+        let lab = try TestMesh()
         let left = try await lab.node(1)
         let right = try await lab.node(2)
         await left.connect(to: right)
-        await left.isConnected(to: right)
-        await right.isConnected(to: left)
+        await left.waitForConnection(to: right)
+        await right.waitForConnection(to: left)
         await right.transport.pauseReading(left.id, on: .data, true)
         let count = 24
         for index in 0..<count {
@@ -141,8 +141,8 @@ struct TransportTests {
 
     @Test("A broken connection is reestablished automatically")
     func brokenConnectionIsReestablished() async throws {
-        let lab = try Lab()
-        let left = try await lab.node(1, settings: Lab.quick)
+        let lab = try TestMesh()
+        let left = try await lab.node(1, settings: TestMesh.fastBackoff)
         let right = try await lab.node(2)
         let proxy = try CuttingProxy(to: right.address.port)
         let address = MeshAddress(host: "127.0.0.1", port: proxy.port)
@@ -153,7 +153,7 @@ struct TransportTests {
             }
             #expect(await left.transport.send(frame([UInt8(round)]), to: right.id, on: .data) == .queued)
             #expect(await right.payloads(from: left, count: round).last == [UInt8(round)])
-            proxy.cut()
+            proxy.resetConnections()
             for node in [left, right] {
                 await node.log.wait(round) { if case .disconnected = $0 { true } else { false } }
             }
@@ -164,12 +164,12 @@ struct TransportTests {
     }
 
     @Test("Both ends detect and replace a connection that silently drops traffic")
-    func halfOpen() async throws {
-        var settings = Lab.quick
+    func halfOpenConnectionIsReplaced() async throws {
+        var settings = TestMesh.fastBackoff
         settings.deadlines.idle = .milliseconds(100)
         settings.deadlines.pong = .milliseconds(200)
         settings.deadlines.handshake = .milliseconds(300)
-        let lab = try Lab()
+        let lab = try TestMesh()
         let left = try await lab.node(1, settings: settings)
         let right = try await lab.node(2, settings: settings)
         let proxy = try CuttingProxy(to: right.address.port)
@@ -188,18 +188,18 @@ struct TransportTests {
     }
 
     @Test("R15: a restarted node replaces its old process, which cannot reconnect")
-    func restart() async throws {
-        let lab = try Lab()
-        let left = try await lab.node(1, settings: Lab.quick)
+    func restartReplacesOldProcess() async throws {
+        let lab = try TestMesh()
+        let left = try await lab.node(1, settings: TestMesh.fastBackoff)
         let old = try await lab.node(2)
         await left.connect(to: old)
-        await left.isConnected(to: old)
-        let new = try await lab.node(2, identity: Lab.identity(2, incarnation: 2))
+        await left.waitForConnection(to: old)
+        let new = try await lab.node(2, identity: TestMesh.identity(2, incarnation: 2))
         await new.connect(to: left)
         await left.log.wait {
             if case .connected(let peer) = $0 { peer.incarnation.rawValue == 2 } else { false }
         }
-        let reason = await old.failure()
+        let reason = await old.waitForFailure()
         guard case .refusedByPeer(let refusal) = reason else {
             Issue.record("\(reason)")
             return
@@ -217,14 +217,14 @@ struct TransportTests {
     }
 
     @Test("A node handles 200 simultaneous connections", arguments: [false, true])
-    func manyConnections(plain: Bool) async throws {
+    func handlesManyConnections(plain: Bool) async throws {
         // Allow a slow machine enough time for 400 handshakes.
         var settings = MeshSettings()
         (settings.deadlines.connect, settings.deadlines.handshake) = (.seconds(60), .seconds(60))
         (settings.deadlines.idle, settings.deadlines.pong) = (.seconds(30), .seconds(30))
-        let lab = try Lab()
+        let lab = try TestMesh()
         let hub = try await lab.node(1000, plain: plain, settings: settings, loop: EventLoop(name: "hub"))
-        var spokes: [LabNode] = []
+        var spokes: [LoopbackNode] = []
         for id in 1...67 { spokes.append(try await lab.node(UInt64(id), plain: plain, settings: settings)) }
         for spoke in spokes { await spoke.connect(to: hub, lanes: Self.allLanes) }
         await hub.log.wait(201) { if case .connected = $0 { true } else { false } }
@@ -243,8 +243,8 @@ struct TransportTests {
     }
 
     @Test("Closing releases all libuv handles and ends the thread, despite pending operations")
-    func cleanEnd() async throws {
-        let lab = try Lab()
+    func closeReleasesAllHandles() async throws {
+        let lab = try TestMesh()
         let ended = AsyncStream<CInt>.makeStream()
         let right = try await lab.node(9)
         do {
@@ -252,8 +252,8 @@ struct TransportTests {
             let node = try await lab.node(1, loop: loop)
             // Cover all connection states: established, refused, connecting, handshaking and resolving.
             await node.connect(to: right, lanes: Self.allLanes)
-            await node.isConnected(to: right, lanes: Self.allLanes)
-            let silent = try await blocking { try RawSocket(port: node.address.port) }
+            await node.waitForConnection(to: right, lanes: Self.allLanes)
+            let silent = try await runBlocking { try RawSocket(port: node.address.port) }
             let full = try FullListener()
             await node.transport.connect(
                 NodeID(rawValue: 7), at: [MeshAddress(host: "127.0.0.1", port: 1)], lanes: [.data])
@@ -275,8 +275,8 @@ struct TransportTests {
     }
 
     @Test("One-shot and repeating timers run on the event loop and can be canceled")
-    func timers() async throws {
-        let lab = try Lab()
+    func timersFireUntilCanceled() async throws {
+        let lab = try TestMesh()
         let node = try await lab.node(1)
         let ticks = AsyncStream<Bool>.makeStream()
         let body: @Sendable (isolated MeshTransport) -> Void = { transport in
@@ -293,8 +293,8 @@ struct TransportTests {
     }
 
     @Test("Timers with the same period fire together, regardless of their start times")
-    func timersTogether() async throws {
-        let lab = try Lab()
+    func equalPeriodsFireTogether() async throws {
+        let lab = try TestMesh()
         let node = try await lab.node(1)
         let ticks = AsyncStream<(timer: Int, millis: UInt64)>.makeStream()
         func start(_ number: Int, every period: Duration) async {
@@ -322,8 +322,8 @@ struct TransportTests {
     }
 
     @Test("A handler can reply directly on the event loop, and host names are resolved")
-    func echoByName() async throws {
-        let lab = try Lab()
+    func resolvesHostAndRepliesOnLoop() async throws {
+        let lab = try TestMesh()
         let echo = try await lab.node(2) { transport, event in
             guard case .frame(let frame, let peer) = event else { return }
             transport.send(frame, to: peer.node, on: peer.lane)
@@ -346,11 +346,11 @@ struct TransportTests {
     }
 
     @Test("A node dials from its configured source address and reports an unusable address")
-    func dialFrom() async throws {
-        let lab = try Lab()
+    func dialsFromSourceAddress() async throws {
+        let lab = try TestMesh()
         let right = try await lab.node(2)
         // This address is reserved for documentation (RFC 5737), so binding to it fails.
-        let left = try await lab.node(1, settings: Lab.quick, dialFrom: "192.0.2.1")
+        let left = try await lab.node(1, settings: TestMesh.fastBackoff, dialFrom: "192.0.2.1")
         await left.connect(to: right, lanes: [.control])
         let reason = await left.log.first {
             if case .dialFailed(_, _, _, let reason, _) = $0 { "\(reason)" } else { nil }
@@ -358,7 +358,7 @@ struct TransportTests {
         #expect(reason.contains("192.0.2.1"), "\(reason)")
         let other = try await lab.node(3, dialFrom: "127.0.0.1")
         await other.connect(to: right, lanes: [.control])
-        await other.isConnected(to: right, lanes: [.control])
+        await other.waitForConnection(to: right, lanes: [.control])
         await #expect(throws: MeshTransportError.dialFrom("here")) {
             _ = try await lab.node(4, dialFrom: "here")
         }
@@ -366,8 +366,8 @@ struct TransportTests {
     }
 
     @Test("Listening on a port that is in use fails with a helpful error")
-    func portTaken() async throws {
-        let lab = try Lab()
+    func listeningOnUsedPortFails() async throws {
+        let lab = try TestMesh()
         let node = try await lab.node(1)
         await #expect(throws: MeshTransportError.self) {
             do { _ = try await lab.node(2, port: node.address.port) } catch {

@@ -5,7 +5,7 @@ import Testing
 
 @Suite("Tokens in the map")
 struct AccessGrantTests {
-    private static func founded(mapFormat: UInt8) -> ClusterState {
+    private static func bootstrappedState(mapFormat: UInt8) -> ClusterState {
         guard
             case .initialize(var constants, let settings, let store, let profile) =
                 ControlPlane.initialization()
@@ -26,7 +26,7 @@ struct AccessGrantTests {
 
     @Test("Access grants reach every node")
     func accessGrantsReachEveryNode() throws {
-        var state = Self.founded(mapFormat: FormatVersions.mapWithAccessTokens)
+        var state = Self.bootstrappedState(mapFormat: FormatVersions.mapWithAccessTokens)
         var follower = MapFollower()
         let first = MapUpdate.snapshot(try #require(state.map))
         #expect(follower.applyUpdate(try MapUpdate.decode(first.encoded())) == .followed)
@@ -52,8 +52,8 @@ struct AccessGrantTests {
     }
 
     @Test("An older map format rejects grants, so that older nodes can still read it")
-    func olderMapsHaveNone() throws {
-        var state = Self.founded(mapFormat: 1)
+    func olderMapRejectsGrants() throws {
+        var state = Self.bootstrappedState(mapFormat: 1)
         let before = try #require(state.map)
         let entry = ClusterEntry(time: Timestamp(rawValue: 2), commands: [.grantAccess(Self.grant(4))])
         #expect(state.apply(entry, at: 2).outcomes == [.refused(.invalid)])

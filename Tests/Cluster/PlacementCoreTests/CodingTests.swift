@@ -14,7 +14,7 @@ struct CodingTests {
     private static let profile = ControlPlane.profile(zone: "z", weight: 3)
 
     /// Released encodings must remain readable. Changing these bytes requires a new version.
-    static let golden: [(command: Command, bytes: [UInt8])] = [
+    static let goldenEncodings: [(command: Command, bytes: [UInt8])] = [
         (
             .initialize(
                 ClusterConstants(
@@ -68,13 +68,13 @@ struct CodingTests {
     ]
 
     @Test("Every command matches its golden bytes")
-    func commands() throws {
-        for (command, bytes) in Self.golden {
+    func commandsMatchGoldenBytes() throws {
+        for (command, bytes) in Self.goldenEncodings {
             let entry = ClusterEntry(time: Timestamp(rawValue: 300), commands: [command])
             #expect(entry.encoded() == [1, 0xAC, 0x02, 1] + bytes, "\(command)")
             #expect(try ClusterEntry.decode(entry.encoded()) == entry)
         }
-        let all = ClusterEntry(time: .distantFuture, commands: Self.golden.map(\.command))
+        let all = ClusterEntry(time: .distantFuture, commands: Self.goldenEncodings.map(\.command))
         #expect(try ClusterEntry.decode(all.encoded()) == all)
     }
 
@@ -101,7 +101,7 @@ struct CodingTests {
         + [1] + partitionBytes
 
     @Test("A consensus snapshot matches its golden bytes")
-    func snapshot() throws {
+    func snapshotMatchesGoldenBytes() throws {
         let state = Self.state()
         #expect(state.encoded() == [1, 4, 1, 1, 1, 0xE8, 0x07, 1, 1] + Self.mapBytes)
         #expect(try ClusterState.decode(state.encoded()) == state)
@@ -162,7 +162,7 @@ struct CodingTests {
     }
 
     @Test("Damaged bytes lead to typed errors")
-    func errors() {
+    func damagedBytesThrow() {
         #expect(throws: WireError.truncated) { try ClusterEntry.decode([]) }
         #expect(throws: WireError.version(what: "cluster entry", found: 2, newest: 1)) {
             try ClusterEntry.decode([2, 0, 0])
@@ -191,7 +191,7 @@ struct CodingTests {
     }
 
     @Test("I4, R11: a snapshot that violates the map's invariants is rejected")
-    func brokenSnapshots() throws {
+    func rejectsInvalidSnapshots() throws {
         func refusal(_ change: (inout ClusterMap) -> Void) -> String? {
             var state = Self.state()
             change(&state.map!)

@@ -112,7 +112,7 @@ struct ControlPlane {
     }
 
     @discardableResult
-    mutating func change(_ number: Int, _ change: InSyncChange) -> Outcome {
+    mutating func changeInSync(_ number: Int, _ change: InSyncChange) -> Outcome {
         run(
             .changeInSync(
                 PartitionID(number), partition(number).epoch, partition(number).revision, change))
@@ -121,11 +121,11 @@ struct ControlPlane {
     /// Adds the node as a learner, and then to the in-sync set.
     mutating func replicate(_ number: Int, to node: UInt64) {
         #expect(addLearner(number, node) == .accepted)
-        #expect(change(number, .add(instance(node))) == .accepted)
+        #expect(changeInSync(number, .add(instance(node))) == .accepted)
     }
 
     @discardableResult
-    mutating func down(_ node: UInt64) -> Outcome {
+    mutating func declareDown(_ node: UInt64) -> Outcome {
         run(.nodeDown(NodeID(rawValue: node), instance(node).incarnation, .silent))
     }
 

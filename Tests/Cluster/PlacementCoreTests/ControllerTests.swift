@@ -13,9 +13,9 @@ struct ControllerTests {
         var group: Controller.Group
         var decisions: [Controller.Decision] = []
         /// Whether owners comply with handover requests.
-        var ownersObey = true
+        var ownersHandOver = true
         var requestedHandovers: [Handover] = []
-        var delaying: Set<NodeID> = []
+        var delayingOwners: Set<NodeID> = []
 
         init(nodes: Int, partitions: Int = 4, settings: ClusterSettings = ClusterSettings()) {
             plane = ControlPlane(nodes: nodes, partitions: partitions, settings: settings)
@@ -31,7 +31,7 @@ struct ControllerTests {
         mutating func tick(_ count: Int = 1, isLost: Bool = false) -> [Controller.Decision] {
             decisions = []
             for _ in 0..<count {
-                let new = controller.tick(plane.map, group: group, isLeader: true, delaying: delaying)
+                let new = controller.tick(plane.map, group: group, isLeader: true, delaying: delayingOwners)
                 decisions += new
                 guard !isLost else { continue }
                 for decision in new { perform(decision) }
@@ -49,7 +49,7 @@ struct ControllerTests {
             case .ask(let owner, let handovers):
                 #expect(handovers.allSatisfy { plane.map[$0.partition]?.owner?.node == owner })
                 requestedHandovers += handovers
-                guard ownersObey else { break }
+                guard ownersHandOver else { break }
                 for handover in handovers { #expect(plane.run([handover.command]) == [.accepted]) }
             case .changeVoters(.addLearner(let member)): group.learners.insertSorted(member)
             case .changeVoters(.promote(let member)):
@@ -71,16 +71,16 @@ struct ControllerTests {
             for (number, partition) in plane.map.partitions.enumerated() where partition.owner != nil {
                 let leaving = plane.map.leavingReplicas(partition)
                 if let member = partition.inSync.first(where: leaving.contains) {
-                    plane.change(number, .drop(member))
+                    plane.changeInSync(number, .drop(member))
                 } else if let learner = partition.learners.first(where: {
                     plane.map.isLive($0) && !leaving.contains($0)
                 }) {
-                    plane.change(number, .add(plane.map[learner.node]!.instance))
+                    plane.changeInSync(number, .add(plane.map[learner.node]!.instance))
                 }
             }
         }
 
-        var grants: Int {
+        var grantCount: Int {
             decisions.reduce(0) { count, decision in
                 guard case .propose(let commands) = decision else { return count }
                 return count + commands.count { if case .promote = $0 { true } else { false } }
@@ -89,17 +89,17 @@ struct ControllerTests {
 
         var voters: [UInt64] { group.voters.map(\.node.rawValue) }
         func owners() -> [UInt64?] { plane.map.partitions.map { $0.owner?.node.rawValue } }
-        var isRecorded: Bool {
+        var mapMatchesGroup: Bool {
             plane.map.voters.voters == group.voters && plane.map.voters.learners == group.learners
         }
     }
 
     @Test("A failed node's partitions are distributed among in-sync replicas in one entry")
-    func grants() {
+    func failoverUsesOneEntry() {
         var cluster = Cluster(nodes: 3, settings: ClusterSettings(replicationFactor: 3))
         cluster.tick(100)
         #expect(cluster.plane.map.partitions.allSatisfy { $0.inSync.count == 3 && $0.owner != nil })
-        cluster.plane.down(1)
+        cluster.plane.declareDown(1)
         let orphans = cluster.owners().count { $0 == nil }
         #expect(orphans > 0)
         guard case .propose(let commands)? = cluster.tick().first else {
@@ -112,11 +112,11 @@ struct ControllerTests {
     }
 
     @Test("An owner that waits for long steps gets more time, up to a limit")
-    func delayedHandover() {
+    func longStepsExtendHandover() {
         var cluster = Cluster(nodes: 3)
         cluster.tick(100)
         let second = cluster.plane.instance(2)
-        (cluster.ownersObey, cluster.delaying) = (false, [second.node])
+        (cluster.ownersHandOver, cluster.delayingOwners) = (false, [second.node])
         let before = cluster.owners()
         #expect(cluster.plane.run([.drain(second.node, second.incarnation, true)]) == [.accepted])
         cluster.tick(50)
@@ -126,12 +126,12 @@ struct ControllerTests {
     }
 
     @Test("A live owner is asked to hand over, and is replaced if it misses the deadline")
-    func handovers() throws {
+    func missedHandoverReplacesOwner() throws {
         for obey in [true, false] {
             var cluster = Cluster(nodes: 3)
             cluster.tick(100)
             cluster.requestedHandovers = []
-            cluster.ownersObey = obey
+            cluster.ownersHandOver = obey
             let before = cluster.plane.map
             let owned = before.partitions.count { $0.owner?.node == NodeID(rawValue: 2) }
             #expect(owned > 0)
@@ -142,7 +142,7 @@ struct ControllerTests {
             // These ticks stay within the handover timeout, which starts when the controller next plans.
             for _ in 0..<8 {
                 cluster.tick()
-                granted += cluster.grants
+                granted += cluster.grantCount
             }
             #expect(granted == 0)
             #expect(Set(cluster.requestedHandovers.map(\.partition)).count == owned)
@@ -158,7 +158,7 @@ struct ControllerTests {
             let count = cluster.requestedHandovers.count
             for _ in 0..<12 {
                 cluster.tick()
-                granted += cluster.grants
+                granted += cluster.grantCount
             }
             #expect(cluster.requestedHandovers.count == count)
             #expect(granted == (obey ? 0 : owned))
@@ -171,25 +171,25 @@ struct ControllerTests {
         var cluster = Cluster(nodes: 1, partitions: 2)
         #expect(cluster.controller.tick(cluster.plane.map, group: cluster.group, isLeader: false).isEmpty)
         cluster.tick(isLost: true)
-        #expect(cluster.grants == 2)
+        #expect(cluster.grantCount == 2)
         cluster.tick(4, isLost: true)
-        #expect(cluster.grants == 0)
+        #expect(cluster.grantCount == 0)
         cluster.tick(isLost: true)
-        #expect(cluster.grants == 2)
+        #expect(cluster.grantCount == 2)
         // One grant is eventually committed, while the other is still pending.
         cluster.plane.promote(0, to: 1)
         cluster.plane.join(store: 1, last: 1)
         cluster.tick(isLost: true)
-        #expect(cluster.grants == 1)
+        #expect(cluster.grantCount == 1)
     }
 
     @Test("R4: ownership is never granted outside the in-sync set")
     func ownershipStaysWithinInSyncSet() {
         var cluster = Cluster(nodes: 3)
         cluster.tick(50)
-        for node in 1...3 { cluster.plane.down(UInt64(node)) }
+        for node in 1...3 { cluster.plane.declareDown(UInt64(node)) }
         cluster.tick(50)
-        #expect(cluster.grants == 0)
+        #expect(cluster.grantCount == 0)
         cluster.plane.join(store: 2, last: 1)
         cluster.tick()
         for (number, owner) in cluster.owners().enumerated() {
@@ -210,13 +210,13 @@ struct ControllerTests {
     }
 
     @Test("D32: a returning node regains ownership after a delay that doubles with each failure")
-    func flapping() {
+    func flappingDoublesOwnershipDelay() {
         var cluster = Cluster(nodes: 2, partitions: 8)
         cluster.tick(100)
         #expect(cluster.owners().contains(2))
         var waits: [Int] = []
         for instance in 1...3 {
-            cluster.plane.down(2)
+            cluster.plane.declareDown(2)
             cluster.tick(3)
             #expect(cluster.owners().allSatisfy { $0 == 1 })
             cluster.plane.join(store: 2, last: UInt32(instance))
@@ -235,7 +235,7 @@ struct ControllerTests {
     func absentNodeGetsGracePeriod() {
         var cluster = Cluster(nodes: 3, partitions: 8)
         cluster.tick(100)
-        cluster.plane.down(3)
+        cluster.plane.declareDown(3)
         cluster.tick(19)
         #expect(cluster.plane.map.partitions.contains { $0.targets.contains(NodeID(rawValue: 3)) })
         cluster.tick(30)
@@ -246,15 +246,15 @@ struct ControllerTests {
     @Test(
         "The number of voters follows the cluster size and is recorded in the map",
         arguments: [(1, 1), (2, 1), (3, 3), (4, 3), (9, 3), (10, 5), (12, 5)])
-    func voters(nodes: Int, wanted: Int) {
+    func voterCountFollowsClusterSize(nodes: Int, wanted: Int) {
         var cluster = Cluster(nodes: nodes)
         cluster.tick(60)
         #expect(cluster.group.voters.count == wanted && cluster.group.learners.isEmpty)
-        #expect(cluster.isRecorded)
+        #expect(cluster.mapMatchesGroup)
     }
 
     @Test("R12: a voter with a replaced disk is removed and rejoins as a learner first")
-    func lostVoter() {
+    func wipedVoterRejoinsAsLearner() {
         var cluster = Cluster(nodes: 3)
         cluster.tick(60)
         cluster.plane.join(node: 2, store: 22)
@@ -266,11 +266,11 @@ struct ControllerTests {
         let fresh = cluster.plane.instance(2).replica
         #expect(
             steps == [.remove(former), .addLearner(fresh), .promote(fresh)].map { .changeVoters($0) })
-        #expect(cluster.voters == [1, 2, 3] && cluster.isRecorded)
+        #expect(cluster.voters == [1, 2, 3] && cluster.mapMatchesGroup)
     }
 
     @Test("Voter changes happen one at a time and are retried after a timeout")
-    func oneChange() {
+    func votersChangeOneAtATime() {
         var cluster = Cluster(nodes: 3, partitions: 1)
         cluster.plane.promote(0, to: 1)
         func changes(_ ticks: Int) -> Int {
@@ -282,11 +282,11 @@ struct ControllerTests {
     }
 
     @Test("An absent voter is removed only after its replacement has been added")
-    func absentVoter() {
+    func absentVoterIsReplaced() {
         var cluster = Cluster(nodes: 4)
         cluster.tick(60)
         #expect(cluster.voters == [1, 2, 3])
-        cluster.plane.down(2)
+        cluster.plane.declareDown(2)
         cluster.tick(15)
         #expect(cluster.voters == [1, 2, 3])
         var sizes: Set<Int> = []
@@ -294,26 +294,26 @@ struct ControllerTests {
             cluster.tick()
             sizes.insert(cluster.group.voters.count)
         }
-        #expect(cluster.voters == [1, 3, 4] && sizes == [3, 4] && cluster.isRecorded)
+        #expect(cluster.voters == [1, 3, 4] && sizes == [3, 4] && cluster.mapMatchesGroup)
     }
 
     @Test("An absent voter is kept if no node can replace it")
-    func noOtherCandidate() {
+    func irreplaceableVoterIsKept() {
         var cluster = Cluster(nodes: 3)
         cluster.tick(60)
-        cluster.plane.down(3)
+        cluster.plane.declareDown(3)
         cluster.tick(200)
         #expect(cluster.voters == [1, 2, 3])
     }
 
     @Test("A draining node stops being a voter, even if it is the leader")
-    func draining() {
+    func drainingNodeStopsVoting() {
         var cluster = Cluster(nodes: 4)
         cluster.tick(60)
         let one = cluster.plane.instance(1)
         cluster.plane.run(.drain(one.node, one.incarnation, true))
         cluster.tick(200)
-        #expect(cluster.voters == [2, 3, 4] && cluster.isRecorded && cluster.controller.localReplica.node != one.node)
+        #expect(cluster.voters == [2, 3, 4] && cluster.mapMatchesGroup && cluster.controller.localReplica.node != one.node)
         cluster.plane.run(.drain(one.node, one.incarnation, false))
         cluster.tick(100)
         #expect(cluster.voters == [2, 3, 4])
@@ -326,7 +326,7 @@ struct ControllerTests {
         #expect(cluster.group.voters.count == 5)
         cluster.plane.run(.changeSettings(ClusterSettings(voterTarget: 3), Revision(rawValue: 0)))
         cluster.tick(60)
-        #expect(cluster.group.voters.count == 3 && cluster.isRecorded)
+        #expect(cluster.group.voters.count == 3 && cluster.mapMatchesGroup)
     }
 
     @Test("Voters are spread across zones")
@@ -340,7 +340,7 @@ struct ControllerTests {
     }
 
     @Test("Voters move to new zones one at a time, and then remain stable")
-    func lateZones() {
+    func votersMoveToNewZones() {
         var cluster = Cluster(nodes: 1)
         for (number, zone) in ["", "a"].enumerated() { cluster.plane.join(store: number + 2, zone: zone) }
         cluster.tick(60)
@@ -354,9 +354,9 @@ struct ControllerTests {
         }
         let (two, five) = (cluster.plane.instance(2).replica, cluster.plane.instance(5).replica)
         #expect(steps == [.addLearner(five), .promote(five), .remove(two)].map { .changeVoters($0) })
-        #expect(cluster.voters == [1, 3, 5] && cluster.isRecorded)
+        #expect(cluster.voters == [1, 3, 5] && cluster.mapMatchesGroup)
         // Voters are not rebalanced until a voter that is down returns or is replaced.
-        cluster.plane.down(5)
+        cluster.plane.declareDown(5)
         cluster.tick(15)
         #expect(cluster.voters == [1, 3, 5])
     }

@@ -6,13 +6,13 @@ import Testing
 struct FailureTests {
     private var plane: ControlPlane
     private var controller: Controller
-    private let voters: Int
+    private let voterCount: Int
 
     init() { self.init(nodes: 3) }
 
     private init(nodes: Int, voters: Int = 3) {
         plane = ControlPlane(nodes: nodes)
-        self.voters = voters
+        self.voterCount = voters
         controller = Controller(me: plane.instance(1).replica)
     }
 
@@ -33,7 +33,7 @@ struct FailureTests {
     ) -> (down: [UInt64: DownEvidence], spared: [UInt64]) {
         var (down, spared) = ([UInt64: DownEvidence](), [UInt64]())
         let group = Controller.Group(
-            voters: (1...UInt64(voters)).map { plane.instance($0).replica }, learners: [])
+            voters: (1...UInt64(voterCount)).map { plane.instance($0).replica }, learners: [])
         for _ in 0..<ticks {
             for decision in controller.tick(plane.map, group: group, isLeader: true, evidence: evidence) {
                 if case .spare(let nodes) = decision { spared += nodes.map(\.rawValue) }
@@ -74,14 +74,14 @@ struct FailureTests {
     }
 
     @Test("In a two-node cluster, the leader's report is sufficient")
-    func pair() {
+    func leaderReportSufficesForTwoNodes() {
         var pair = FailureTests(nodes: 2, voters: 1)
         #expect(pair.decide(pair.evidence(2, reporters: [], silent: [40])).down.isEmpty)
         #expect(pair.decide(pair.evidence(2, reporters: [1], silent: [40])).down == [2: .unreachable])
     }
 
     @Test("D7: evidence about an earlier incarnation is ignored")
-    mutating func staleIncarnation() {
+    mutating func staleEvidenceIsIgnored() {
         #expect(decide(evidence(2, reporters: [1, 3], silent: [400, 400], incarnationsAgo: 1)).down.isEmpty)
     }
 
@@ -114,7 +114,7 @@ struct FailureTests {
     }
 
     @Test("D33: at most a fifth of the nodes are declared down per 30 seconds; others are deferred")
-    func breaker() {
+    func downDeclarationsAreRateLimited() {
         var cluster = FailureTests(nodes: 10)
         let all = (4...10 as ClosedRange<UInt64>).map {
             cluster.evidence($0, reporters: [1, 2], silent: [60, 60, 60])

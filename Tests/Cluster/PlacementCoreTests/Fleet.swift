@@ -61,7 +61,7 @@ struct Fleet {
         return instance.node
     }
 
-    mutating func down(_ node: NodeID) {
+    mutating func declareDown(_ node: NodeID) {
         run([.nodeDown(node, map[node]!.incarnation, .silent)])
     }
 
@@ -178,8 +178,8 @@ struct Fleet {
 
     // MARK: Results
 
-    func load(_ node: NodeID) -> Int { map.partitions.count { $0.inSync.includes(node) } }
-    func owned(_ node: NodeID) -> Int { map.partitions.count { $0.owner?.node == node } }
+    func replicaCount(_ node: NodeID) -> Int { map.partitions.count { $0.inSync.includes(node) } }
+    func ownedCount(_ node: NodeID) -> Int { map.partitions.count { $0.owner?.node == node } }
 
     /// Returns the placement and balance violations of the settled cluster.
     func placementViolations() -> [String] {
@@ -199,14 +199,14 @@ struct Fleet {
         let placement = Placement(map, limits: planner.limits, hints: hints)
         for (index, node) in map.nodes.enumerated() {
             let share = placement.shares.replicasPerNode[index]
-            if !placement.balancedRange(share).contains(load(node.id)) {
+            if !placement.balancedRange(share).contains(replicaCount(node.id)) {
                 placementViolations.append(
-                    "node \(node.id.rawValue) has \(load(node.id)) copies of a share of \(share)")
+                    "node \(node.id.rawValue) has \(replicaCount(node.id)) copies of a share of \(share)")
             }
             let owns = placement.ownerShares[index]
-            if !placement.balancedRange(owns).contains(owned(node.id)) {
+            if !placement.balancedRange(owns).contains(ownedCount(node.id)) {
                 placementViolations.append(
-                    "node \(node.id.rawValue) owns \(owned(node.id)) of a share of \(owns)")
+                    "node \(node.id.rawValue) owns \(ownedCount(node.id)) of a share of \(owns)")
             }
         }
         return placementViolations

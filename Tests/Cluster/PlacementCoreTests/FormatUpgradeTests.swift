@@ -9,7 +9,7 @@ struct FormatUpgradeTests {
         var plane = ControlPlane(nodes: 3)
         /// The upgrade state of each upgraded node. A node without an entry runs release 0.2.
         var nodes: [UInt64: FormatUpgrade] = [:]
-        var marked: Set<UInt64> = []
+        var markedNodes: Set<UInt64> = []
         var slowDisks: Set<UInt64> = []
 
         mutating func upgrade(_ node: UInt64, keeping version: FormatVersion = .v3) {
@@ -42,10 +42,10 @@ struct FormatUpgradeTests {
                 nodes[peer.rawValue]?.receive(status, from: NodeID(rawValue: node), over: link)
             case .mark(let version):
                 guard !slowDisks.contains(node) else { return }
-                marked.insert(node)
+                markedNodes.insert(node)
                 nodes[node]?.recordMarkedVersion(version)
             case .propose(let command):
-                #expect(marked == [1, 2, 3], "every directory is marked before the log has the command")
+                #expect(markedNodes == [1, 2, 3], "every directory is marked before the log has the command")
                 plane.run(command)
             }
         }
@@ -57,11 +57,11 @@ struct FormatUpgradeTests {
         cluster.upgrade(1)
         cluster.upgrade(2)
         cluster.run()
-        #expect(cluster.marked.isEmpty && cluster.plane.map.formatVersion == .v1)
+        #expect(cluster.markedNodes.isEmpty && cluster.plane.map.formatVersion == .v1)
         cluster.upgrade(3)
         cluster.slowDisks = [3]
         cluster.run()
-        #expect(cluster.marked == [1, 2] && cluster.plane.map.formatVersion == .v1)
+        #expect(cluster.markedNodes == [1, 2] && cluster.plane.map.formatVersion == .v1)
         cluster.slowDisks = []
         cluster.run()
         #expect(cluster.plane.map.formatVersion == .v3 && cluster.plane.map.constants.formats.supportsAccessTokens)
@@ -74,24 +74,24 @@ struct FormatUpgradeTests {
         cluster.run()
         var rolledBack = cluster
         rolledBack.nodes[3] = nil
-        cluster.plane.down(3)
+        cluster.plane.declareDown(3)
         for var cluster in [cluster, rolledBack] {
             cluster.nodes[1]?.request()
             cluster.run()
-            #expect(cluster.marked.isEmpty && cluster.plane.map.formatVersion == .v1)
+            #expect(cluster.markedNodes.isEmpty && cluster.plane.map.formatVersion == .v1)
         }
     }
 
     @Test(
         "A node that pins its format version postpones the upgrade until an operator requests it",
         arguments: [FormatVersion.v1, .v2])
-    func oneNodeThatKeepsVersionPostponesRaiseUntilOperatorAsks(kept: FormatVersion) {
+    func pinnedNodePostponesUpgrade(kept: FormatVersion) {
         var cluster = Cluster()
         cluster.upgrade(1)
         cluster.upgrade(2)
         cluster.upgrade(3, keeping: kept)
         cluster.run()
-        #expect(cluster.marked.isEmpty && cluster.plane.map.formatVersion == .v1)
+        #expect(cluster.markedNodes.isEmpty && cluster.plane.map.formatVersion == .v1)
         cluster.nodes[2]?.request()
         cluster.run()
         #expect(cluster.plane.map.formatVersion == .v3)
@@ -116,7 +116,7 @@ struct FormatUpgradeTests {
     }
 
     @Test("The status, the upgrade command and its map change match their golden bytes")
-    func bytesOfStatusRaiseAndItsMapChangeNeverChange() throws {
+    func upgradeMatchesGoldenBytes() throws {
         let status = FormatStatus(release: "1", supported: .v3, automatic: .v2, marked: .v1, requested: .v3)
         #expect(status.encoded() == [1, 1, 49, 3, 2, 1, 3])
         #expect(try FormatStatus.decode([1, 1, 49, 3, 2, 1, 3, 99]) == status, "later fields are skipped")

@@ -5,7 +5,7 @@ import Testing
 @Suite("The in-sync set changes by consensus only")
 struct InSyncTests {
     /// Returns a control plane in which node 1 owns partition 0 and node 2 is its learner.
-    private func withLearner() -> ControlPlane {
+    private func planeWithLearner() -> ControlPlane {
         var plane = ControlPlane(nodes: 3)
         plane.promote(0, to: 1)
         plane.addLearner(0, 2)
@@ -13,20 +13,20 @@ struct InSyncTests {
     }
 
     @Test("R2: the owner adds a learner and drops a member, which stays a learner")
-    func addAndDrop() {
-        var plane = withLearner()
-        #expect(plane.change(0, .add(plane.instance(2))) == .accepted)
+    func ownerAddsAndDropsMembers() {
+        var plane = planeWithLearner()
+        #expect(plane.changeInSync(0, .add(plane.instance(2))) == .accepted)
         #expect(plane.partition(0).inSync == [plane.instance(1).replica, plane.instance(2).replica])
         #expect(plane.partition(0).learners.isEmpty && !plane.map.isAtRisk(plane.partition(0)))
-        #expect(plane.change(0, .drop(plane.instance(2).replica)) == .accepted)
+        #expect(plane.changeInSync(0, .drop(plane.instance(2).replica)) == .accepted)
         #expect(plane.partition(0).inSync == [plane.instance(1).replica])
         #expect(plane.partition(0).learners == [plane.instance(2).replica])
         #expect(plane.map.isAtRisk(plane.partition(0)))
     }
 
     @Test("A change with the wrong epoch, revision, owner or member is rejected")
-    func refusals() {
-        var plane = withLearner()
+    func rejectsMismatchedChange() {
+        var plane = planeWithLearner()
         let (one, two, three) = (plane.instance(1), plane.instance(2), plane.instance(3))
         let partition = plane.partition(0)
         let (epoch, revision) = (partition.epoch, partition.revision)
@@ -49,32 +49,32 @@ struct InSyncTests {
             #expect(
                 plane.run(.changeInSync(PartitionID(number), epoch, revision, change)) == .refused(refusal))
         }
-        plane.down(2)
-        #expect(plane.change(0, .add(two)) == .refused(.notUp))
+        plane.declareDown(2)
+        #expect(plane.changeInSync(0, .add(two)) == .refused(.notUp))
     }
 
     @Test("D9, R8: adding an earlier incarnation or disk is rejected, unless R8 is disabled")
-    func staleAddition() {
-        var plane = withLearner()
+    func rejectsStaleAddition() {
+        var plane = planeWithLearner()
         let caughtUp = plane.instance(2)
         plane.join(store: 2, last: 1)
         #expect(plane.partition(0).learners == [caughtUp.replica])
         var withoutRule = plane
-        #expect(plane.change(0, .add(caughtUp)) == .refused(.staleIncarnation(plane.instance(2))))
+        #expect(plane.changeInSync(0, .add(caughtUp)) == .refused(.staleIncarnation(plane.instance(2))))
         withoutRule.state.disabledRules = .identitiesInChanges
-        #expect(withoutRule.change(0, .add(caughtUp)) == .accepted)
+        #expect(withoutRule.changeInSync(0, .add(caughtUp)) == .accepted)
 
         // The disk was replaced, and the controller made the empty one a learner again.
         plane.join(node: 2, store: 22)
         #expect(plane.partition(0).learners.isEmpty)
-        #expect(plane.change(0, .add(caughtUp)) == .refused(.staleIncarnation(plane.instance(2))))
+        #expect(plane.changeInSync(0, .add(caughtUp)) == .refused(.staleIncarnation(plane.instance(2))))
         plane.addLearner(0, 2)
-        #expect(plane.change(0, .add(caughtUp)) == .refused(.staleIncarnation(plane.instance(2))))
-        #expect(plane.change(0, .add(plane.instance(2))) == .accepted)
+        #expect(plane.changeInSync(0, .add(caughtUp)) == .refused(.staleIncarnation(plane.instance(2))))
+        #expect(plane.changeInSync(0, .add(plane.instance(2))) == .accepted)
     }
 
     @Test("R16: learners must be live, on a registered disk, on distinct nodes and limited in number")
-    func learners() {
+    func rejectsInvalidLearners() {
         var plane = ControlPlane(nodes: 10)
         plane.promote(0, to: 1)
         #expect(plane.addLearner(0, 1) == .refused(.alreadyReplica))
@@ -87,15 +87,15 @@ struct InSyncTests {
         #expect(
             plane.run(.addLearner(PartitionID(0), Revision(rawValue: 0), plane.instance(2).replica))
                 == .refused(.staleRevision(Revision(rawValue: 1))))
-        plane.down(2)
+        plane.declareDown(2)
         #expect(plane.addLearner(0, 2) == .refused(.notUp))
         for node in 3...9 { #expect(plane.addLearner(0, UInt64(node)) == .accepted) }
         #expect(plane.addLearner(0, 10) == .refused(.full))
     }
 
     @Test("R19: only learners can be removed, so the owner must first drop an in-sync replica")
-    func removal() {
-        var plane = withLearner()
+    func onlyLearnersAreRemovable() {
+        var plane = planeWithLearner()
         func remove(_ node: UInt64) -> Command {
             .removeReplica(PartitionID(0), plane.partition(0).revision, plane.instance(node).replica)
         }
@@ -107,7 +107,7 @@ struct InSyncTests {
         #expect(plane.run(remove(2)) == .accepted)
         plane.replicate(0, to: 2)
         #expect(plane.run(remove(2)) == .refused(.isInSync))
-        plane.change(0, .drop(plane.instance(2).replica))
+        plane.changeInSync(0, .drop(plane.instance(2).replica))
         #expect(plane.run(remove(2)) == .accepted)
         #expect(
             plane.partition(0).inSync == [plane.instance(1).replica] && plane.partition(0).learners.isEmpty)
@@ -117,9 +117,9 @@ struct InSyncTests {
     }
 
     @Test("R19: replicas are marked as leaving if down, on a replaced disk or no longer targeted")
-    func leaving() {
-        var plane = withLearner()
-        plane.change(0, .add(plane.instance(2)))
+    func obsoleteReplicasAreMarkedLeaving() {
+        var plane = planeWithLearner()
+        plane.changeInSync(0, .add(plane.instance(2)))
         plane.addLearner(0, 3)
         func leaving() -> [UInt64] { plane.map.leavingReplicas(plane.partition(0)).map(\.node.rawValue) }
         #expect(leaving() == [])
@@ -127,11 +127,11 @@ struct InSyncTests {
         plane.run(.setTargets([.init(partition: PartitionID(0), nodes: targets)], plane.map.version))
         // A replica leaves only after enough target replicas are in sync.
         #expect(leaving() == [])
-        plane.change(0, .add(plane.instance(3)))
+        plane.changeInSync(0, .add(plane.instance(3)))
         #expect(leaving() == [2])
-        plane.change(0, .drop(plane.instance(2).replica))
+        plane.changeInSync(0, .drop(plane.instance(2).replica))
         #expect(leaving() == [2])
-        plane.down(3)
+        plane.declareDown(3)
         #expect(leaving() == [3])
         // A node that is restarting counts as present.
         plane.register(store: 3, last: 1)
@@ -140,23 +140,23 @@ struct InSyncTests {
         plane.join(node: 3, store: 33)
         #expect(plane.map.leavingReplicas(plane.partition(0)) == [former])
         // The owner's replica is never marked as leaving.
-        plane.down(1)
+        plane.declareDown(1)
         plane.join(store: 1, last: 1)
         plane.promote(0, to: 1)
         #expect(plane.map.leavingReplicas(plane.partition(0)) == [former])
     }
 
     @Test("R19: a new disk can become a learner only after the owner drops the replaced disk")
-    func replacedDisk() {
-        var plane = withLearner()
-        plane.change(0, .add(plane.instance(2)))
+    func replacedDiskStaysUntilDropped() {
+        var plane = planeWithLearner()
+        plane.changeInSync(0, .add(plane.instance(2)))
         let former = plane.instance(2).replica
         plane.join(node: 2, store: 22)
         #expect(plane.partition(0).inSync == [plane.instance(1).replica, former])
         #expect(plane.map.isAtRisk(plane.partition(0)) && !plane.map.isOffline(plane.partition(0)))
         #expect(plane.addLearner(0, 2) == .refused(.alreadyReplica))
         #expect(plane.map[former.node]?.formerDisks.map(\.store) == [former.store])
-        #expect(plane.change(0, .drop(former)) == .accepted)
+        #expect(plane.changeInSync(0, .drop(former)) == .accepted)
         #expect(
             plane.partition(0).inSync == [plane.instance(1).replica] && plane.partition(0).learners.isEmpty)
         #expect(plane.map[former.node]?.formerDisks == [])

@@ -10,13 +10,13 @@ struct MapFollowingTests {
         var plane = ControlPlane(nodes: 3)
         plane.promote(0, to: 1)
         plane.replicate(0, to: 2)
-        plane.down(1)
+        plane.declareDown(1)
         plane.promote(0, to: 2)
         return plane
     }
 
     @Test("I9: a follower can catch up from any version, using deltas if they are retained")
-    func fromEveryVersion() {
+    func catchesUpFromAnyVersion() {
         let plane = plane()
         #expect(plane.log.updates(after: plane.map.version, of: plane.map) == [])
         let nothing = plane.log.updates(after: MapVersion(rawValue: 0), of: plane.map)
@@ -50,7 +50,7 @@ struct MapFollowingTests {
     }
 
     @Test("I9: old updates, gaps and contradictions change nothing")
-    func refusals() {
+    func invalidUpdatesChangeNothing() {
         let plane = plane()
         let all = plane.log.updates(after: MapVersion(rawValue: 1), of: plane.map)
         var behind = MapFollower()
@@ -77,7 +77,7 @@ struct MapFollowingTests {
     }
 
     @Test("D29: a map of another cluster is not followed")
-    func otherCluster() {
+    func rejectsMapOfOtherCluster() {
         var follower = MapFollower()
         #expect(follower.applyUpdate(.snapshot(ControlPlane(nodes: 1).map)) == .followed)
         let other = ControlPlane(nodes: 3, partitions: 8)

@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Node failure, draining and removal")
 struct NodeTests {
-    private func shared() -> ControlPlane {
+    private func replicatedPlane() -> ControlPlane {
         var plane = ControlPlane(nodes: 3)
         for number in 0..<3 { plane.promote(number, to: 1) }
         plane.replicate(0, to: 2)
@@ -14,17 +14,17 @@ struct NodeTests {
     }
 
     @Test("R19: a down node loses ownership but stays in the in-sync set, unless R19 is disabled")
-    func down() {
-        var plane = shared()
+    func downNodeStaysInSync() {
+        var plane = replicatedPlane()
         var withoutRule = plane
         let (one, two) = (plane.instance(1), plane.instance(2))
-        #expect(plane.down(1) == .accepted)
+        #expect(plane.declareDown(1) == .accepted)
         #expect(plane.map[one.node]?.liveness == .down)
         #expect(plane.partition(0).owner == nil && plane.partition(1).owner == two)
         for number in 0..<2 { #expect(plane.partition(number).inSync == [one.replica, two.replica]) }
         #expect(plane.partition(2).inSync == [one.replica] && plane.map.isOffline(plane.partition(2)))
         withoutRule.state.disabledRules = .onlyOwnerShrinksInSync
-        withoutRule.down(1)
+        withoutRule.declareDown(1)
         #expect(
             withoutRule.partition(0).inSync == [two.replica]
                 && withoutRule.partition(0).learners == [one.replica])
@@ -32,24 +32,24 @@ struct NodeTests {
     }
 
     @Test("R19: a replica declared down can still take over after the other replica's disk is lost")
-    func unnoticedLoss() {
-        var plane = shared()
+    func downReplicaCanTakeOver() {
+        var plane = replicatedPlane()
         // Node 1 has lost its disk, but the map does not show this yet.
-        plane.down(2)
+        plane.declareDown(2)
         plane.join(store: 2, last: 1)
         plane.join(node: 1, store: 11)
         #expect(plane.promote(0, to: 2) == .accepted)
         let former = ReplicaID(node: NodeID(rawValue: 1), store: ControlPlane.store(1))
-        #expect(plane.change(0, .drop(former)) == .accepted)
+        #expect(plane.changeInSync(0, .drop(former)) == .accepted)
         #expect(plane.partition(0).inSync == [plane.instance(2).replica])
     }
 
     @Test("I19: an incarnation that is declared down is fenced permanently, but its successor can join")
     func downIncarnationIsFencedPermanently() {
-        var plane = shared()
+        var plane = replicatedPlane()
         let one = plane.instance(1)
-        plane.down(1)
-        #expect(plane.down(1) == .refused(.notUp))
+        plane.declareDown(1)
+        #expect(plane.declareDown(1) == .refused(.notUp))
         #expect(plane.run(.confirm(one)) == .refused(.notUp))
         #expect(plane.promote(2, to: 1) == .refused(.notUp))
         let next = plane.join(store: 1, last: 1)
@@ -61,22 +61,22 @@ struct NodeTests {
     }
 
     @Test("D14: the in-sync set is preserved when all its members go down together")
-    func powerLoss() {
-        var plane = shared()
+    func inSyncSetSurvivesPowerLoss() {
+        var plane = replicatedPlane()
         let members = plane.partition(0).inSync
         // Both nodes are restarting when they are declared down.
         plane.register(store: 1, last: 1)
         plane.register(store: 2, last: 1)
-        plane.down(1)
-        plane.down(2)
+        plane.declareDown(1)
+        plane.declareDown(2)
         #expect(plane.partition(0).inSync == members)
         plane.join(store: 2, last: 2)
         #expect(plane.promote(0, to: 2) == .accepted)
     }
 
     @Test("Draining is idempotent, survives a restart and can be canceled")
-    func drain() {
-        var plane = shared()
+    func drainIsIdempotentAndDurable() {
+        var plane = replicatedPlane()
         let two = plane.instance(2)
         #expect(plane.run(.drain(two.node, two.incarnation, true)) == .accepted)
         let version = plane.map.version
@@ -92,8 +92,8 @@ struct NodeTests {
     }
 
     @Test("A node can leave only without replicas, targets or a vote, and its ID is not reused")
-    func leave() {
-        var plane = shared()
+    func onlyEmptyNodeCanLeave() {
+        var plane = replicatedPlane()
         let (one, two, three) = (plane.instance(1), plane.instance(2), plane.instance(3))
         #expect(plane.run(.leave(two.node, two.incarnation)) == .refused(.holdsReplicas))
         let wanted = [TargetAssignment(partition: PartitionID(0), nodes: [one.node, three.node])]
@@ -112,8 +112,8 @@ struct NodeTests {
     }
 
     @Test("Targets need distinct known nodes, within the replication factor, and the current version")
-    func targets() {
-        var plane = shared()
+    func rejectsInvalidTargets() {
+        var plane = replicatedPlane()
         let version = plane.map.version
         func set(_ partition: Int, _ nodes: [UInt64], _ version: MapVersion) -> Outcome {
             plane.run(
@@ -131,7 +131,7 @@ struct NodeTests {
     }
 
     @Test("Voters are identified by disk and change one at a time, and the last cannot be removed")
-    func voters() {
+    func votersChangeOneAtATime() {
         var plane = ControlPlane(nodes: 3)
         var revision: Revision { plane.map.voters.revision }
         let (one, two) = (plane.instance(1).replica, plane.instance(2).replica)
@@ -160,7 +160,7 @@ struct NodeTests {
     }
 
     @Test("Only valid settings with the current revision are accepted")
-    func settings() {
+    func rejectsInvalidSettings() {
         var plane = ControlPlane(nodes: 1)
         let first = Revision(rawValue: 0)
         for settings in [
@@ -179,7 +179,7 @@ struct NodeTests {
     }
 
     @Test("The audit log keeps a bounded number of recent events")
-    func audit() {
+    func auditLogIsBounded() {
         var plane = ControlPlane(nodes: 1)
         for last in 1...300 { plane.join(store: 1, last: UInt32(last)) }
         #expect(plane.state.auditLog.count == AuditEntry.retainedMax)

@@ -6,7 +6,7 @@ import Testing
 @Suite("The planner")
 struct PlannerTests {
     @Test("Random clusters converge to a balanced placement that respects zones", arguments: 0..<20)
-    func randomClusters(seed: Int) {
+    func randomClustersConverge(seed: Int) {
         var random = SplitMix64(seed: UInt64(seed))
         let zones = Int.random(in: 1...4, using: &random)
         let nodes = (0..<Int.random(in: 1...12, using: &random)).map { _ in
@@ -26,8 +26,8 @@ struct PlannerTests {
         for replicationFactor in 2...min(3, nodes - 1) {
             var fleet = Fleet(nodes: nodes, partitions: 128, replicationFactor: replicationFactor)
             let victim = fleet.map.nodes[nodes / 2].id
-            let held = fleet.load(victim)
-            fleet.down(victim)
+            let held = fleet.replicaCount(victim)
+            fleet.declareDown(victim)
             let work = fleet.settle()
             #expect(work.copies <= held, "\(nodes) nodes, \(replicationFactor) copies")
             #expect(fleet.placementViolations() == [])
@@ -37,7 +37,7 @@ struct PlannerTests {
     @Test(
         "A joining node receives about its fair share, and no other replicas move",
         arguments: [1, 2, 3, 5, 9])
-    func join(nodes: Int) {
+    func joiningNodeGetsFairShare(nodes: Int) {
         for replicationFactor in 1...2 {
             var fleet = Fleet(nodes: nodes, partitions: 128, replicationFactor: replicationFactor)
             let before = fleet.map.partitions.map(\.inSync)
@@ -46,7 +46,7 @@ struct PlannerTests {
             let copies = min(replicationFactor, nodes + 1)
             let share = 128 * copies / (nodes + 1)
             #expect(work.copies <= share + 1, "\(nodes) nodes, \(replicationFactor) copies")
-            #expect(fleet.load(joined) >= share - 1)
+            #expect(fleet.replicaCount(joined) >= share - 1)
             for (old, new) in zip(before, fleet.map.partitions.map(\.inSync)) {
                 #expect(new.allSatisfy { old.contains($0) || $0.node == joined })
             }
@@ -55,15 +55,15 @@ struct PlannerTests {
     }
 
     @Test("Learners on failed nodes are removed to make room for a new replica")
-    func abandonedCopies() throws {
+    func failedLearnersAreRemoved() throws {
         var fleet = Fleet(nodes: 12, partitions: 1)
         let (id, before) = (PartitionID(0), fleet.map.partitions[0])
         let follower = try #require(before.inSync.first { $0.node != before.owner?.node })
-        fleet.down(follower.node)
+        fleet.declareDown(follower.node)
         for node in fleet.map.nodes where !before.includes(node.id) {
             guard !fleet.map.partitions[0].isFull else { break }
             fleet.run([.addLearner(id, fleet.map.partitions[0].revision, node.replica)])
-            fleet.down(node.id)
+            fleet.declareDown(node.id)
         }
         #expect(fleet.map.isAtRisk(fleet.map.partitions[0]) && fleet.map.partitions[0].isFull)
         fleet.settle()
@@ -72,13 +72,13 @@ struct PlannerTests {
     }
 
     @Test("A drained node has no replicas and can leave, and the other nodes are balanced")
-    func drain() {
+    func drainedNodeHasNoReplicas() {
         var fleet = Fleet(nodes: 5, partitions: 64)
         let drained = fleet.map.nodes[0].id
-        let held = fleet.load(drained)
+        let held = fleet.replicaCount(drained)
         fleet.drain(drained)
         let work = fleet.settle()
-        #expect(fleet.load(drained) == 0 && fleet.owned(drained) == 0)
+        #expect(fleet.replicaCount(drained) == 0 && fleet.ownedCount(drained) == 0)
         #expect(work.copies == held && work.removals == held)
         #expect(fleet.placementViolations() == [])
         let voters = fleet.map.voters
@@ -90,20 +90,20 @@ struct PlannerTests {
     }
 
     @Test("Draining moves ownership but keeps replicas that no other node can take")
-    func drainOfTwo() {
+    func drainKeepsUnmovableReplicas() {
         var fleet = Fleet(nodes: 2, partitions: 16)
         fleet.drain(fleet.map.nodes[1].id)
         let work = fleet.settle()
-        #expect(fleet.owned(fleet.map.nodes[1].id) == 0 && fleet.owned(fleet.map.nodes[0].id) == 16)
-        #expect(fleet.load(fleet.map.nodes[1].id) == 16 && work.copies == 0 && work.removals == 0)
+        #expect(fleet.ownedCount(fleet.map.nodes[1].id) == 0 && fleet.ownedCount(fleet.map.nodes[0].id) == 16)
+        #expect(fleet.replicaCount(fleet.map.nodes[1].id) == 16 && work.copies == 0 && work.removals == 0)
     }
 
     @Test("A down node's replicas are replaced only once it is no longer awaited")
-    func awaited() {
+    func awaitedNodeKeepsReplicas() {
         var fleet = Fleet(nodes: 4, partitions: 32)
         let node = fleet.map.nodes[2]
-        let held = fleet.load(node.id)
-        fleet.down(node.id)
+        let held = fleet.replicaCount(node.id)
+        fleet.declareDown(node.id)
         fleet.hints.awaitedNodes = [node.id]
         #expect(fleet.settle().copies == 0)
         // The node returns with its data. Its learners catch up, and it later regains ownership.
@@ -116,7 +116,7 @@ struct PlannerTests {
         returned.run([.register(registration)])
         returned.run([.confirm(returned.map[node.id]!.instance)])
         let return1 = returned.settle()
-        #expect(return1.copies == 0 && returned.load(node.id) == held && returned.owned(node.id) == 0)
+        #expect(return1.copies == 0 && returned.replicaCount(node.id) == held && returned.ownedCount(node.id) == 0)
         returned.hints.ineligibleOwners = []
         #expect(returned.settle().copies == 0)
         #expect(returned.placementViolations() == [])
@@ -124,11 +124,11 @@ struct PlannerTests {
     }
 
     @Test("An at-risk partition is repaired rather than moved, and an offline one is unchanged")
-    func atRisk() {
+    func atRiskPartitionIsRepaired() {
         var fleet = Fleet(nodes: 3, partitions: 16)
         let (one, two) = (fleet.map.nodes[0].id, fleet.map.nodes[1].id)
-        fleet.down(one)
-        fleet.down(two)
+        fleet.declareDown(one)
+        fleet.declareDown(two)
         let targets = fleet.map.partitions.map(\.targets)
         let offline = fleet.map.partitions.indices.filter { fleet.map.isOffline(fleet.map.partitions[$0]) }
         fleet.settle()
@@ -142,7 +142,7 @@ struct PlannerTests {
     }
 
     @Test("When a zone is added, replicas move until each partition spans both zones")
-    func newZone() {
+    func replicasSpreadToNewZone() {
         var fleet = Fleet(
             Array(repeating: ("a", 1), count: 3), partitions: 32, replicationFactor: 2, seed: 4)
         fleet.settle()
@@ -173,8 +173,8 @@ struct PlannerTests {
         }
         #expect(isNarrow(), "\(fleet.scatterWidths())")
         let victim = fleet.map.nodes[7].id
-        let held = fleet.load(victim)
-        fleet.down(victim)
+        let held = fleet.replicaCount(victim)
+        fleet.declareDown(victim)
         #expect(fleet.settle().copies <= held)
         fleet.join()
         fleet.settle()
@@ -183,7 +183,7 @@ struct PlannerTests {
     }
 
     @Test("Changing the replication factor adds or removes replicas")
-    func replicationFactor() {
+    func replicasFollowReplicationFactor() {
         var fleet = Fleet(nodes: 5, partitions: 32, replicationFactor: 3)
         func change(to factor: Int) {
             let settings = ClusterSettings(replicationFactor: factor)
@@ -198,24 +198,24 @@ struct PlannerTests {
     }
 
     @Test("An unhealthy node loses ownership but keeps its replicas")
-    func withoutOwnership() {
+    func unhealthyNodeLosesOwnership() {
         var fleet = Fleet(nodes: 4, partitions: 32)
         let sick = fleet.map.nodes[1].id
         fleet.hints.ineligibleOwners = [sick]
         let work = fleet.settle()
-        #expect(fleet.owned(sick) == 0 && work.copies == 0 && fleet.placementViolations() == [])
+        #expect(fleet.ownedCount(sick) == 0 && work.copies == 0 && fleet.placementViolations() == [])
     }
 
     @Test("D32: a stopping node hands over to a recently returned node if no other replica exists")
-    func unfitOwners() {
+    func handoverFallsBackToReturnedNode() {
         var fleet = Fleet(nodes: 3, partitions: 32)
         let (ending, returned) = (fleet.map.nodes[1].id, fleet.map.nodes[0].id)
         fleet.hints.ineligibleOwners = [ending, returned]
         fleet.settle()
-        #expect(fleet.owned(ending) > 0)
+        #expect(fleet.ownedCount(ending) > 0)
         fleet.hints.unfitNodes = [ending]
         let work = fleet.settle()
-        #expect(fleet.owned(ending) == 0 && fleet.owned(returned) > 0 && work.copies == 0)
+        #expect(fleet.ownedCount(ending) == 0 && fleet.ownedCount(returned) > 0 && work.copies == 0)
     }
 
     @Test("The planner returns an empty plan when no move is possible")
@@ -227,12 +227,12 @@ struct PlannerTests {
         plane.run(.confirm(instance))
         plane.run(.drain(instance.node, instance.incarnation, true))
         #expect(Planner().plan(plane.map).isEmpty)
-        plane.down(1)
+        plane.declareDown(1)
         #expect(Planner().plan(plane.map).isEmpty)
     }
 
     @Test("Fair shares follow weights, respect node and zone limits, and redistribute the excess")
-    func shares() {
+    func sharesFollowWeights() {
         func shares(_ weights: [Double], _ zones: [Int], _ copies: Int) -> [Double] {
             FairShares(weights: weights, zones: zones, partitions: 12, replicationFactor: copies).replicasPerNode
         }

@@ -6,7 +6,7 @@ import Testing
 struct PromotionTests {
     /// Returns a control plane in which partition 0 is in sync on nodes 1 to 3 and owned by node 1. Node 4 is
     /// a learner, and node 5 has no replica.
-    private func withThreeCopies() -> ControlPlane {
+    private func planeWithThreeReplicas() -> ControlPlane {
         var plane = ControlPlane(nodes: 5, settings: ClusterSettings(replicationFactor: 3))
         plane.promote(0, to: 1)
         plane.replicate(0, to: 2)
@@ -16,8 +16,8 @@ struct PromotionTests {
     }
 
     @Test("D4, R4: only a member of the in-sync set can be promoted, unless R4 is disabled")
-    func membersOnly() {
-        var plane = withThreeCopies()
+    func promotesOnlyInSyncMembers() {
+        var plane = planeWithThreeReplicas()
         let epoch = plane.partition(0).epoch
         #expect(plane.promote(0, to: 4) == .refused(.notInSync))
         #expect(plane.promote(0, to: 5) == .refused(.notInSync))
@@ -32,8 +32,8 @@ struct PromotionTests {
     }
 
     @Test("A promotion with a stale revision or incarnation is rejected")
-    func refusals() {
-        var plane = withThreeCopies()
+    func rejectsStalePromotion() {
+        var plane = planeWithThreeReplicas()
         let partition = plane.partition(0)
         let revision = partition.revision
         var dead = plane.instance(2)
@@ -60,20 +60,20 @@ struct PromotionTests {
     @Test(
         "R19: a promotion preserves the in-sync set until the new owner changes it")
     func promotionPreservesInSyncSet() {
-        var plane = withThreeCopies()
+        var plane = planeWithThreeReplicas()
         let (members, learners) = (plane.partition(0).inSync, plane.partition(0).learners)
-        plane.down(1)
-        plane.down(3)
+        plane.declareDown(1)
+        plane.declareDown(3)
         #expect(plane.promote(0, to: 2) == .accepted)
         #expect(plane.partition(0).inSync == members && plane.partition(0).learners == learners)
         #expect(plane.map.isAtRisk(plane.partition(0)))
-        #expect(plane.change(0, .drop(plane.instance(3).replica)) == .accepted)
+        #expect(plane.changeInSync(0, .drop(plane.instance(3).replica)) == .accepted)
         #expect(plane.partition(0).inSync == members.dropLast())
     }
 
     @Test("D14, R13: candidates are ranked by epoch and position, excluding any that lost records")
-    func candidates() {
-        var plane = withThreeCopies()
+    func candidatesRankByLogEnd() {
+        var plane = planeWithThreeReplicas()
         plane.join(store: 1, last: 1)
         func report(
             _ node: UInt64, _ epoch: UInt64, _ position: UInt64, acknowledged: UInt64? = nil
@@ -104,7 +104,7 @@ struct PromotionTests {
         #expect(order([]) == [2, 3, 1])
         plane.run(.drain(NodeID(rawValue: 2), plane.instance(2).incarnation, true))
         #expect(order([]) == [3, 1, 2])
-        plane.down(3)
+        plane.declareDown(3)
         #expect(order([]) == [1, 2])
         #expect(plane.map.promotionCandidates(for: PartitionID(99), reports: []).isEmpty)
     }
@@ -134,15 +134,15 @@ struct PromotionTests {
     }
 
     @Test("D13: recovering a partition without its in-sync set requires accepting data loss")
-    func force() {
-        var plane = withThreeCopies()
+    func forceRequiresAcceptingDataLoss() {
+        var plane = planeWithThreeReplicas()
         func force(_ node: UInt64, accepts: Bool = true) -> Command {
             .forcePromote(
                 PartitionID(0), plane.partition(0).revision, to: plane.instance(node),
                 acceptsDataLoss: accepts)
         }
         #expect(plane.run(force(4)) == .refused(.notOffline))
-        for node in 1...3 { plane.down(UInt64(node)) }
+        for node in 1...3 { plane.declareDown(UInt64(node)) }
         #expect(plane.map.isOffline(plane.partition(0)))
         #expect(plane.partition(0).inSync == [1, 2, 3].map { plane.instance($0).replica })
         #expect(plane.run(force(4, accepts: false)) == .refused(.dataLossNotAccepted))
@@ -150,7 +150,7 @@ struct PromotionTests {
         // A partition is not offline while an in-sync member is restarting.
         plane.register(store: 3, last: 1)
         #expect(plane.run(force(4)) == .refused(.notOffline))
-        plane.down(3)
+        plane.declareDown(3)
         #expect(plane.run(force(4)) == .accepted)
         #expect(plane.partition(0).owner == plane.instance(4))
         #expect(plane.partition(0).inSync == [plane.instance(4).replica])
@@ -162,7 +162,7 @@ struct PromotionTests {
     }
 
     @Test("D11: an empty disk that replaces the only replica needs a forced promotion")
-    func forceOntoReplacedDisk() {
+    func emptyDiskNeedsForcedPromotion() {
         var plane = ControlPlane(nodes: 2)
         plane.promote(0, to: 1)
         plane.join(node: 1, store: 11)

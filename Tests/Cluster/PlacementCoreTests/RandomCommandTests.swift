@@ -5,19 +5,19 @@ import Testing
 @Suite("Random commands")
 struct RandomCommandTests {
     /// Generates commands, most of which are valid or nearly valid.
-    private struct Source {
+    private struct CommandGenerator {
         var random: SplitMix64
         /// Every incarnation issued so far, since messages from any of them may still be in flight.
         var instances: [NodeIncarnation] = []
 
-        mutating func happens(_ oneIn: Int) -> Bool { Int.random(in: 0..<oneIn, using: &random) == 0 }
-        mutating func number(_ range: Range<Int>) -> Int { Int.random(in: range, using: &random) }
+        mutating func randomBool(_ oneIn: Int) -> Bool { Int.random(in: 0..<oneIn, using: &random) == 0 }
+        mutating func randomInt(_ range: Range<Int>) -> Int { Int.random(in: range, using: &random) }
 
         mutating func instance(_ map: ClusterMap) -> NodeIncarnation {
-            if happens(4), let old = instances.randomElement(using: &random) { return old }
+            if randomBool(4), let old = instances.randomElement(using: &random) { return old }
             var instance = map.nodes.randomElement(using: &random)!.instance
-            if happens(12) { instance.store = ControlPlane.store(number(1..<12)) }
-            if happens(12) { instance.incarnation.rawValue &+= 1 }
+            if randomBool(12) { instance.store = ControlPlane.store(randomInt(1..<12)) }
+            if randomBool(12) { instance.incarnation.rawValue &+= 1 }
             return instance
         }
 
@@ -25,44 +25,44 @@ struct RandomCommandTests {
             guard let map = state.map else {
                 return [
                     ControlPlane.initialization(
-                        settings: ClusterSettings(replicationFactor: number(1..<4)))
+                        settings: ClusterSettings(replicationFactor: randomInt(1..<4)))
                 ]
             }
-            return (0..<(happens(5) ? number(2..<5) : 1)).map { _ in command(map) }
+            return (0..<(randomBool(5) ? randomInt(2..<5) : 1)).map { _ in command(map) }
         }
 
         mutating func command(_ map: ClusterMap) -> Command {
             let instance = instance(map)
-            let id = PartitionID(number(0..<(happens(30) ? 5 : 4)))
+            let id = PartitionID(randomInt(0..<(randomBool(30) ? 5 : 4)))
             let partition = map[id] ?? map.partitions[0]
             var revision = partition.revision
-            if happens(10) { revision.rawValue &-= 1 }
-            switch number(0..<26) {
+            if randomBool(10) { revision.rawValue &-= 1 }
+            switch randomInt(0..<26) {
             case 0...3: return register(map)
             case 4...7: return .confirm(map.nodes.randomElement(using: &random)!.instance)
             case 8, 9: return .nodeDown(instance.node, instance.incarnation, .silent)
-            case 10: return .drain(instance.node, instance.incarnation, happens(2))
+            case 10: return .drain(instance.node, instance.incarnation, randomBool(2))
             case 11: return .leave(instance.node, instance.incarnation)
             case 12...14:
                 let learner = partition.learners.randomElement(using: &random)
                 let known = learner.flatMap { map[$0.node]?.instance }
                 return .changeInSync(
-                    id, partition.epoch, revision, .add(happens(3) ? instance : known ?? instance))
+                    id, partition.epoch, revision, .add(randomBool(3) ? instance : known ?? instance))
             case 15:
                 let member = partition.inSync.randomElement(using: &random)!
                 return .changeInSync(
-                    id, partition.epoch, revision, .drop(happens(3) ? instance.replica : member))
+                    id, partition.epoch, revision, .drop(randomBool(3) ? instance.replica : member))
             case 16...19:
                 let member = partition.inSync.randomElement(using: &random)!
-                let to = happens(3) ? instance : map[member.node]?.instance ?? instance
+                let to = randomBool(3) ? instance : map[member.node]?.instance ?? instance
                 return .promote(id, revision, to: to)
-            case 20: return .forcePromote(id, revision, to: instance, acceptsDataLoss: !happens(3))
+            case 20: return .forcePromote(id, revision, to: instance, acceptsDataLoss: !randomBool(3))
             case 21, 22: return .addLearner(id, revision, instance.replica)
             case 23:
                 let held = (partition.inSync + partition.learners).randomElement(using: &random)!
-                return .removeReplica(id, revision, happens(3) ? instance.replica : held)
+                return .removeReplica(id, revision, randomBool(3) ? instance.replica : held)
             case 24:
-                let nodes = map.nodes.map(\.id).shuffled(using: &random).prefix(number(0..<4))
+                let nodes = map.nodes.map(\.id).shuffled(using: &random).prefix(randomInt(0..<4))
                 return .setTargets([.init(partition: id, nodes: Array(nodes))], map.version)
             default:
                 let change: [VoterChange] = [
@@ -73,12 +73,12 @@ struct RandomCommandTests {
         }
 
         private mutating func register(_ map: ClusterMap) -> Command {
-            let store = number(1..<12)
+            let store = randomInt(1..<12)
             let known = map.nodes.first { $0.record(of: ControlPlane.store(store)) != nil }
             let last =
-                happens(6)
-                ? number(0..<9) : Int(known?.record(of: ControlPlane.store(store))?.persistedIncarnation.rawValue ?? 0)
-            let node = happens(2) ? nil : known?.id.rawValue ?? UInt64(number(1..<8))
+                randomBool(6)
+                ? randomInt(0..<9) : Int(known?.record(of: ControlPlane.store(store))?.persistedIncarnation.rawValue ?? 0)
+            let node = randomBool(2) ? nil : known?.id.rawValue ?? UInt64(randomInt(1..<8))
             return .register(ControlPlane.registration(node: node, store: store, last: UInt32(last)))
         }
     }
@@ -86,8 +86,8 @@ struct RandomCommandTests {
     @Test(
         "I4, I9, I10, I19, R4, R5: random commands preserve invariants, deltas and snapshots",
         arguments: 0..<12)
-    func sequences(seed: Int) throws {
-        var source = Source(random: SplitMix64(seed: UInt64(seed)))
+    func randomCommandsKeepInvariants(seed: Int) throws {
+        var source = CommandGenerator(random: SplitMix64(seed: UInt64(seed)))
         var plane = ControlPlane()
         var stale = MapFollower()
         var accepted: Set<Int> = []
@@ -121,7 +121,7 @@ struct RandomCommandTests {
 
     @Test("The same entries always produce the same state")
     func sameEntriesProduceSameState() {
-        var source = Source(random: SplitMix64(seed: 99))
+        var source = CommandGenerator(random: SplitMix64(seed: 99))
         var (one, two) = (ClusterState(), ClusterState())
         for index in 1...800 {
             let entry = ClusterEntry(time: Timestamp(rawValue: 1), commands: source.commands(for: one))

@@ -22,7 +22,7 @@ struct ReadinessTests {
     @Test("A node that left the in-sync sets is ready after it has caught up", arguments: [2, 3])
     func aNodeThatLeftTheInSyncSetsIsReadyAfterItHasCaughtUp(replicas: Int) throws {
         var fleet = Fleet(nodes: 3, partitions: 16, replicationFactor: replicas)
-        fleet.down(first)
+        fleet.declareDown(first)
         fleet.hints.awaitedNodes = [first]
         fleet.settle()
         fleet.hints.awaitedNodes = []
@@ -36,7 +36,7 @@ struct ReadinessTests {
     @Test("A node is not ready before the planner has reassigned its replicas")
     func aNodeIsNotReadyBeforeThePlannerHasReassignedItsReplicas() throws {
         var fleet = Fleet(nodes: 3, partitions: 16, replicationFactor: 3)
-        fleet.down(first)
+        fleet.declareDown(first)
         fleet.settle()
         let instance = try restart(first, in: &fleet)
         #expect(!fleet.map.hasCaughtUp(instance))
@@ -45,7 +45,7 @@ struct ReadinessTests {
     @Test("A node that stays down does not keep another from becoming ready")
     func aNodeThatStaysDownDoesNotKeepAnotherFromBecomingReady() throws {
         var fleet = Fleet(nodes: 3, partitions: 16, replicationFactor: 3)
-        fleet.down(second)
+        fleet.declareDown(second)
         fleet.settle()
         let instance = try restart(first, in: &fleet)
         fleet.settle()

@@ -25,7 +25,7 @@ struct RegistrationTests {
     }
 
     @Test("D29: a cluster is initialized only once and rejects nodes of other clusters")
-    func oneCluster() {
+    func clusterInitializesOnce() {
         var plane = ControlPlane(nodes: 1)
         #expect(plane.run(ControlPlane.initialization()) == .refused(.alreadyInitialized))
         var registration = ControlPlane.registration(store: 9)
@@ -34,7 +34,7 @@ struct RegistrationTests {
     }
 
     @Test("D28, R16: a node that cannot read the cluster's formats is rejected")
-    func oneMap() {
+    func rejectsIncompatibleFormats() {
         var plane = ControlPlane(nodes: 1)
         var registration = ControlPlane.registration(store: 9)
         registration.formats = FormatVersions(journal: 1, map: 0)
@@ -44,7 +44,7 @@ struct RegistrationTests {
     }
 
     @Test("D19, R15: a rolled-back disk is rejected, unless the rule is disabled")
-    func rolledBack() {
+    func rejectsRolledBackDisk() {
         var plane = ControlPlane(nodes: 1)
         plane.join(store: 2)
         plane.join(store: 2, last: 1)
@@ -63,7 +63,7 @@ struct RegistrationTests {
     }
 
     @Test("R15: a lost or unpersisted registration response is not treated as a rollback")
-    func lostAnswer() {
+    func lostResponseIsNotRollback() {
         var plane = ControlPlane(nodes: 1)
         #expect(plane.instance(of: plane.register(store: 2)).incarnation.rawValue == 1)
         #expect(plane.instance(of: plane.register(store: 2)).incarnation.rawValue == 2)
@@ -75,7 +75,7 @@ struct RegistrationTests {
     }
 
     @Test("D30: the later of two processes with the same disk wins, and a disk belongs to one node")
-    func copiedDisk() {
+    func laterProcessWinsCopiedDisk() {
         var plane = ControlPlane(nodes: 2)
         let one = plane.instance(of: plane.register(store: 2, last: 1))
         let two = plane.instance(of: plane.register(store: 2, last: 1))
@@ -96,7 +96,7 @@ struct RegistrationTests {
     }
 
     @Test("R5: a restart revokes ownership but preserves in-sync membership")
-    func restart() {
+    func restartRevokesOwnership() {
         var plane = ControlPlane(nodes: 2)
         plane.promote(0, to: 1)
         plane.replicate(0, to: 2)
@@ -119,7 +119,7 @@ struct RegistrationTests {
 
     /// Returns a two-node control plane. Node 2 owns partition 0, which is in sync on both nodes, and
     /// partition 1, which is in sync only on node 2. Node 1 owns partition 2, with node 2 as a learner.
-    private static func withDisks(_ disabled: DisabledRules = []) -> ControlPlane {
+    private static func twoNodePlane(_ disabled: DisabledRules = []) -> ControlPlane {
         var plane = ControlPlane(nodes: 2)
         plane.state.disabledRules = disabled
         for number in 0..<3 { plane.promote(number, to: 1) }
@@ -127,14 +127,14 @@ struct RegistrationTests {
             plane.replicate(number, to: 2)
             plane.promote(number, to: 2)
         }
-        plane.change(1, .drop(plane.instance(1).replica))
+        plane.changeInSync(1, .drop(plane.instance(1).replica))
         plane.addLearner(2, 2)
         return plane
     }
 
     @Test("D10, D11, R11, R12, R19: a replacement disk inherits no replicas or ownership")
-    func replacedDisk() {
-        var plane = Self.withDisks()
+    func newDiskInheritsNothing() {
+        var plane = Self.twoNodePlane()
         let old = plane.instance(2)
         let instance = plane.join(node: 2, store: 22)
         #expect(instance.node == old.node && instance.incarnation.rawValue == 2)
@@ -158,8 +158,8 @@ struct RegistrationTests {
     }
 
     @Test("R15: a replaced disk that returns is checked like any other disk")
-    func formerDisk() {
-        var plane = Self.withDisks()
+    func formerDiskIsValidated() {
+        var plane = Self.twoNodePlane()
         plane.join(node: 2, store: 2, last: 1)
         plane.join(node: 2, store: 22)
         #expect(plane.map[NodeID(rawValue: 2)]?.formerDisks.map(\.persistedIncarnation.rawValue) == [2])
@@ -173,26 +173,26 @@ struct RegistrationTests {
     }
 
     @Test("Without R11, an empty disk inherits ownership, which violates an invariant")
-    func inheritedGrant() {
-        var plane = Self.withDisks(.ownershipBoundToStore)
+    func uncheckedDiskInheritsOwnership() {
+        var plane = Self.twoNodePlane(.ownershipBoundToStore)
         plane.join(node: 2, store: 22)
         #expect(plane.partition(0).owner == plane.instance(2))
         #expect(plane.map.firstViolation() == "partition 0: the owner is not in sync")
     }
 
     @Test("Without R12, an empty disk counts as in sync and can be promoted")
-    func inheritedMembership() {
-        var plane = Self.withDisks(.inSyncBoundToStore)
+    func uncheckedDiskCountsAsInSync() {
+        var plane = Self.twoNodePlane(.inSyncBoundToStore)
         plane.join(node: 2, store: 22)
         #expect(plane.partition(0).inSync.contains(plane.instance(2).replica))
         #expect(plane.promote(0, to: 2) == .accepted)
-        var sound = Self.withDisks()
+        var sound = Self.twoNodePlane()
         sound.join(node: 2, store: 22)
         #expect(sound.promote(0, to: 2) == .refused(.notInSync))
     }
 
     @Test("The number of nodes in a cluster is limited")
-    func full() {
+    func nodeCountIsLimited() {
         var plane = ControlPlane(nodes: 1, partitions: 1)
         let newcomers = (2...ClusterMap.nodesMax).map {
             Command.register(ControlPlane.registration(store: $0))

@@ -43,28 +43,28 @@ import Testing
         return .received(.append(append), from: Self.instance(1))
     }
 
-    private func answers(_ effects: [ReplicaEffect]) -> [ReplicaMessage] {
+    private func sentMessages(_ effects: [ReplicaEffect]) -> [ReplicaMessage] {
         effects.compactMap { if case .send(let message, _) = $0 { message } else { nil } }
     }
 
-    private static let contradicted = [ReplicaMessage.damaged(epoch: Epoch(rawValue: 2))]
+    private static let damagedReply = [ReplicaMessage.damaged(epoch: Epoch(rawValue: 2))]
 
     @Test("A replica requests a snapshot instead of acknowledging a divergent position")
     func divergentPositionIsNotAcknowledged() {
         var learner = learner()
-        #expect(answers(learner.handle(append(after: Self.mark(60, 2), through: 60), now: 1)).isEmpty)
+        #expect(sentMessages(learner.handle(append(after: Self.mark(60, 2), through: 60), now: 1)).isEmpty)
         #expect(learner.isDamaged)
         let again = learner.handle(append(after: Self.mark(60, 2), through: 60), now: 1)
-        #expect(answers(again) == Self.contradicted)
+        #expect(sentMessages(again) == Self.damagedReply)
     }
 
     @Test("A replica does not skip records that conflict with its log", arguments: [51, 80, 81])
-    func records(_ last: UInt64) {
+    func conflictingRecordsAreNotSkipped(_ last: UInt64) {
         var learner = learner()
-        #expect(answers(learner.handle(append(after: Self.mark(50, 1), through: last), now: 1)).isEmpty)
+        #expect(sentMessages(learner.handle(append(after: Self.mark(50, 1), through: last), now: 1)).isEmpty)
         #expect(learner.isDamaged)
         let again = learner.handle(append(after: Self.mark(50, 1), through: last), now: 1)
-        #expect(answers(again) == Self.contradicted)
+        #expect(sentMessages(again) == Self.damagedReply)
     }
 
     @Test("Trimmed records with a matching epoch are still acknowledged")
@@ -72,7 +72,7 @@ import Testing
         var learner = learner(trimmedThrough: 50)
         let known = learner.handle(append(after: Self.mark(40, 1), through: 40), now: 1)
         #expect(
-            answers(known) == [.acknowledged(epoch: Epoch(rawValue: 2), position: LogPosition(rawValue: 40))])
+            sentMessages(known) == [.acknowledged(epoch: Epoch(rawValue: 2), position: LogPosition(rawValue: 40))])
         let next = learner.handle(append(after: Self.mark(50, 1), through: 52), now: 1)
         #expect(next.contains { if case .persist(_, .append) = $0 { true } else { false } })
         #expect(!learner.isDamaged)

@@ -56,7 +56,7 @@ import Testing
     }
 
     @Test("After a failover, the new owner requests the removals for all partitions in one round")
-    func failover() {
+    func failoverBatchesRemovals() {
         var node = Self.follower(partitions: 3)
         Self.configure(&node, Self.configuration(epoch: 1, revision: 1, owner: 1, inSync: [1, 2]), now: 1)
         #expect(Self.requests(&node, 1).isEmpty)
@@ -74,7 +74,7 @@ import Testing
     }
 
     @Test("A request that is lost with the leader is retried promptly")
-    func lostRequest() {
+    func lostRequestIsRetried() {
         var node = Self.follower(partitions: 3)
         let granted = Self.configuration(epoch: 2, revision: 2, owner: 2, inSync: [1, 2], leaving: [1])
         Self.configure(&node, granted, now: 2)
@@ -93,7 +93,7 @@ import Testing
     }
 
     @Test("The owner reacts to leaving members without a new revision, and keeps one that returns")
-    func sameRevision() {
+    func leavingNeedsNoNewRevision() {
         var node = Self.follower(partitions: 3)
         var configuration = Self.configuration(epoch: 2, revision: 2, owner: 2, inSync: [1, 2, 3])
         Self.configure(&node, configuration, now: 1)
@@ -115,7 +115,7 @@ import Testing
     }
 
     @Test("Leaving members are dropped one at a time, and a stale configuration is ignored")
-    func oneByOne() {
+    func membersAreDroppedOneAtATime() {
         var node = Self.follower(partitions: 1)
         let first = Self.configuration(epoch: 2, revision: 2, owner: 2, inSync: [1, 2, 3], leaving: [1, 3])
         Self.configure(&node, first, now: 1, partitions: 1)
@@ -142,7 +142,7 @@ import Testing
     }
 
     @Test("A learner marked as leaving is not added, even if it has caught up")
-    func unwantedLearner() throws {
+    func leavingLearnerIsNotAdded() throws {
         var pair = AdditionTests.Pair()
         pair.configuration.leavingReplicas = [Self.instance(2).replica]
         pair.handle(.configured(pair.configuration))

@@ -2,20 +2,20 @@ import ApusReplicationCore
 import Foundation
 import Testing
 
-@Suite("Replicas under random schedules") struct ReplicaWalks {
+@Suite("Replicas under random schedules") struct RandomizedReplicaTests {
     /// `APUS_REPLICA_SEED=n` runs only that seed, with tracing.
-    static let only = ProcessInfo.processInfo.environment["APUS_REPLICA_SEED"].flatMap { UInt64($0) }
-    static let count = ProcessInfo.processInfo.environment["APUS_REPLICA_SEEDS"].flatMap { UInt64($0) } ?? 400
+    static let selectedSeed = ProcessInfo.processInfo.environment["APUS_REPLICA_SEED"].flatMap { UInt64($0) }
+    static let seedCount = ProcessInfo.processInfo.environment["APUS_REPLICA_SEEDS"].flatMap { UInt64($0) } ?? 400
 
     @Test("No acknowledged record is lost")
     func noAcknowledgedRecordIsLost() throws {
         var commits = 0
         var settings = WorldSettings()
-        settings.traces = Self.only != nil
-        for seed in Self.only.map({ $0..<$0 + 1 }) ?? 0..<Self.count {
-            commits += try ReplicaWorld.run(seed: seed, settings: settings).commits
+        settings.isTracing = Self.selectedSeed != nil
+        for seed in Self.selectedSeed.map({ $0..<$0 + 1 }) ?? 0..<Self.seedCount {
+            commits += try ReplicaWorld.run(seed: seed, settings: settings).commitCount
         }
-        if Self.only == nil { #expect(commits > Int(Self.count)) }
+        if Self.selectedSeed == nil { #expect(commits > Int(Self.seedCount)) }
     }
 }
 
@@ -24,8 +24,8 @@ import Testing
 @Suite("Replication mutation tests") struct ReplicaMutants {
     struct Mutant: CustomTestStringConvertible, Sendable {
         var name: String
-        var without: ReplicationRules = []
-        var seeds: UInt64 = 2_000
+        var omittedRules: ReplicationRules = []
+        var seedCount: UInt64 = 2_000
         var checksRequests = true
         var promotesOutOfSyncNodes = false
         var promotionDropsFollowers = false
@@ -33,13 +33,13 @@ import Testing
     }
 
     static let mutants = [
-        Mutant(name: "R1", without: .allInSyncCommit), Mutant(name: "R2", without: .shrinkByControlPlane),
-        Mutant(name: "R3", without: .maximalInSync), Mutant(name: "R4", promotesOutOfSyncNodes: true),
-        Mutant(name: "R6", without: .acknowledgeSynced), Mutant(name: "R7", without: .truncateByMatch),
+        Mutant(name: "R1", omittedRules: .allInSyncCommit), Mutant(name: "R2", omittedRules: .shrinkByControlPlane),
+        Mutant(name: "R3", omittedRules: .maximalInSync), Mutant(name: "R4", promotesOutOfSyncNodes: true),
+        Mutant(name: "R6", omittedRules: .acknowledgeSynced), Mutant(name: "R7", omittedRules: .truncateByMatch),
         // Also disable the new owner's log check, which would discover the missing records.
-        Mutant(name: "R8", without: .logCheckBeforeEpoch, checksRequests: false),
-        Mutant(name: "R10", without: .syncBeforeDuplicateAck),
-        Mutant(name: "R11", without: .grantBoundToStore), Mutant(name: "R17", without: .outputGate),
+        Mutant(name: "R8", omittedRules: .logCheckBeforeEpoch, checksRequests: false),
+        Mutant(name: "R10", omittedRules: .syncBeforeDuplicateAck),
+        Mutant(name: "R11", omittedRules: .grantBoundToStore), Mutant(name: "R17", omittedRules: .outputGate),
         Mutant(name: "R19", promotionDropsFollowers: true),
     ]
 
@@ -49,8 +49,8 @@ import Testing
         settings.checksRequests = mutant.checksRequests
         settings.promotesOutOfSyncNodes = mutant.promotesOutOfSyncNodes
         settings.promotionDropsFollowers = mutant.promotionDropsFollowers
-        let rules = ReplicationRules.all.subtracting(mutant.without)
-        let caught = (0..<mutant.seeds).first { seed in
+        let rules = ReplicationRules.all.subtracting(mutant.omittedRules)
+        let caught = (0..<mutant.seedCount).first { seed in
             (try? ReplicaWorld.run(seed: seed, rules: rules, settings: settings)) == nil
         }
         #expect(caught != nil, "nothing shows that \(mutant.name) is missing")

@@ -8,9 +8,9 @@ extension ReplicaWorld {
     ) throws -> ReplicaWorld {
         var world = ReplicaWorld(seed: seed, rules: rules, settings: settings)
         do {
-            for _ in 0..<settings.steps {
+            for _ in 0..<settings.stepCount {
                 world.step()
-                try world.check()
+                try world.checkInvariants()
             }
             if rules == .all { try world.converge() }
         } catch let violation as Violation {
@@ -38,8 +38,8 @@ extension ReplicaWorld {
     }
 
     private mutating func persistNext(_ index: Int) {
-        guard let write = nodes[index].process?.pending.first else { return }
-        nodes[index].process?.pending.removeFirst()
+        guard let write = nodes[index].process?.pendingWrites.first else { return }
+        nodes[index].process?.pendingWrites.removeFirst()
         nodes[index].disk.apply(write)
         switch write {
         case .log(let ticket, _): perform(.persisted(ticket: ticket), at: index)
@@ -53,8 +53,8 @@ extension ReplicaWorld {
         let place = Int.random(in: network.indices, using: &random)
         let packet = network[place]
         // Occasionally duplicate or drop the packet.
-        if !happens(8) { network.remove(at: place) }
-        if happens(5) { return }
+        if !randomBool(8) { network.remove(at: place) }
+        if randomBool(5) { return }
         receive(packet.packet, at: packet.to)
     }
 
@@ -64,7 +64,7 @@ extension ReplicaWorld {
         case .message(let message, let sender): perform(.received(message, from: sender), at: index)
         case .snapshot(let mark, let epochs, let epoch):
             guard !process.replica.isInstalling else { return }
-            nodes[index].process?.arrived = .snapshot(mark, epochs, epoch)
+            nodes[index].process?.receivedSnapshot = .snapshot(mark, epochs, epoch)
             perform(.snapshotReady(mark, epoch: epoch), at: index)
         }
     }
@@ -78,9 +78,9 @@ extension ReplicaWorld {
 
     private mutating func learnMap(_ index: Int) {
         guard let process = nodes[index].process else { return }
-        let first = rules.contains(.learnsEpochsFirst) ? max(process.map, process.mapAtStart) : process.map
+        let first = rules.contains(.learnsEpochsFirst) ? max(process.mapIndex, process.mapAtStart) : process.mapIndex
         let version = Int.random(in: first..<maps.count, using: &random)
-        nodes[index].process?.map = version
+        nodes[index].process?.mapIndex = version
         perform(.configured(maps[version]), at: index)
     }
 
@@ -89,8 +89,8 @@ extension ReplicaWorld {
         guard !requests.isEmpty else { return }
         let place = Int.random(in: requests.indices, using: &random)
         let request = requests[place]
-        if !happens(20) { requests.remove(at: place) }
-        if happens(10) { return }
+        if !randomBool(20) { requests.remove(at: place) }
+        if randomBool(10) { return }
         guard request.epoch == config.epoch,
             request.revision == config.revision || !settings.checksRequests
         else { return }
@@ -98,19 +98,19 @@ extension ReplicaWorld {
         case .drop(let replica):
             guard config.owner?.replica != replica, config.inSync.contains(replica), config.inSync.count > 1
             else { return }
-            let present = registered[Self.index(replica.node)].replica
+            let present = registeredInstances[Self.index(replica.node)].replica
             decide { map in
                 map.inSync.removeAll { $0 == replica }
                 map.leavingReplicas.removeAll { $0 == replica }
                 map.learners.append(present)
             }
         case .add(let instance):
-            guard registered[Self.index(instance.node)] == instance || !settings.checksRequests else {
+            guard registeredInstances[Self.index(instance.node)] == instance || !settings.checksRequests else {
                 for index in nodes.indices { perform(.changeRefused(request), at: index) }
                 return
             }
             guard !config.inSync.contains(where: { $0.node == instance.node }) else { return }
-            let replica = registered[Self.index(instance.node)].replica
+            let replica = registeredInstances[Self.index(instance.node)].replica
             decide { map in
                 map.learners.removeAll { $0.node == instance.node }
                 map.inSync.append(replica)
@@ -121,11 +121,11 @@ extension ReplicaWorld {
     /// Promotes a random registered in-sync member (R4), even if the current owner is healthy.
     private mutating func promoteRandomMember() {
         guard config.epoch.rawValue < settings.epochsMax else { return }
-        let candidates = registered.filter { instance in
+        let candidates = registeredInstances.filter { instance in
             config.inSync.contains(instance.replica) || settings.promotesOutOfSyncNodes
         }
         guard let instance = candidates.randomElement(using: &random),
-            config.owner == nil || happens(40)
+            config.owner == nil || randomBool(40)
         else { return }
         let isAlone = settings.promotionDropsFollowers
         decide { map in
@@ -142,7 +142,7 @@ extension ReplicaWorld {
     /// Marks a random replica as leaving, or clears the mark. Only the owner's request drops the replica.
     private mutating func toggleRandomLeavingMark() {
         guard let replica = (config.inSync + config.learners).randomElement(using: &random),
-            registered[Self.index(replica.node)].replica == replica
+            registeredInstances[Self.index(replica.node)].replica == replica
         else { return }
         var next = config
         if next.leavingReplicas.contains(replica) {
@@ -151,7 +151,7 @@ extension ReplicaWorld {
             next.leavingReplicas.append(replica)
         }
         maps.append(next)
-        note("control plane: leaving \(next.leavingReplicas)")
+        addTrace("control plane: leaving \(next.leavingReplicas)")
     }
 
     /// Trims committed and applied records from the journal.
@@ -167,13 +167,13 @@ extension ReplicaWorld {
             nodes[index].disk.base = first.mark
             nodes[index].disk.records.removeFirst()
         }
-        nodes[index].disk.applied = max(nodes[index].disk.applied, nodes[index].disk.base.position)
+        nodes[index].disk.appliedPosition = max(nodes[index].disk.appliedPosition, nodes[index].disk.base.position)
     }
 
     private mutating func fail(_ index: Int) {
         if nodes[index].process == nil {
             // Replace a disk only if another in-sync replica has all the data.
-            if wipesLeft > 0, canLoseDisk(index), happens(40) {
+            if wipesLeft > 0, canLoseDisk(index), randomBool(40) {
                 wipesLeft -= 1
                 wipe(index)
             }
@@ -188,12 +188,12 @@ extension ReplicaWorld {
     mutating func converge() throws {
         for index in nodes.indices where nodes[index].process == nil { start(index) }
         var settled = config
-        settled.leavingReplicas.removeAll { registered[Self.index($0.node)].replica == $0 }
+        settled.leavingReplicas.removeAll { registeredInstances[Self.index($0.node)].replica == $0 }
         maps.append(settled)
         let goal = acknowledgedEnd
         for round in 0..<4_000 {
             if config.owner == nil,
-                let instance = registered.first(where: { config.inSync.contains($0.replica) })
+                let instance = registeredInstances.first(where: { config.inSync.contains($0.replica) })
             {
                 decide { map in
                     map.epoch = Epoch(rawValue: map.epoch.rawValue + 1)
@@ -202,11 +202,11 @@ extension ReplicaWorld {
             }
             now += 5_000
             for index in nodes.indices {
-                if let process = nodes[index].process, process.map < maps.count - 1 || round % 50 == 0 {
-                    nodes[index].process?.map = maps.count - 1
+                if let process = nodes[index].process, process.mapIndex < maps.count - 1 || round % 50 == 0 {
+                    nodes[index].process?.mapIndex = maps.count - 1
                     perform(.configured(config), at: index)
                 }
-                while nodes[index].process?.pending.isEmpty == false { persistNext(index) }
+                while nodes[index].process?.pendingWrites.isEmpty == false { persistNext(index) }
                 perform(.tick, at: index)
                 perform(.flush, at: index)
             }
@@ -215,8 +215,8 @@ extension ReplicaWorld {
                 receive(packet.packet, at: packet.to)
             }
             decideRequest()
-            try check()
-            let owners = nodes.indices.filter { nodes[$0].process?.serving == config.epoch }
+            try checkInvariants()
+            let owners = nodes.indices.filter { nodes[$0].process?.servingEpoch == config.epoch }
             guard let owner = owners.first, acknowledgedEnd > goal || appendOnce(owner) else { continue }
             let ends = Set(nodes.map { $0.process?.replica.durablePosition ?? .zero })
             if acknowledgedEnd > goal, config.inSync.count == nodes.count, ends.count == 1 { return }

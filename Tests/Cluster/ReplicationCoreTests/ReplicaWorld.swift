@@ -13,11 +13,11 @@ struct ReplicaWorld {
     struct Disk {
         var store: StoreID
         var incarnation: UInt32 = 0
-        var promised = Epoch(rawValue: 0)
+        var promisedEpoch = Epoch(rawValue: 0)
         var base = LogMark.origin
         var baseEpochs: [EpochStart] = []
         var records: [LogRecord] = []
-        var applied = LogPosition.zero
+        var appliedPosition = LogPosition.zero
 
         var tail: LogTail {
             var tail = LogTail(base: base, epochs: baseEpochs)
@@ -27,11 +27,11 @@ struct ReplicaWorld {
 
         mutating func apply(_ write: DiskWrite) {
             switch write {
-            case .log(_, .adopt(let epoch)): promised = max(promised, epoch)
+            case .log(_, .adopt(let epoch)): promisedEpoch = max(promisedEpoch, epoch)
             case .log(_, .truncate(let position)): records.removeAll { $0.mark.position > position }
             case .log(_, .append(let new)): records += new
             case .snapshot(let mark, let epochs, _):
-                (base, baseEpochs, records, applied) = (mark, epochs, [], mark.position)
+                (base, baseEpochs, records, appliedPosition) = (mark, epochs, [], mark.position)
             }
         }
 
@@ -52,13 +52,13 @@ struct ReplicaWorld {
     struct Process {
         var replica: Replica
         var instance: NodeIncarnation
-        var pending: [DiskWrite] = []
+        var pendingWrites: [DiskWrite] = []
         /// A received snapshot that awaits the replica's decision to install or discard it.
-        var arrived: DiskWrite?
-        var serving: Epoch?
+        var receivedSnapshot: DiskWrite?
+        var servingEpoch: Epoch?
         var isLeading = false
         /// The index of the latest map that the process has received.
-        var map = 0
+        var mapIndex = 0
         /// The index of the map that contains the process's registration.
         var mapAtStart: Int
     }
@@ -81,27 +81,27 @@ struct ReplicaWorld {
     var network: [(to: Int, packet: Packet)] = []
     /// Every configuration that the control plane has decided, indexed by `Process.map`.
     var maps: [PartitionConfiguration] = []
-    var registered: [NodeIncarnation] = []
+    var registeredInstances: [NodeIncarnation] = []
     var requests: [MembershipRequest] = []
     var trace: [String] = []
     var nextStore: UInt64 = 1
     var nextValue: UInt64 = 1
     /// The hash of the record acknowledged to clients at each position.
-    var acknowledged: [LogPosition: UInt64] = [:]
+    var acknowledgedHashes: [LogPosition: UInt64] = [:]
     var acknowledgedEnd = LogPosition.zero
     var crashesLeft: Int
     var wipesLeft: Int
-    var commits = 0
+    var commitCount = 0
 
     init(seed: UInt64, rules: ReplicationRules, settings: WorldSettings) {
         random = SplitMix64(seed: seed)
         self.rules = rules
         self.settings = settings
-        crashesLeft = settings.crashes
-        wipesLeft = settings.wipes
-        for index in 0..<settings.nodes {
+        crashesLeft = settings.crashesMax
+        wipesLeft = settings.wipesMax
+        for index in 0..<settings.nodeCount {
             nodes.append(Node(disk: Disk(store: freshStore()), process: nil))
-            registered.append(
+            registeredInstances.append(
                 NodeIncarnation(
                     node: Self.id(index), incarnation: Incarnation(rawValue: 0),
                     store: nodes[index].disk.store))
@@ -109,8 +109,8 @@ struct ReplicaWorld {
         maps = [
             PartitionConfiguration(
                 epoch: Epoch(rawValue: 0), revision: 0, owner: nil,
-                inSync: registered.prefix(settings.copies).map(\.replica),
-                learners: registered.dropFirst(settings.copies).map(\.replica))
+                inSync: registeredInstances.prefix(settings.replicaCount).map(\.replica),
+                learners: registeredInstances.dropFirst(settings.replicaCount).map(\.replica))
         ]
         for index in nodes.indices { start(index) }
     }
@@ -123,10 +123,10 @@ struct ReplicaWorld {
         return StoreID(high: nextStore, low: 0)
     }
 
-    mutating func happens(_ percent: Int) -> Bool { Int.random(in: 0..<100, using: &random) < percent }
+    mutating func randomBool(_ percent: Int) -> Bool { Int.random(in: 0..<100, using: &random) < percent }
 
-    mutating func note(_ text: @autoclosure () -> String) {
-        if settings.traces { trace.append("\(now / 1000) ms  \(text())") }
+    mutating func addTrace(_ text: @autoclosure () -> String) {
+        if settings.isTracing { trace.append("\(now / 1000) ms  \(text())") }
     }
 
     var config: PartitionConfiguration { maps[maps.count - 1] }
@@ -138,7 +138,7 @@ struct ReplicaWorld {
         next.inSync.sort()
         next.learners.sort()
         maps.append(next)
-        note(
+        addTrace(
             "control plane: epoch \(next.epoch.rawValue).\(next.revision) owner "
                 + (next.owner?.description ?? "none")
                 + " in sync \(next.inSync) learning \(next.learners)")
@@ -153,8 +153,8 @@ struct ReplicaWorld {
         let disk = nodes[index].disk
         let instance = NodeIncarnation(
             node: Self.id(index), incarnation: Incarnation(rawValue: disk.incarnation), store: disk.store)
-        let former = registered[index]
-        registered[index] = instance
+        let former = registeredInstances[index]
+        registeredInstances[index] = instance
         let rules = rules
         decide { map in
             let voids: ReplicationRules =
@@ -172,20 +172,20 @@ struct ReplicaWorld {
         }
         var replica = Replica(
             partition: PartitionID(0), me: instance, log: disk.tail,
-            promised: max(disk.promised, disk.tail.end.epoch), committed: disk.applied,
+            promised: max(disk.promisedEpoch, disk.tail.end.epoch), committed: disk.appliedPosition,
             settings: settings.replication)
         replica.rules = rules
         nodes[index].process = Process(replica: replica, instance: instance, mapAtStart: maps.count - 1)
-        note("\(instance) starts, log ends at \(disk.tail.end), promised \(disk.promised.rawValue)")
+        addTrace("\(instance) starts, log ends at \(disk.tail.end), promised \(disk.promisedEpoch.rawValue)")
     }
 
     mutating func crash(_ index: Int) {
         guard let process = nodes[index].process else { return }
         // A random prefix of the pending writes reaches the disk.
-        let survivors = Int.random(in: 0...process.pending.count, using: &random)
-        for write in process.pending.prefix(survivors) { nodes[index].disk.apply(write) }
+        let survivors = Int.random(in: 0...process.pendingWrites.count, using: &random)
+        for write in process.pendingWrites.prefix(survivors) { nodes[index].disk.apply(write) }
         nodes[index].process = nil
-        note("\(process.instance) crashes; \(survivors) of \(process.pending.count) writes had arrived")
+        addTrace("\(process.instance) crashes; \(survivors) of \(process.pendingWrites.count) writes had arrived")
         linksChanged(Self.id(index))
     }
 
@@ -210,7 +210,7 @@ struct ReplicaWorld {
     mutating func wipe(_ index: Int) {
         let incarnation = nodes[index].disk.incarnation
         nodes[index].disk = Disk(store: freshStore(), incarnation: incarnation)
-        note("node \(index + 1) gets an empty disk")
+        addTrace("node \(index + 1) gets an empty disk")
     }
 
     mutating func linksChanged(_ node: NodeID) {
@@ -236,44 +236,44 @@ struct ReplicaWorld {
             if process.replica.isInstalling, !isAdoption {
                 failures.append("\(process.instance) writes \(write) over a snapshot")
             }
-            nodes[index].process?.pending.append(.log(ticket: ticket, write))
+            nodes[index].process?.pendingWrites.append(.log(ticket: ticket, write))
         case .send(let message, let node):
             guard network.count < settings.packetsMax else { return }
             network.append((Self.index(node), .message(message, from: process.instance)))
-        case .committed(let position): committed(position, at: index)
+        case .committed(let position): handleCommit(position, at: index)
         case .lead(let epoch, _):
             nodes[index].process?.isLeading = true
-            note("\(process.instance) leads epoch \(epoch.rawValue) after \(process.replica.log.end)")
+            addTrace("\(process.instance) leads epoch \(epoch.rawValue) after \(process.replica.log.end)")
             append(at: index)
         case .serve(let epoch):
-            nodes[index].process?.serving = epoch
-            note("\(process.instance) serves epoch \(epoch.rawValue)")
+            nodes[index].process?.servingEpoch = epoch
+            addTrace("\(process.instance) serves epoch \(epoch.rawValue)")
         case .standDown(let epoch):
-            nodes[index].process?.serving = nil
+            nodes[index].process?.servingEpoch = nil
             nodes[index].process?.isLeading = false
-            note("\(process.instance) is no longer the owner of epoch \(epoch.rawValue)")
+            addTrace("\(process.instance) is no longer the owner of epoch \(epoch.rawValue)")
         case .propose(let request):
-            note(
+            addTrace(
                 "\(process.instance) asks for \(request.change) "
                     + "at \(request.epoch.rawValue).\(request.revision)")
             if requests.count < 4 { requests.append(request) }
         case .handOver(let instance, let revision):
-            guard config.revision == revision, registered[Self.index(instance.node)] == instance,
+            guard config.revision == revision, registeredInstances[Self.index(instance.node)] == instance,
                 config.inSync.contains(instance.replica)
             else { return }
-            note("\(process.instance) hands over to \(instance), whose log reaches further")
+            addTrace("\(process.instance) hands over to \(instance), whose log reaches further")
             decide { map in
                 map.epoch = Epoch(rawValue: map.epoch.rawValue + 1)
                 map.owner = instance
             }
         case .readLog(let replica, let position, _):
             perform(.logRead(for: replica, after: position, records: read(index, after: position)), at: index)
-        case .sendSnapshot(let replica): snapshot(from: index, to: replica)
+        case .sendSnapshot(let replica): sendSnapshot(from: index, to: replica)
         case .installSnapshot(let mark):
-            guard let snapshot = process.arrived else { return }
-            note("\(process.instance) installs a snapshot up to \(mark)")
-            nodes[index].process?.pending.append(snapshot)
-        case .discardSnapshot: nodes[index].process?.arrived = nil
+            guard let snapshot = process.receivedSnapshot else { return }
+            addTrace("\(process.instance) installs a snapshot up to \(mark)")
+            nodes[index].process?.pendingWrites.append(snapshot)
+        case .discardSnapshot: nodes[index].process?.receivedSnapshot = nil
         case .readConfirmed, .readLost: break
         case .damaged(let reason): failures.append("\(process.instance) is damaged: \(reason)")
         }
@@ -289,13 +289,13 @@ struct ReplicaWorld {
         return records.isEmpty ? nil : Array(records)
     }
 
-    private mutating func snapshot(from index: Int, to replica: ReplicaID) {
+    private mutating func sendSnapshot(from index: Int, to replica: ReplicaID) {
         guard let process = nodes[index].process, let epoch = process.replica.owner?.epoch else { return }
         let committed = min(process.replica.commitPosition, process.replica.durablePosition)
         if let mark = process.replica.log.mark(at: committed) {
             let epochs = process.replica.log.epochs.filter { $0.firstPosition <= committed }
             network.append((Self.index(replica.node), .snapshot(mark, epochs, epoch)))
-            note("\(process.instance) sends a snapshot up to \(mark) to \(replica)")
+            addTrace("\(process.instance) sends a snapshot up to \(mark) to \(replica)")
         }
         perform(.snapshotEnded(replica), at: index)
     }
@@ -309,7 +309,7 @@ struct ReplicaWorld {
         nextValue += 1
         var hash = SplitMix64(seed: end.hash &+ value &* 31 &+ epoch.rawValue)
         let mark = LogMark(position: end.position.next, epoch: epoch, hash: hash.next())
-        note("\(process.instance) appends \(mark) value \(value)")
+        addTrace("\(process.instance) appends \(mark) value \(value)")
         let bytes = withUnsafeBytes(of: value.littleEndian) { Array($0) }
         perform(.append([LogRecord(mark: mark, previousHash: end.hash, bytes: bytes)]), at: index)
         if !rules.contains(.outputGate) { release(through: mark.position, at: index) }
@@ -317,10 +317,10 @@ struct ReplicaWorld {
 
     // MARK: Commits
 
-    private mutating func committed(_ position: LogPosition, at index: Int) {
+    private mutating func handleCommit(_ position: LogPosition, at index: Int) {
         guard let process = nodes[index].process else { return }
         if process.replica.owner != nil { release(through: position, at: index) }
-        note("\(process.instance) knows \(position.rawValue) as committed")
+        addTrace("\(process.instance) knows \(position.rawValue) as committed")
     }
 
     /// Records the values that the owner's output gate releases to clients.
@@ -332,14 +332,14 @@ struct ReplicaWorld {
             else {
                 break
             }
-            acknowledged[next] = hash
+            acknowledgedHashes[next] = hash
             acknowledgedEnd = next
-            commits += 1
+            commitCount += 1
             next = next.next
         }
         // This owner's log must agree with all earlier acknowledgments.
         var earlier = position
-        while earlier > .zero, let known = acknowledged[earlier] {
+        while earlier > .zero, let known = acknowledgedHashes[earlier] {
             guard
                 let hash = process.replica.log.mark(at: earlier)?.hash ?? nodes[index].disk.hash(at: earlier)
             else { break }
@@ -353,7 +353,7 @@ struct ReplicaWorld {
 
     /// Checks that every intact in-sync disk has every acknowledged record (I1) with the same value (I2), and
     /// that at most one node serves each epoch (I3).
-    func check() throws {
+    func checkInvariants() throws {
         if let failure = failures.first { throw Violation(description: failure) }
         guard config.inSync.contains(where: isDiskIntact) else {
             throw Violation(description: "no disk of the in-sync set \(config.inSync) remains")
@@ -364,7 +364,7 @@ struct ReplicaWorld {
             let end = acknowledgedEnd
             guard node.disk.base.position < end || node.disk.base.position == end else { continue }
             let hash = node.disk.hash(at: end)
-            if hash != acknowledged[end] {
+            if hash != acknowledgedHashes[end] {
                 throw Violation(
                     description: "acknowledged record \(end.rawValue) is "
                         + (hash == nil ? "missing" : "another one") + " at \(member)")
@@ -372,7 +372,7 @@ struct ReplicaWorld {
         }
         var servers: Set<Epoch> = []
         for node in nodes {
-            guard let epoch = node.process?.serving else { continue }
+            guard let epoch = node.process?.servingEpoch else { continue }
             guard servers.insert(epoch).inserted else {
                 throw Violation(description: "two nodes serve epoch \(epoch.rawValue)")
             }
@@ -381,15 +381,15 @@ struct ReplicaWorld {
 }
 
 struct WorldSettings {
-    var nodes = 3
-    var copies = 2
-    var steps = 400
-    var crashes = 4
-    var wipes = 1
+    var nodeCount = 3
+    var replicaCount = 2
+    var stepCount = 400
+    var crashesMax = 4
+    var wipesMax = 1
     var epochsMax = 8
     var valuesMax = 40
     var packetsMax = 24
-    var traces = false
+    var isTracing = false
     /// R8: whether a change must match the current revision and incarnation.
     var checksRequests = true
     /// Whether any registered node may be promoted, which violates R4.

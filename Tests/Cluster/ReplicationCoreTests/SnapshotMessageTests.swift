@@ -26,7 +26,7 @@ import Testing
         (.end(PartitionID(300), id: header.id), [1, 3, 172, 2] + id),
     ]
 
-    static let answers: [(SnapshotReply.Body, [UInt8])] = [
+    static let replies: [(SnapshotReply.Body, [UInt8])] = [
         (.accepted(next: 200), [1, 1, 172, 2] + id + [200, 1]),
         (.received(next: 3), [1, 2, 172, 2] + id + [3]),
         (.installed, [1, 3, 172, 2] + id),
@@ -42,7 +42,7 @@ import Testing
             #expect(message.id == Self.header.id)
             #expect(message.partition == PartitionID(300))
         }
-        for (body, bytes) in Self.answers {
+        for (body, bytes) in Self.replies {
             let answer = SnapshotReply(PartitionID(300), id: Self.header.id, body)
             #expect(answer.encoded() == bytes)
             #expect(try SnapshotReply.decode(bytes) == answer)
@@ -70,7 +70,7 @@ import Testing
             }
             #expect(throws: WireError.self) { try SnapshotMessage.decode(bytes + [0]) }
         }
-        for (_, bytes) in Self.answers {
+        for (_, bytes) in Self.replies {
             for count in bytes.indices {
                 #expect(throws: WireError.self) { try SnapshotReply.decode(Array(bytes[..<count])) }
             }

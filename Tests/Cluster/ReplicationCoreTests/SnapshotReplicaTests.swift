@@ -41,11 +41,11 @@ import Testing
         return replica
     }
 
-    private func isWritten(_ effects: [ReplicaEffect]) -> Bool {
+    private func containsWrite(_ effects: [ReplicaEffect]) -> Bool {
         effects.contains { if case .persist = $0 { true } else { false } }
     }
 
-    private func acknowledged(_ effects: [ReplicaEffect]) -> [LogPosition] {
+    private func ackedPositions(_ effects: [ReplicaEffect]) -> [LogPosition] {
         effects.compactMap { effect in
             if case .send(.acknowledged(_, let position), _) = effect { position } else { nil }
         }
@@ -62,10 +62,10 @@ import Testing
         #expect(replica.log.end == Self.mark(3))
         let installed = replica.handle(
             .snapshotInstalled(Self.mark(10), epochs: Self.starts, epoch: Self.epoch), now: 1)
-        #expect(acknowledged(installed).map(\.rawValue) == [10])
+        #expect(ackedPositions(installed).map(\.rawValue) == [10])
         #expect(installed.contains(.committed(LogPosition(rawValue: 10))))
         let next = replica.handle(Self.append(after: 10, count: 1), now: 1)
-        #expect(isWritten(next))
+        #expect(containsWrite(next))
         #expect(replica.log.end == Self.mark(11))
     }
 
@@ -74,7 +74,7 @@ import Testing
         var replica = follower()
         _ = replica.handle(.snapshotReady(Self.mark(10), epoch: Self.epoch), now: 1)
         #expect(replica.handle(.snapshotFailed, now: 1).isEmpty)
-        #expect(isWritten(replica.handle(Self.append(after: 3, count: 2), now: 1)))
+        #expect(containsWrite(replica.handle(Self.append(after: 3, count: 2), now: 1)))
         #expect(replica.log.end == Self.mark(5))
     }
 
@@ -85,7 +85,7 @@ import Testing
             #expect(replica.handle(.snapshotReady(mark, epoch: epoch), now: 1) == [.discardSnapshot])
             #expect(!replica.isInstalling)
         }
-        #expect(isWritten(replica.handle(Self.append(after: 3, count: 2), now: 1)))
+        #expect(containsWrite(replica.handle(Self.append(after: 3, count: 2), now: 1)))
     }
 
     @Test("A damaged replica resumes from an older snapshot")
@@ -104,7 +104,7 @@ import Testing
         #expect(installed.contains(.committed(LogPosition(rawValue: 2))))
         #expect(!replica.isDamaged)
         let next = replica.handle(Self.append(after: 2, count: 2, committed: 4), now: 1)
-        #expect(isWritten(next))
+        #expect(containsWrite(next))
         #expect(next.contains(.committed(LogPosition(rawValue: 4))))
     }
 
@@ -145,7 +145,7 @@ import Testing
     }
 
     @Test("R21: a former replica is deleted only if no append followed its release request")
-    func release() {
+    func appendPreventsReplicaDeletion() {
         var replica = follower()
         func mayDelete(after event: ReplicaEvent) -> Bool {
             for event in [event, .persisted(ticket: .max)] { _ = replica.handle(event, now: 1) }

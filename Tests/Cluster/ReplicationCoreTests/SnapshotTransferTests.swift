@@ -22,13 +22,13 @@ private struct Transfer {
     var toSender: [SnapshotReply] = []
     var reads: [Int] = []
     /// The chunks on the receiver's disk, in order.
-    var written: [SnapshotChunk] = []
-    var unwritten: [SnapshotChunk] = []
+    var writtenChunks: [SnapshotChunk] = []
+    var pendingChunks: [SnapshotChunk] = []
     var mustInstall = false
     var isInstalled = false
-    var sent = 0
-    var ends: [SnapshotSender.Outcome] = []
-    var receiverEnds: [SnapshotReceiver.Outcome] = []
+    var sentCount = 0
+    var senderOutcomes: [SnapshotSender.Outcome] = []
+    var receiverOutcomes: [SnapshotReceiver.Outcome] = []
     var inFlightMax = 0
 
     init(seed: UInt64, chunkCount: Int = 12) {
@@ -50,14 +50,14 @@ private struct Transfer {
         for effect in sender.handle(event) {
             switch effect {
             case .send(let message):
-                if case .chunk = message { sent += 1 }
+                if case .chunk = message { sentCount += 1 }
                 if isLinked { toReceiver.append(message) }
             case .read(let chunk): reads.append(chunk)
-            case .ended(let outcome): ends.append(outcome)
+            case .ended(let outcome): senderOutcomes.append(outcome)
             }
         }
         let ahead = toReceiver.count { if case .chunk = $0 { true } else { false } }
-        inFlightMax = max(inFlightMax, ahead + unwritten.count)
+        inFlightMax = max(inFlightMax, ahead + pendingChunks.count)
     }
 
     mutating func feed(_ event: SnapshotReceiver.Event) {
@@ -67,17 +67,17 @@ private struct Transfer {
         for effect in effects {
             switch effect {
             case .answer(let answer): if isLinked { toSender.append(answer) }
-            case .write(let chunk): unwritten.append(chunk)
+            case .write(let chunk): pendingChunks.append(chunk)
             case .install: mustInstall = true
             case .ended(let outcome):
-                receiverEnds.append(outcome)
+                receiverOutcomes.append(outcome)
                 self.receiver = nil
-                if outcome != .installed { (written, unwritten) = ([], []) }
+                if outcome != .installed { (writtenChunks, pendingChunks) = ([], []) }
             }
         }
     }
 
-    mutating func link(_ isUp: Bool) {
+    mutating func setLinked(_ isUp: Bool) {
         guard isUp != isLinked else { return }
         isLinked = isUp
         (toReceiver, toSender) = ([], [])
@@ -89,11 +89,11 @@ private struct Transfer {
     mutating func step() {
         switch Int.random(in: 0..<5, using: &random) {
         case 0 where !reads.isEmpty: feed(.chunk(chunks[reads.removeFirst()]))
-        case 1 where !toReceiver.isEmpty: arrive(toReceiver.removeFirst())
+        case 1 where !toReceiver.isEmpty: deliver(toReceiver.removeFirst())
         case 2 where !toSender.isEmpty: feed(.answer(toSender.removeFirst()))
-        case 3 where !unwritten.isEmpty:
-            written.append(unwritten.removeFirst())
-            feed(.written(next: written.count))
+        case 3 where !pendingChunks.isEmpty:
+            writtenChunks.append(pendingChunks.removeFirst())
+            feed(.written(next: writtenChunks.count))
         case 4 where mustInstall:
             mustInstall = false
             isInstalled = true
@@ -102,14 +102,14 @@ private struct Transfer {
         }
     }
 
-    private mutating func arrive(_ message: SnapshotMessage) {
+    private mutating func deliver(_ message: SnapshotMessage) {
         if receiver == nil, case .offer(let header) = message {
             if isInstalled {
                 toSender.append(SnapshotReply(header.partition, id: header.id, .refused(.notWanted)))
                 return
             }
             receiver = SnapshotReceiver(header, settings: Self.settings)
-            written = []
+            writtenChunks = []
         }
         feed(.message(message))
     }
@@ -121,9 +121,9 @@ private struct Transfer {
 
     /// Restarts the receiver, which loses the partial transfer.
     mutating func restartReceiver() {
-        link(false)
+        setLinked(false)
         receiver = nil
-        (written, unwritten, mustInstall) = ([], [], false)
+        (writtenChunks, pendingChunks, mustInstall) = ([], [], false)
     }
 }
 
@@ -132,12 +132,12 @@ private struct Transfer {
     func snapshotArrivesWholeAndInOrderFewChunksAtTime() {
         for seed in 0..<20 as Range<UInt64> {
             var transfer = Transfer(seed: seed)
-            transfer.link(true)
-            for _ in 0..<2_000 where transfer.ends.isEmpty { transfer.step() }
-            #expect(transfer.ends == [.installed])
-            #expect(transfer.receiverEnds == [.installed])
-            #expect(transfer.written == transfer.chunks)
-            #expect(transfer.sent == transfer.chunks.count, "nothing goes twice over one connection")
+            transfer.setLinked(true)
+            for _ in 0..<2_000 where transfer.senderOutcomes.isEmpty { transfer.step() }
+            #expect(transfer.senderOutcomes == [.installed])
+            #expect(transfer.receiverOutcomes == [.installed])
+            #expect(transfer.writtenChunks == transfer.chunks)
+            #expect(transfer.sentCount == transfer.chunks.count, "nothing goes twice over one connection")
             #expect(transfer.inFlightMax <= Transfer.settings.windowChunks)
             #expect(transfer.sender.acknowledgedBytes == transfer.header.byteCount)
         }
@@ -148,25 +148,25 @@ private struct Transfer {
         var resent = 0
         for seed in 0..<200 as Range<UInt64> {
             var transfer = Transfer(seed: seed)
-            transfer.link(true)
+            transfer.setLinked(true)
             var restarts = 0
-            for number in 0..<20_000 where transfer.ends.isEmpty {
+            for number in 0..<20_000 where transfer.senderOutcomes.isEmpty {
                 transfer.step()
                 if number % 50 == 49 { transfer.tick() }
                 switch transfer.random.next() % 100 {
-                case 0: transfer.link(!transfer.isLinked)
+                case 0: transfer.setLinked(!transfer.isLinked)
                 case 1 where restarts < 2 && !transfer.isInstalled:
                     restarts += 1
                     transfer.restartReceiver()
-                case 2...20: transfer.link(true)
+                case 2...20: transfer.setLinked(true)
                 default: break
                 }
             }
             #expect(transfer.isInstalled, "seed \(seed)")
-            let isKnown = transfer.ends == [.installed] || transfer.ends == [.refused(.notWanted)]
-            #expect(isKnown, "seed \(seed): \(transfer.ends)")
-            #expect(transfer.written == transfer.chunks, "seed \(seed)")
-            if restarts == 0 { resent = max(resent, transfer.sent - transfer.chunks.count) }
+            let isKnown = transfer.senderOutcomes == [.installed] || transfer.senderOutcomes == [.refused(.notWanted)]
+            #expect(isKnown, "seed \(seed): \(transfer.senderOutcomes)")
+            #expect(transfer.writtenChunks == transfer.chunks, "seed \(seed)")
+            if restarts == 0 { resent = max(resent, transfer.sentCount - transfer.chunks.count) }
         }
         #expect(resent > 0, "some were lost with a connection")
     }
@@ -174,9 +174,9 @@ private struct Transfer {
     @Test("A chunk lost on an open connection is resent")
     func chunkLostOnOpenConnectionIsResent() {
         var transfer = Transfer(seed: 1)
-        transfer.link(true)
+        transfer.setLinked(true)
         var hasLost = false
-        for number in 0..<5_000 where transfer.ends.isEmpty {
+        for number in 0..<5_000 where transfer.senderOutcomes.isEmpty {
             if !hasLost, case .chunk? = transfer.toReceiver.first {
                 transfer.toReceiver.removeFirst()
                 hasLost = true
@@ -184,20 +184,20 @@ private struct Transfer {
             transfer.step()
             if number % 50 == 49 { transfer.tick() }
         }
-        #expect(transfer.ends == [.installed])
-        #expect(transfer.written == transfer.chunks)
+        #expect(transfer.senderOutcomes == [.installed])
+        #expect(transfer.writtenChunks == transfer.chunks)
     }
 
     @Test("Both sides time out and clean up without a peer")
     func bothSidesTimeOutAndCleanUpWithoutPeer() {
         var transfer = Transfer(seed: 3)
-        transfer.link(true)
+        transfer.setLinked(true)
         for _ in 0..<30 { transfer.step() }
         #expect(transfer.receiver != nil)
-        transfer.link(false)
+        transfer.setLinked(false)
         for _ in 0..<Transfer.settings.timeoutTicks { transfer.tick() }
-        #expect(transfer.ends == [.gaveUp])
-        #expect(transfer.receiverEnds == [.abandoned])
+        #expect(transfer.senderOutcomes == [.gaveUp])
+        #expect(transfer.receiverOutcomes == [.abandoned])
         #expect(transfer.sender.handle(.linkUp).isEmpty)
     }
 
@@ -239,19 +239,19 @@ private struct Transfer {
     @Test("A read or write error ends the transfer on both sides")
     func readOrWriteErrorEndsTransferOnBothSides() {
         var broken = Transfer(seed: 4)
-        broken.link(true)
+        broken.setLinked(true)
         for _ in 0..<20 { broken.step() }
         broken.feed(SnapshotSender.Event.broken)
         for _ in 0..<200 { broken.step() }
-        #expect(broken.ends == [.broken])
-        #expect(broken.receiverEnds == [.abandoned])
+        #expect(broken.senderOutcomes == [.broken])
+        #expect(broken.receiverOutcomes == [.abandoned])
         var failing = Transfer(seed: 5)
-        failing.link(true)
-        while failing.unwritten.isEmpty { failing.step() }
+        failing.setLinked(true)
+        while failing.pendingChunks.isEmpty { failing.step() }
         failing.feed(SnapshotReceiver.Event.failed)
-        for _ in 0..<200 where failing.ends.isEmpty { failing.step() }
-        #expect(failing.ends == [.refused(.failed)])
-        #expect(failing.receiverEnds == [.failed])
+        for _ in 0..<200 where failing.senderOutcomes.isEmpty { failing.step() }
+        #expect(failing.senderOutcomes == [.refused(.failed)])
+        #expect(failing.receiverOutcomes == [.failed])
     }
 
     @Test("Messages of another snapshot change nothing")

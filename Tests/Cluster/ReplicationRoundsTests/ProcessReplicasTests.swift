@@ -7,7 +7,7 @@ import Testing
 /// A one-node cluster whose records consist of a single byte that holds their time.
 struct SingleNodeProcess {
     private var state = ClusterState()
-    private var entries: UInt64 = 0
+    private var entryCount: UInt64 = 0
     let instance: NodeIncarnation
     private(set) var replicas: ProcessReplicas
     let environment = RecordingEnvironment()
@@ -27,7 +27,7 @@ struct SingleNodeProcess {
             throw CommandRejection.notInitialized
         }
         self.instance = instance
-        entries = 1
+        entryCount = 1
         let all = times.indices.map {
             Replica(
                 partition: PartitionID($0), me: instance, log: LogTail(base: .origin, epochs: []),
@@ -38,9 +38,9 @@ struct SingleNodeProcess {
     }
 
     private mutating func run(_ command: Command) {
-        entries += 1
-        let entry = ClusterEntry(time: Timestamp(rawValue: entries), commands: [command])
-        #expect(state.apply(entry, at: entries).outcomes == [.accepted])
+        entryCount += 1
+        let entry = ClusterEntry(time: Timestamp(rawValue: entryCount), commands: [command])
+        #expect(state.apply(entry, at: entryCount).outcomes == [.accepted])
     }
 
     /// Grants the process a partition's next epoch, and delivers the new map.
@@ -63,7 +63,7 @@ struct SingleNodeProcess {
             round.perform(in: environment)
             replicas.didPersist(batch: round.batch, now: 1)
         }
-        return environment.take()
+        return environment.takeCalls()
     }
 }
 
@@ -113,7 +113,7 @@ struct SingleNodeProcess {
             }
         ).perform(in: process.environment)
         #expect(
-            process.environment.take() == [
+            process.environment.takeCalls() == [
                 "adopt 1 p1", "send to n1", "committed 1 as owner p0", "snapshot in 1 p0", "serve 1 p0",
                 "committed 2 as owner p0", "apply 1 p0", "apply 2 p0", "propose 2",
             ])

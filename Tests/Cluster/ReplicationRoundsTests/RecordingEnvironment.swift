@@ -8,43 +8,43 @@ final class RecordingEnvironment: ReplicaEnvironment {
     /// The most recently proposed requests, so that a test can respond to them.
     private(set) var requests: [MembershipRequest] = []
 
-    func take() -> [String] {
+    func takeCalls() -> [String] {
         defer { calls = [] }
         return calls
     }
 
-    private func note(_ call: String, _ partition: PartitionID) {
+    private func recordCall(_ call: String, _ partition: PartitionID) {
         calls.append("\(call) p\(partition.rawValue)")
     }
 
     func write(_ writes: [(partition: PartitionID, write: LogWrite)], batch: UInt64) {
         for (partition, write) in writes {
             switch write {
-            case .adopt(let epoch): note("adopt \(epoch.rawValue)", partition)
-            case .truncate(let position): note("truncate \(position.rawValue)", partition)
-            case .append(let records): note("append \(records.map(\.mark))", partition)
+            case .adopt(let epoch): recordCall("adopt \(epoch.rawValue)", partition)
+            case .truncate(let position): recordCall("truncate \(position.rawValue)", partition)
+            case .append(let records): recordCall("append \(records.map(\.mark))", partition)
             }
         }
     }
 
     func readLog(
         of partition: PartitionID, for replica: ReplicaID, after position: LogPosition, bytesMax: Int
-    ) { note("read", partition) }
+    ) { recordCall("read", partition) }
 
     func apply(_ committed: [(partition: PartitionID, position: LogPosition)]) {
-        for (partition, position) in committed { note("apply \(position.rawValue)", partition) }
+        for (partition, position) in committed { recordCall("apply \(position.rawValue)", partition) }
     }
 
-    func reportDamage(_ partition: PartitionID, _ reason: String) { note("damaged", partition) }
+    func reportDamage(_ partition: PartitionID, _ reason: String) { recordCall("damaged", partition) }
 
     func send(_ frame: ReplicationFrame, to node: NodeID) { calls.append("send to n\(node.rawValue)") }
 
     func sendSnapshot(
         of partition: PartitionID, to replica: ReplicaID, in epoch: Epoch, epochs: [EpochStart]
-    ) { note("snapshot in \(epoch.rawValue)", partition) }
+    ) { recordCall("snapshot in \(epoch.rawValue)", partition) }
 
-    func installSnapshot(of partition: PartitionID) { note("install", partition) }
-    func discardSnapshot(of partition: PartitionID) { note("discard", partition) }
+    func installSnapshot(of partition: PartitionID) { recordCall("install", partition) }
+    func discardSnapshot(of partition: PartitionID) { recordCall("discard", partition) }
 
     func propose(_ commands: [Command], for requests: [MembershipRequest]) {
         calls.append("propose \(commands.count)")
@@ -52,23 +52,23 @@ final class RecordingEnvironment: ReplicaEnvironment {
     }
 
     func handOver(_ partition: PartitionID, to instance: NodeIncarnation, by command: Command) {
-        note("hand over", partition)
+        recordCall("hand over", partition)
     }
 
     func didCommit(_ position: LogPosition, of partition: PartitionID, isOwner: Bool) {
-        note("committed \(position.rawValue)\(isOwner ? " as owner" : "")", partition)
+        recordCall("committed \(position.rawValue)\(isOwner ? " as owner" : "")", partition)
     }
 
     func beginEpoch(_ partition: PartitionID, in epoch: Epoch, after end: LogMark, time: UInt64) {
-        note("lead \(epoch.rawValue) after \(end) at \(time)", partition)
+        recordCall("lead \(epoch.rawValue) after \(end) at \(time)", partition)
     }
 
-    func serve(_ partition: PartitionID, in epoch: Epoch) { note("serve \(epoch.rawValue)", partition) }
+    func serve(_ partition: PartitionID, in epoch: Epoch) { recordCall("serve \(epoch.rawValue)", partition) }
     func endOwnership(_ partition: PartitionID, in epoch: Epoch) {
-        note("stand down \(epoch.rawValue)", partition)
+        recordCall("stand down \(epoch.rawValue)", partition)
     }
 
     func completeRead(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool) {
-        note("read \(read) is \(isConfirmed ? "confirmed" : "lost")", partition)
+        recordCall("read \(read) is \(isConfirmed ? "confirmed" : "lost")", partition)
     }
 }

@@ -8,11 +8,11 @@ import Testing
     func allNodesDetectSilentNode(nodes: Int, limit: Double) {
         for isKilled in [true, false] {
             let report = GossipScenario(nodes: nodes, .crashes(count: 2, isKilled: isKilled), seed: 3).run()
-            #expect(report.first.count == 2 && report.all.count == 2)
-            #expect(report.all.allSatisfy { $0 < limit }, "\(report.all)")
+            #expect(report.firstDetectionTimes.count == 2 && report.fullDetectionTimes.count == 2)
+            #expect(report.fullDetectionTimes.allSatisfy { $0 < limit }, "\(report.fullDetectionTimes)")
             // No node is marked unreachable before the suspicion timeout.
-            #expect(report.first.allSatisfy { $0 >= 4 }, "\(report.first)")
-            #expect(report.falsePositives == 0 && report.suspicions == 0 && report.damaged == 0)
+            #expect(report.firstDetectionTimes.allSatisfy { $0 >= 4 }, "\(report.firstDetectionTimes)")
+            #expect(report.falsePositives == 0 && report.suspicions == 0 && report.decodeFailures == 0)
         }
     }
 
@@ -23,7 +23,7 @@ import Testing
             (3, GossipScenario.Condition.loss(percent: 20)), (3, .pauses(nodes: 1)), (3, .slow(nodes: 1)),
             (24, .loss(percent: 20)), (24, .pauses(nodes: 3)), (24, .slow(nodes: 2)),
         ])
-    func falsePositives(nodes: Int, condition: GossipScenario.Condition) {
+    func healthyNodesStayReachable(nodes: Int, condition: GossipScenario.Condition) {
         let report = GossipScenario(nodes: nodes, condition, seconds: nodes == 3 ? 90 : 40, seed: 5).run()
         #expect(report.falsePositives == 0)
         switch condition {
@@ -37,16 +37,16 @@ import Testing
     @Test(
         "D25: a one-way partition is detected on both sides and causes no false positives",
         arguments: [3, 24], [GossipScenario.Condition.mute, .deaf])
-    func oneWay(nodes: Int, condition: GossipScenario.Condition) {
+    func oneWayPartitionIsDetected(nodes: Int, condition: GossipScenario.Condition) {
         let report = GossipScenario(nodes: nodes, condition, seconds: 20, seed: 7).run()
-        #expect(report.all.count == 1)
+        #expect(report.fullDetectionTimes.count == 1)
         #expect(report.falsePositives == 0)
         #expect(report.didDetectIsolation && report.otherIsolatedCount == 0)
         #expect(report.isHealed)
     }
 
     @Test("An idle node sends little gossip traffic", arguments: [3, 24])
-    func idleCost(nodes: Int) {
+    func idleNodeSendsLittleGossip(nodes: Int) {
         let report = GossipScenario(nodes: nodes, .loss(percent: 0), seconds: 20, seed: 1).run()
         #expect(report.messagesPerSecond > 1.9 && report.messagesPerSecond < 3)
         // The design allows 3 kB per second.

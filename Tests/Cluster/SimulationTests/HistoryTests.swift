@@ -15,26 +15,26 @@ private enum Counter: SequentialModel {
 }
 
 @Suite("Linearizability of simulated clusters") struct HistoryTests {
-    private func verdict(_ history: [SimulatedOperation]) -> Verdict {
+    private func checkLinearizability(_ history: [SimulatedOperation]) -> Verdict {
         LinearizabilityChecker.check(
             history.map { call in
                 Operation<Counter>(
                     actor: "p\(call.partition)", client: call.client, call.isRead ? .read : .increment,
-                    call: call.calledAt, .returned(call.result, at: call.answeredAt))
+                    call: call.calledAt, .returned(call.result, at: call.returnedAt))
             })
     }
 
     /// A13, D27, D38, I12: despite crashes, network partitions, pauses and lost disks, each call takes effect
     /// once between its first attempt and its response, and reads see all earlier writes.
     @Test("Histories are linearizable")
-    func isLinearizable() throws {
+    func historiesAreLinearizable() throws {
         var answers = 0
         for seed: UInt64 in 5_000..<5_030 {
             var settings = SimulationSettings.swarm(seed: seed)
             settings.recordsHistory = true
             let history = try Simulation.run(settings).history
             answers += history.count
-            let verdict = verdict(history)
+            let verdict = checkLinearizability(history)
             if let explanation = verdict.explanation { Issue.record("seed \(seed): \(explanation)") }
             #expect(verdict.isLinearizable)
         }
@@ -43,14 +43,14 @@ private enum Counter: SequentialModel {
 
     /// Checks linearizability with counters that are real actors.
     @Test("Histories of whole-node simulations are linearizable")
-    func isLinearizableInWholeNodes() throws {
+    func actorHistoriesAreLinearizable() throws {
         var answers = 0
         for seed: UInt64 in 6_000..<6_004 {
             var settings = SimulationSettings.whole(seed: seed)
             settings.recordsHistory = true
             let history = try Simulation.run(settings).history
             answers += history.count
-            let verdict = verdict(history)
+            let verdict = checkLinearizability(history)
             if let explanation = verdict.explanation { Issue.record("seed \(seed): \(explanation)") }
             #expect(verdict.isLinearizable)
         }
@@ -64,13 +64,13 @@ private enum Counter: SequentialModel {
         settings.keptFaults = []
         settings.recordsHistory = true
         let history = try Simulation.run(settings).history
-        #expect(verdict(history).isLinearizable)
+        #expect(checkLinearizability(history).isLinearizable)
         let read = try #require(history.lastIndex { $0.isRead && $0.result > 1 })
         let increment = try #require(history.lastIndex { !$0.isRead })
         for (place, change) in [(read, -1 as Int64), (read, 1), (increment, 1), (increment, -1)] {
             var wrong = history
             wrong[place].result = UInt64(Int64(wrong[place].result) + change)
-            #expect(!verdict(wrong).isLinearizable)
+            #expect(!checkLinearizability(wrong).isLinearizable)
         }
     }
 }

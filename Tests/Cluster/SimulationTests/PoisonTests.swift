@@ -18,11 +18,11 @@ import Testing
     /// Checks I21, and I1 to I20 for all actors, including the trapping actor.
     @Test("One actor crashes at most three processes")
     func oneActorCrashesAtMostThreeProcesses() async {
-        let (totals, failures) = await Budget.run(0..<UInt64(Self.seeds.count)) { Self.plan($0) }
+        let (totals, failures) = await SeedBudget.run(0..<UInt64(Self.seeds.count)) { Self.plan($0) }
         for failure in failures.prefix(3) { Issue.record("\(failure)") }
         #expect(failures.isEmpty)
-        print("seeds \(Self.seeds): \(totals.poison)")
-        #expect(totals.traps > totals.runs && totals.collapses > 0 && totals.poisoned > totals.runs)
+        print("seeds \(Self.seeds): \(totals.trapSummary)")
+        #expect(totals.traps > totals.runs && totals.trapExitCount > 0 && totals.trapErrorCount > totals.runs)
         #expect(totals.traps < totals.runs * 10)
     }
 
@@ -34,9 +34,9 @@ import Testing
 
     @Test("The checker detects a trapping actor that is not quarantined")
     func actorThatIsNotParkedIsDetected() async {
-        let found = await Budget.firstFailure(0..<UInt64(Self.seeds.count)) { index in
+        let found = await SeedBudget.firstFailure(0..<UInt64(Self.seeds.count)) { index in
             var settings = Self.plan(index)
-            settings.leaveOut(rule: "host-parks-culprits")
+            settings.disable(rule: "host-parks-culprits")
             return settings
         }
         guard let found else {

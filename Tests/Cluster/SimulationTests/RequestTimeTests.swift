@@ -3,7 +3,7 @@ import Testing
 
 /// Measures request latency during a failure, using the production routing code of clients and nodes.
 @Suite("Request times in virtual time") struct RequestTimeTests {
-    private static let failure: UInt64 = 4_000_000
+    private static let failureMicros: UInt64 = 4_000_000
     private static let second: UInt64 = 1_000_000
 
     private static func settings(
@@ -15,12 +15,12 @@ import Testing
         settings.whole?.pauseMicrosMax = 400_000
         settings.faults = .none
         settings.hasOperator = false
-        settings.partitions = 4
-        settings.clients = 5
+        settings.partitionCount = 4
+        settings.clientCount = 5
         settings.extremes.latePercent = 0
         settings.recordsHistory = true
         settings.faultyMicros = end
-        settings.script = script.map { ScriptedEvent($0, atMicros: failure) }
+        settings.script = script.map { ScriptedEvent($0, atMicros: failureMicros) }
         return settings
     }
 
@@ -38,19 +38,19 @@ import Testing
     }
 
     @Test("No call waits more than one second beyond the failover", arguments: Fault.allCases)
-    func failover(fault: Fault) throws {
-        for seed in 0..<(Budget.number("APUS_SIMULATION_FAILOVERS") ?? 1) {
+    func callsResumeSoonAfterFailover(fault: Fault) throws {
+        for seed in 0..<(SeedBudget.environmentNumber("APUS_SIMULATION_FAILOVERS") ?? 1) {
             // Machine 0 bootstraps the cluster and usually leads it.
             let victim = Int(seed % 3)
             var settings = Self.settings(seed, until: 11 * Self.second, fault.script(victim))
             settings.extremes.refusesConnections = fault != .poweredOff
             let report = try Simulation.run(settings)
             let end = try #require(report.failoverEnds[victim], "seed \(seed)")
-            try #require(Self.failure..<settings.faultyMicros - 2 * Self.second ~= end, "seed \(seed)")
+            try #require(Self.failureMicros..<settings.faultyMicros - 2 * Self.second ~= end, "seed \(seed)")
             // Every third client is configured to ignore the map for ten seconds at a time.
             let calls = report.callTimes.filter { $0.key % 3 != 2 }.values.joined()
             var latest: UInt64 = 0
-            for call in calls where call.lowerBound < end + Self.second && call.upperBound > Self.failure {
+            for call in calls where call.lowerBound < end + Self.second && call.upperBound > Self.failureMicros {
                 let allowed = max(end, call.lowerBound) + Self.second
                 #expect(call.upperBound <= allowed, "seed \(seed): the failover ended at \(end)")
                 if call.lowerBound < end { latest = max(latest, call.upperBound) }
@@ -63,23 +63,23 @@ import Testing
     /// Declaring a node down takes two seconds of silence. Waiting for a request to the silent leader to time
     /// out must not lengthen the failover.
     @Test("The failover of a silent leader is not delayed by requests to it", arguments: [3, 5])
-    func silentLeader(machines: Int) throws {
-        for seed in 0..<(Budget.number("APUS_SIMULATION_FAILOVERS") ?? 1) {
+    func silentLeaderDoesNotDelayFailover(machines: Int) throws {
+        for seed in 0..<(SeedBudget.environmentNumber("APUS_SIMULATION_FAILOVERS") ?? 1) {
             var settings = Self.settings(seed, until: 9 * Self.second, Fault.cutOff.script(0, of: machines))
-            settings.machines = machines
-            settings.clients = 2
+            settings.machineCount = machines
+            settings.clientCount = 2
             let end = try #require(try Simulation.run(settings).failoverEnds[0], "seed \(seed)")
-            #expect(end - Self.failure < 3 * Self.second, "seed \(seed)")
-            print("\(machines) machines, seed \(seed): failover after \(end - Self.failure) µs")
+            #expect(end - Self.failureMicros < 3 * Self.second, "seed \(seed)")
+            print("\(machines) machines, seed \(seed): failover after \(end - Self.failureMicros) µs")
         }
     }
 
     @Test("Without a majority, a node responds to every request, even for the actors that it owns")
-    func noMajority() throws {
+    func nodeRespondsWithoutMajority() throws {
         var settings = Self.settings(0, until: 18 * Self.second, [.stop([1, 2])])
-        settings.clients = 12
+        settings.clientCount = 12
         let report = try Simulation.run(settings)
-        #expect(report.uncommitted > 0)
+        #expect(report.failedCommitCount > 0)
         #expect(10 * Self.second...11 * Self.second ~= report.responseMicrosMax)
     }
 }

@@ -6,15 +6,15 @@ import Testing
     /// all kinds of faults.
     @Test("Nothing is lost and every cluster converges")
     func nothingIsLostAndEveryClusterConverges() async {
-        let seeds = Budget.from..<Budget.from + Budget.seeds
-        let (totals, failures) = await Budget.run(seeds) { SimulationSettings.swarm(seed: $0) }
+        let seeds = SeedBudget.firstSeed..<SeedBudget.firstSeed + SeedBudget.seedCount
+        let (totals, failures) = await SeedBudget.run(seeds) { SimulationSettings.swarm(seed: $0) }
         for failure in failures.prefix(3) { Issue.record("\(failure)") }
         #expect(failures.isEmpty)
-        print("\(totals.runs) seeds, \(Int(totals.virtualSeconds)) virtual s, \(totals.acknowledged) answers")
+        print("\(totals.runs) seeds, \(Int(totals.virtualSeconds)) virtual s, \(totals.acknowledgedCount) answers")
         print("faults: \(totals.faultsByKind)")
-        guard Budget.seeds >= 100 else { return }
+        guard SeedBudget.seedCount >= 100 else { return }
         // Check that the clusters did meaningful work.
-        #expect(totals.acknowledged > totals.runs * 20)
+        #expect(totals.acknowledgedCount > totals.runs * 20)
         // The simulated counters do not use wall clocks, so no clock jumps are injected.
         #expect(Set(totals.faults.keys) == Set(SimulationSettings.faultNames).subtracting(["clockJump"]))
     }
@@ -25,7 +25,7 @@ import Testing
         let first = try Simulation.run(settings)
         #expect(try Simulation.run(settings) == first)
         var traced = settings
-        traced.traces = true
+        traced.isTracing = true
         #expect(try Simulation.run(traced).traceHash == first.traceHash)
         #expect(try Simulation.run(.swarm(seed: seed + 1)).traceHash != first.traceHash)
     }
@@ -37,7 +37,7 @@ import Testing
         let report = try Simulation.run(settings)
         #expect(report.faults.isEmpty)
         // Four clients wait 30 ms between calls, and each response takes a few milliseconds.
-        #expect(report.acknowledged > 1_000)
+        #expect(report.acknowledgedCount > 1_000)
     }
 
     @Test("A failing plan shrinks to the faults that matter")
@@ -64,7 +64,7 @@ import Testing
     private func firstFailure(without rule: String, seeds: Range<UInt64>) -> SimulationSettings? {
         for seed in seeds {
             var settings = SimulationSettings.swarm(seed: seed)
-            settings.leaveOut(rule: rule)
+            settings.disable(rule: rule)
             if violation(of: settings) != nil { return settings }
         }
         return nil

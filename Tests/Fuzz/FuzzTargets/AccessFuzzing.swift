@@ -4,7 +4,7 @@ import ApusProtocol
 extension FuzzTarget {
     /// A decoded token table can be queried and modified. The input is also tried with a corrected checksum,
     /// to reach the rest of the decoder.
-    package static let accessTable = FuzzTarget("AccessBook", corpus: [written.encoded()]) { bytes in
+    package static let accessTable = FuzzTarget("AccessBook", corpus: [sampleAccessTable.encoded()]) { bytes in
         var sealed = Array(bytes.dropLast(4))
         var end = ByteWriter()
         end.fixed(CRC32C.checksum(sealed))
@@ -45,7 +45,7 @@ extension FuzzTarget {
         trace: TraceContext(
             traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", tracestate: "a=1"))
 
-    private static let written: AccessTable = {
+    private static let sampleAccessTable: AccessTable = {
         var table = AccessTable()
         for byte in [9, 4] as [UInt8] {
             table.add(

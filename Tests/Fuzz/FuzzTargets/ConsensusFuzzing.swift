@@ -12,7 +12,7 @@ extension FuzzTarget {
     }
 
     /// A voter's stored state round-trips. A valid checksum is appended to the input.
-    package static let raftDisk = FuzzTarget("RaftDisk", corpus: disk) { bytes in
+    package static let raftDisk = FuzzTarget("RaftDisk", corpus: raftDiskCorpus) { bytes in
         var sealed = bytes
         var writer = ByteWriter()
         writer.fixed(CRC32C.checksum(bytes))
@@ -75,7 +75,7 @@ extension FuzzTarget {
         return bodies.map { Raft.Message(from: members[0], to: members[1], term: 3, body: $0) }
     }()
 
-    private static let disk: [[UInt8]] = {
+    private static let raftDiskCorpus: [[UInt8]] = {
         let snapshot = Raft.Snapshot(position: position, configuration: configuration, state: [4, 5])
         let records =
             [Raft.HardState(term: 3, vote: members[0]).encoded(), snapshot.encoded()]

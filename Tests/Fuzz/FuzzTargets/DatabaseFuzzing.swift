@@ -3,7 +3,7 @@ import ApusStorage
 
 extension FuzzTarget {
     /// A decoded database change round-trips, and either applies to a page or is rejected.
-    package static let databaseChange = FuzzTarget("DatabaseChange", corpus: [sample]) { bytes in
+    package static let databaseChange = FuzzTarget("DatabaseChange", corpus: [sampleChange]) { bytes in
         func decode(_ bytes: [UInt8]) -> DatabaseChange? {
             var reader = ByteReader(bytes)
             return try? DatabaseChange(from: &reader)
@@ -16,8 +16,8 @@ extension FuzzTarget {
 
     /// Applying an edit either produces the intended value or throws.
     package static let valueEdit = FuzzTarget("ValueEdit", corpus: [edit]) { bytes in
-        guard let new = try? ValueEdit(stored: bytes).applied(to: old) else { return nil }
-        return new == changed || bytes != edit ? nil : "a change leads to another value"
+        guard let new = try? ValueEdit(stored: bytes).applied(to: oldValue) else { return nil }
+        return new == editedValue || bytes != edit ? nil : "a change leads to another value"
     }
 
     /// A decoded staging marker round-trips, and a cleanup can start from it.
@@ -34,12 +34,12 @@ extension FuzzTarget {
             ? nil : "a marker changes when encoded again"
     }
 
-    private static let old = [UInt8]((0..<3000).map { UInt8(truncatingIfNeeded: $0 &* $0 >> 3) })
-    private static let changed = [1, 2, 3] + old[0..<1000] + [4] + old[1100...]
-    private static let edit = ValueEdit(from: old, to: changed)?.bytes ?? []
+    private static let oldValue = [UInt8]((0..<3000).map { UInt8(truncatingIfNeeded: $0 &* $0 >> 3) })
+    private static let editedValue = [1, 2, 3] + oldValue[0..<1000] + [4] + oldValue[1100...]
+    private static let edit = ValueEdit(from: oldValue, to: editedValue)?.bytes ?? []
 
     /// A change to two empty pages: one byte of page 1, and all of page 3.
-    private static let sample: [UInt8] = {
+    private static let sampleChange: [UInt8] = {
         let zeros = [UInt8](repeating: 0, count: PageDelta.pageBytes)
         var first = zeros
         first[300] = 9

@@ -24,7 +24,7 @@ extension FuzzTarget {
     }
 
     private static let failure = FailureRecord(type: "Refused", message: "no — nein")
-    private static let declined = FailureRecord(
+    private static let typedFailure = FailureRecord(
         type: "Declined", message: "no", value: ErrorValue(type: "Shop.Declined", json: [0x7B, 0x7D]))
 
     private static let entries: [HistoryEntry] = {
@@ -43,9 +43,9 @@ extension FuzzTarget {
             .step(.uncommitted(value: [0x31], failure), attempts: 1, failures: [], startedAt: 5),
             .step(
                 .failed(
-                    declined, timedOut: false),
+                    typedFailure, timedOut: false),
                 attempts: 1, failures: [], startedAt: 5),
-            .turn(.failed(declined)),
+            .turn(.failed(typedFailure)),
             .turn(.completed(value: Array("null".utf8))), .turn(.failed(failure)),
             .sleep(until: .max, done: false), .next(deadline: nil, taken: nil),
             .next(deadline: 7, taken: [taken, taken]), .loop(iteration: 3, state: [1], result: nil),

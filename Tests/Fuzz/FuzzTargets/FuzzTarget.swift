@@ -5,7 +5,7 @@ import ApusBase
 /// Each target runs in `swift test`, on seeded mutations of its corpus, and under libFuzzer (`make fuzz
 /// SECONDS_EACH=600`).
 ///
-/// To add a decoder, add its target to `FuzzTarget.all` and its file to `FuzzTests.files`. If it is in a new
+/// To add a decoder, add its target to `FuzzTarget.all` and its file to `FuzzTests.targetsByFile`. If it is in a new
 /// module, add that module to `Scripts/fuzz` and to this target in Package.swift. If the module has external
 /// dependencies, add only the file to `Scripts/fuzz`.
 package struct FuzzTarget: Sendable {
@@ -29,7 +29,7 @@ package struct FuzzTarget: Sendable {
     private static let formats: [FuzzTarget] = [
         .journalRecord, .recordRun, .turnBody, .actorKeyPath, .uuidText, .checksumFraming,
         .historyEntry, .runRecord, .childCall, .clientFrame, .serverFrame, .replicationFrame,
-        .snapshotMessage, .snapshotAnswer,
+        .snapshotMessage, .snapshotReply,
         .queuedMessage, .retainedEvents, .scheduleTable, .accessTable, .requestContext, .actionTurn,
         .deduplicationEntry,
         .requestIdentity, .stagedPart, .zoneFile, .streamEvent, .streamHeader, .streamJSON, .limitMessage,
@@ -44,7 +44,7 @@ package struct FuzzTarget: Sendable {
         .clusterEntry, .clusterState, .mapUpdate, .handovers, .raftMessage, .raftDisk,
         .consensusSeal, .controlRequest, .controlReply, .formatStatus,
         .meshStream, .meshHandshake, .membershipFile, .peersFile, .tokenTable, .joinDetails,
-        .joinExchange, .gossipMessage, .peerCall, .peerAnswer, .mailFrame, .databaseChange, .valueEdit,
+        .joinExchange, .gossipMessage, .peerCall, .peerReply, .mailFrame, .databaseChange, .valueEdit,
         .stagingMarker, .retentionItem, .attributeRecord, .searchQuery, .searchResult,
         .blobRecord, .formParts,
     ]

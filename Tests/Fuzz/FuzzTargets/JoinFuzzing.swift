@@ -3,7 +3,7 @@ import ApusMesh
 
 extension FuzzTarget {
     /// A join message from an unauthenticated peer round-trips and fails verification.
-    package static let joinExchange = FuzzTarget("JoinExchange", corpus: [joins(5), joins(4)]) { bytes in
+    package static let joinExchange = FuzzTarget("JoinExchange", corpus: [joinMessage(5), joinMessage(4)]) { bytes in
         if let request = try? JoinRequest(decoding: bytes) {
             guard (try? JoinRequest(decoding: request.encoded)) == request else {
                 return "a join request changed on its way"
@@ -19,7 +19,7 @@ extension FuzzTarget {
     }
 
     /// A version byte followed by `count` blobs.
-    private static func joins(_ count: Int) -> [UInt8] {
+    private static func joinMessage(_ count: Int) -> [UInt8] {
         var writer = ByteWriter()
         writer.byte(1)
         for number in 0..<count { writer.blob([UInt8](repeating: UInt8(number), count: 8 * number + 1)) }

@@ -59,11 +59,11 @@ extension FuzzTarget {
     }
 
     /// Any retained event that can be restored allows another event to be appended.
-    package static let retainedEvents = FuzzTarget("RetainedEvents", corpus: [retained.id, retained.value]) {
+    package static let retainedEvents = FuzzTarget("RetainedEvents", corpus: [retainedItem.id, retainedItem.value]) {
         bytes in
         var events = RetainedEvents()
-        try? events.restore(id: bytes, value: retained.value)
-        try? events.restore(id: retained.id, value: bytes)
+        try? events.restore(id: bytes, value: retainedItem.value)
+        try? events.restore(id: retainedItem.id, value: bytes)
         _ = events.add("news", [7], count: 2)
         return events.last("news", count: 1).map(\.payload) == [[7]]
             ? nil : "the newest event is not the last"
@@ -77,7 +77,7 @@ extension FuzzTarget {
         return (try? ActionTurn.decode(turn.encoded())) == turn ? nil : "a turn changed on its way: \(turn)"
     }
 
-    private static let retained: (id: [UInt8], value: [UInt8]) = {
+    private static let retainedItem: (id: [UInt8], value: [UInt8]) = {
         var events = RetainedEvents()
         let item = events.add("news", Array("{}".utf8), count: 2)
         return (item.id, item.value)

@@ -7,7 +7,7 @@ extension FuzzTarget {
     package static let membershipFile = FuzzTarget("MembershipFile", corpus: [1, 256].compactMap(membership))
     {
         bytes in
-        forms(of: bytes) { form in
+        checkVariants(of: bytes) { form in
             guard let record = try? MembershipFile.decode(form) else { return nil }
             return MembershipFile.encode(record) == form ? nil : "a membership has a second form"
         }
@@ -68,7 +68,7 @@ extension FuzzTarget {
     }
 
     /// Checks the text both unchanged and with a corrected checksum.
-    private static func forms(of bytes: [UInt8], _ check: ([UInt8]) -> String?) -> String? {
+    private static func checkVariants(of bytes: [UInt8], _ check: ([UInt8]) -> String?) -> String? {
         var lines = bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         if let complaint = check(bytes) { return complaint }
         guard lines.count > 2 else { return nil }
@@ -98,11 +98,11 @@ extension FuzzTarget {
                 profile: NodeProfile(meshAddress: "a:1", clientAddress: "b:2", zone: "z", weight: 1000),
                 formats: FormatVersions(journal: 1, map: 1)
             ).encoded()
-        ] + [1, 256].compactMap { constants($0)?.answer }
+        ] + [1, 256].compactMap { constants($0)?.encodedAdmission }
 }
 
 extension ClusterConstants {
-    fileprivate var answer: [UInt8] {
+    fileprivate var encodedAdmission: [UInt8] {
         AdmissionDetails(
             constants: self,
             peers: [Peer(node: NodeID(rawValue: 1), address: MeshAddress(host: "a", port: 1))]

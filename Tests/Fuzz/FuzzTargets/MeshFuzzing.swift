@@ -18,7 +18,7 @@ extension FuzzTarget {
 
     /// The first two frames from an unauthenticated peer, each as a kind and a payload. Neither role may
     /// complete the handshake.
-    package static let meshHandshake = FuzzTarget("MeshHandshake", corpus: greetings) { bytes in
+    package static let meshHandshake = FuzzTarget("MeshHandshake", corpus: handshakeCorpus) { bytes in
         let cut = min(bytes.count, 66)
         for role in [Handshake.Role.acceptor, .dialler(.data, expected: nil)] {
             var handshake = Handshake(identity(1), as: role, certificate: nil)
@@ -50,7 +50,7 @@ extension FuzzTarget {
         return frames.map { $0.encoded(on: .data) } + [frames.flatMap { $0.encoded(on: .data) }]
     }()
 
-    private static let greetings: [[UInt8]] = {
+    private static let handshakeCorpus: [[UInt8]] = {
         let dialler = Handshake(identity(2), as: .dialler(.data, expected: nil), certificate: nil)
         let hello = dialler.initialFrames.flatMap { [$0.kind.rawValue] + $0.payload }
         let farewell: [UInt8] = [3, 1, 5] + Array("sorry".utf8)

@@ -47,7 +47,7 @@ extension FuzzTarget {
     }
 
     /// Stored stream positions and messages. The first byte is the length of the item ID.
-    package static let messageStreams = FuzzTarget("MessageStreams", corpus: stored) { bytes in
+    package static let messageStreams = FuzzTarget("MessageStreams", corpus: streamCorpus) { bytes in
         let count = min(Int(bytes.first ?? 0), max(bytes.count - 1, 0))
         let id = Array(bytes.dropFirst().prefix(count))
         let value = Array(bytes.dropFirst(1 + count))
@@ -65,12 +65,12 @@ extension FuzzTarget {
     }
 
     /// A decoded undelivered message round-trips, and another can be added after it.
-    package static let undeliveredMessage = FuzzTarget("UndeliveredMessage", corpus: [undelivered.encoded()])
+    package static let undeliveredMessage = FuzzTarget("UndeliveredMessage", corpus: [sampleUndelivered.encoded()])
     {
         bytes in
         var kept = UndeliveredMessages()
-        try? kept.restore(id: bytes, value: undelivered.encoded())
-        _ = kept.add(undelivered)
+        try? kept.restore(id: bytes, value: sampleUndelivered.encoded())
+        _ = kept.add(sampleUndelivered)
         guard let message = try? UndeliveredMessage.decode(bytes) else { return nil }
         return (try? UndeliveredMessage.decode(message.encoded())) == message
             ? nil : "a message changed on its way: \(message)"
@@ -104,7 +104,7 @@ extension FuzzTarget {
             messages: messages.filter { $0.isResponse == isAnswer })
     }
 
-    private static let stored: [[UInt8]] = {
+    private static let streamCorpus: [[UInt8]] = {
         var items: [(id: [UInt8], value: [UInt8])] = []
         func keep(_ operation: TurnOperation) {
             if case .ofPartition(.put(_, let id, let value)) = operation { items.append((id, value)) }
@@ -123,7 +123,7 @@ extension FuzzTarget {
         return items.map { [UInt8($0.id.count)] + $0.id + $0.value }
     }()
 
-    private static let undelivered: UndeliveredMessage = {
+    private static let sampleUndelivered: UndeliveredMessage = {
         UndeliveredMessage(
             time: 1 << 50, target: messages[0].target, queue: "q", body: [1, 2], error: [3])
     }()

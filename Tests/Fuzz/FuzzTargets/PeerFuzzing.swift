@@ -10,7 +10,7 @@ extension FuzzTarget {
         return (try? PeerCall.decode(written))?.encoded() == written ? nil : "a call changed on its way"
     }
 
-    package static let peerAnswer = FuzzTarget("PeerAnswer", corpus: answers) { bytes in
+    package static let peerReply = FuzzTarget("PeerAnswer", corpus: peerReplies) { bytes in
         guard let answer = try? PeerResponse.decode(bytes) else { return nil }
         let written = answer.encoded()
         return (try? PeerResponse.decode(written))?.encoded() == written
@@ -50,7 +50,7 @@ extension FuzzTarget {
         } + [streamed.encoded()]
     }()
 
-    private static let answers: [[UInt8]] = {
+    private static let peerReplies: [[UInt8]] = {
         let error = ActorError("full", "no room", group: "queue", metadata: ["a": "1"])
         let bodies: [PeerResponse.Body] = [
             .reply(.created(true, Payload("{}"))), .reply(.output(Payload("2"))), .reply(.accepted(77)),

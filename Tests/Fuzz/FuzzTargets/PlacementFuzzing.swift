@@ -79,7 +79,7 @@ extension FuzzTarget {
         static let profile = NodeProfile(meshAddress: "a:1", clientAddress: "a:2", zone: "z")
         static let formats = FormatVersions(journal: 1, map: 1)
         static let cluster = ClusterID(high: 1, low: 1)
-        static let first = NodeIncarnation(
+        static let firstInstance = NodeIncarnation(
             node: NodeID(rawValue: 1), incarnation: Incarnation(rawValue: 1), store: StoreID(high: 1, low: 1))
 
         static let entries: [ClusterEntry] = {
@@ -88,7 +88,7 @@ extension FuzzTarget {
             let constants = ClusterConstants(
                 cluster: cluster, ring: HashRing(partitionCount: 2, seed: (1, 2))!, formats: formats)
             let commands: [[Command]] = [
-                [.initialize(constants, ClusterSettings(), store: first.store, profile), .confirm(first)],
+                [.initialize(constants, ClusterSettings(), store: firstInstance.store, profile), .confirm(firstInstance)],
                 [
                     .register(
                         Registration(
@@ -97,7 +97,7 @@ extension FuzzTarget {
                     .confirm(instance),
                 ],
                 [
-                    .promote(partition, revision(0), to: first),
+                    .promote(partition, revision(0), to: firstInstance),
                     .addLearner(partition, revision(1), instance.replica),
                     .changeInSync(partition, Epoch(rawValue: 1), revision(2), .add(instance)),
                 ],
@@ -105,13 +105,13 @@ extension FuzzTarget {
                 [
                     .changeVoters(.addLearner(instance.replica), revision(0)),
                     .changeSettings(ClusterSettings(replicationFactor: 3), revision(0)),
-                    .drain(first.node, first.incarnation, true),
+                    .drain(firstInstance.node, firstInstance.incarnation, true),
                 ],
                 [.changeInSync(partition, Epoch(rawValue: 1), revision(4), .drop(instance.replica))],
-                [.nodeDown(first.node, first.incarnation, .silent)],
+                [.nodeDown(firstInstance.node, firstInstance.incarnation, .silent)],
                 [
                     .forcePromote(partition, revision(6), to: instance, acceptsDataLoss: true),
-                    .removeReplica(partition, revision(7), first.replica),
+                    .removeReplica(partition, revision(7), firstInstance.replica),
                     .leave(instance.node, instance.incarnation),
                 ],
             ]
@@ -120,7 +120,7 @@ extension FuzzTarget {
             }
         }()
 
-        private static let applied: (states: [ClusterState], updates: [MapUpdate]) = {
+        private static let replayResult: (states: [ClusterState], updates: [MapUpdate]) = {
             var states = [ClusterState()]
             var updates: [MapUpdate] = []
             for (index, entry) in entries.enumerated() {
@@ -130,7 +130,7 @@ extension FuzzTarget {
             }
             return (states, updates)
         }()
-        static var states: [ClusterState] { applied.states }
-        static var updates: [MapUpdate] { applied.updates }
+        static var states: [ClusterState] { replayResult.states }
+        static var updates: [MapUpdate] { replayResult.updates }
     }
 }

@@ -4,7 +4,7 @@ import ApusReplicationCore
 extension FuzzTarget {
     /// A decoded replication frame round-trips.
     package static let replicationFrame = FuzzTarget(
-        "ReplicationFrame", corpus: [ReplicationFrame([]), sample].map { $0.encoded() }
+        "ReplicationFrame", corpus: [ReplicationFrame([]), sampleFrame].map { $0.encoded() }
     ) { bytes in
         guard let frame = try? ReplicationFrame.decode(bytes) else { return nil }
         guard let again = try? ReplicationFrame.decode(frame.encoded()) else {
@@ -13,7 +13,7 @@ extension FuzzTarget {
         return again == frame ? nil : "a frame changed on its way: \(frame)"
     }
 
-    private static let sample: ReplicationFrame = {
+    private static let sampleFrame: ReplicationFrame = {
         let partition = PartitionID(7)
         let epoch = Epoch(rawValue: 3)
         let (bytes, _) = JournalRecord(

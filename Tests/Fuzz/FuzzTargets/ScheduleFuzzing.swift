@@ -3,8 +3,8 @@ import ApusBase
 
 extension FuzzTarget {
     /// A restored schedule or firing can continue, and advances past each due time in a few steps.
-    package static let scheduleTable = FuzzTarget("ScheduleBook", corpus: stored.map(\.1)) { bytes in
-        for (id, _) in stored {
+    package static let scheduleTable = FuzzTarget("ScheduleBook", corpus: scheduleItems.map(\.1)) { bytes in
+        for (id, _) in scheduleItems {
             var table = ScheduleTable()
             guard (try? table.restore(id: id, value: bytes)) != nil else { continue }
             _ = (table.timerDeadline, table.wakeTime, table.applyTimeZoneChanges(at: noon))
@@ -24,7 +24,7 @@ extension FuzzTarget {
     private static let start = Timestamp(rawValue: 1_800_000_000_000_000)
     private static let noon = start + .seconds(7200)
 
-    private static let stored: [([UInt8], [UInt8])] = {
+    private static let scheduleItems: [([UInt8], [UInt8])] = {
         var table = ScheduleTable()
         let rules: [ScheduleRule] = [
             .once(at: noon), .every(.seconds(60), from: start),

@@ -28,7 +28,7 @@ extension FuzzTarget {
     }
 
     /// A replica's decoded response round-trips, and the sender can process it.
-    package static let snapshotAnswer = FuzzTarget("SnapshotAnswer", corpus: answers.map { $0.encoded() }) {
+    package static let snapshotReply = FuzzTarget("SnapshotAnswer", corpus: snapshotReplies.map { $0.encoded() }) {
         bytes in
         guard var answer = try? SnapshotReply.decode(bytes) else { return nil }
         guard (try? SnapshotReply.decode(answer.encoded())) == answer else {
@@ -43,7 +43,7 @@ extension FuzzTarget {
         return reads.allSatisfy { $0 < header.chunkCount } ? nil : "chunks that there are not: \(reads)"
     }
 
-    private static let answers: [SnapshotReply] = [
+    private static let snapshotReplies: [SnapshotReply] = [
         .accepted(next: 0), .accepted(next: 3), .received(next: 2), .installed, .refused(.notWanted),
         .refused(.newerFormat),
     ].map { SnapshotReply(header.partition, id: header.id, $0) }

@@ -28,14 +28,14 @@ extension FuzzTarget {
     }
 
     /// A control entry in a journal row has a unique encoding.
-    package static let controlEntry = FuzzTarget("ControlEntry", corpus: controls.map { $0.encoded() }) {
+    package static let controlEntry = FuzzTarget("ControlEntry", corpus: controlEntries.map { $0.encoded() }) {
         bytes in
         var reader = ByteReader(bytes)
         guard let control = try? ControlEntry.decode(&reader) else { return nil }
         return bytes.starts(with: control.encoded()) ? nil : "a control entry has a second form: \(control)"
     }
 
-    private static let controls: [ControlEntry] = [
+    private static let controlEntries: [ControlEntry] = [
         .adopt(Epoch(rawValue: 7)), .truncate(after: LogPosition(rawValue: 9)),
         .epochStart(EpochStart(epoch: Epoch(rawValue: 3), first: LogPosition(rawValue: 5))),
         .reset(
@@ -91,7 +91,7 @@ extension FuzzTarget {
     }
 
     private static let rows: [[UInt8]] = [1, 2, 3].flatMap { version in
-        [[], Samples.records + (version > 1 ? controls.map { $0.encoded() } : [])].map { entries in
+        [[], Samples.records + (version > 1 ? controlEntries.map { $0.encoded() } : [])].map { entries in
             var row = [UInt8](repeating: 0, count: BatchHeader.byteCount) + entries.flatMap(\.self)
             _ = BatchHeader.seal(
                 &row, version: version, entryCount: entries.count, sequence: 5, oldest: 4,

@@ -5,21 +5,21 @@ import Testing
 
 @Suite("Every decoder withstands seeded mutations")
 struct FuzzTests {
-    static let mutations = 4000
+    static let mutationCount = 4000
 
     @Test("Every fuzz target handles mutated inputs", arguments: FuzzTarget.all.map(\.name))
-    func mutatedInputs(name: String) throws {
+    func targetHandlesMutatedInputs(name: String) throws {
         let target = try #require(FuzzTarget.all.first { $0.name == name })
         var random = SplitMix64(seed: name.utf8.reduce(0) { $0 &* 31 &+ UInt64($1) })
         for input in target.corpus { #expect(target.body(input) == nil, "\(name): \(input)") }
-        for _ in 0..<Self.mutations {
+        for _ in 0..<Self.mutationCount {
             let input = mutated(target.corpus, using: &random)
             if let complaint = target.body(input) { Issue.record("\(name): \(complaint), for \(input)") }
         }
     }
 
     /// Maps each file that decodes bytes to a target that covers it.
-    static let files = [
+    static let targetsByFile = [
         "ApusBase/ByteCoding/ByteReader": "TurnBody",
         "ApusBase/ByteCoding/Records/AttributeRecord": "AttributeRecord",
         "ApusBase/ByteCoding/Records/AttributeValue": "AttributeRecord",
@@ -157,9 +157,9 @@ struct FuzzTests {
             if reads { found.insert(place.joined(separator: "/")) }
         }
         #expect(found.count > 10)
-        for file in found { #expect(Self.files[file] != nil, "\(file).swift decodes, and is not fuzzed") }
+        for file in found { #expect(Self.targetsByFile[file] != nil, "\(file).swift decodes, and is not fuzzed") }
         let names = Set(FuzzTarget.all.map(\.name))
-        for (file, target) in Self.files { #expect(names.contains(target), "\(file): \(target)") }
+        for (file, target) in Self.targetsByFile { #expect(names.contains(target), "\(file): \(target)") }
     }
 
     @Test("Names are unique")

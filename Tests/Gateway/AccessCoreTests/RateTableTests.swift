@@ -7,7 +7,7 @@ struct RateTableTests {
     private let second: UInt64 = 1_000_000_000
 
     @Test("Each key can burst for one second and is then limited to an even rate")
-    func rate() {
+    func burstIsFollowedByEvenRate() {
         var table = RateTable<String>()
         func count(_ key: String, at time: UInt64) -> Int {
             var taken = 0

@@ -7,18 +7,18 @@ import Logging
 import Synchronization
 import Testing
 
-private final class Cluster: ClusterAdministration {
+private final class StubCluster: ClusterAdministration {
     func perform(
         _ operation: ClusterOperation, _ body: Payload
     ) async throws(ActorError) -> Payload { Payload(#"{"member":false,"node":1}"#) }
 }
 
-private final class Register: TokenRegistry {
-    private let known = Mutex(AccessTable())
-    var table: AccessTable? { known.withLock { $0 } }
-    func add(_ grant: AccessGrant) async throws(ActorError) { known.withLock { _ = $0.add(grant) } }
+private final class FakeTokenRegistry: TokenRegistry {
+    private let accessTable = Mutex(AccessTable())
+    var table: AccessTable? { accessTable.withLock { $0 } }
+    func add(_ grant: AccessGrant) async throws(ActorError) { accessTable.withLock { _ = $0.add(grant) } }
     func revoke(_ digests: [[UInt8]]) async throws(ActorError) {
-        known.withLock { for digest in digests { $0.remove(digest) } }
+        accessTable.withLock { for digest in digests { $0.remove(digest) } }
     }
 }
 
@@ -26,7 +26,7 @@ private final class Register: TokenRegistry {
 struct AccessMatrixTests {
     static let operatorToken = "the-token-of-the-operator"
 
-    static func with(
+    static func withGateway(
         isClosed: Bool = true, rate: Int? = nil, verifier: FakeVerifier = FakeVerifier(),
         _ body: (RunningGateway, (_ json: String) async throws -> String) async throws -> Void
     ) async throws {
@@ -50,13 +50,13 @@ struct AccessMatrixTests {
         configuration.audit = AuditTrail(path: folder + "/audit.jsonl", logger: logger)
         let service = FakeActorService()
         let gateway = try await ClientGateway.start(
-            service: service, cluster: Cluster(), access: Register(), host: "127.0.0.1", port: 0,
+            service: service, cluster: StubCluster(), access: FakeTokenRegistry(), host: "127.0.0.1", port: 0,
             configuration: configuration, logger: logger)
         let running = RunningGateway(service: service, gateway: gateway)
         do {
             try await body(running) { json in
                 let http = try await running.connect()
-                let answer = try await http.ask("POST", "/access", json, headers: [bearer(operatorToken)])
+                let answer = try await http.request("POST", "/access", json, headers: [bearer(operatorToken)])
                 #expect(answer.status == 200, "\(answer.body)")
                 return String(answer.body.split(separator: "\"token\":\"")[1].prefix { $0 != "\"" })
             }
@@ -138,8 +138,8 @@ struct AccessMatrixTests {
         + #""params":{"name":"counter_count","arguments":{"key":"a"}}}"#
 
     @Test("Each route requires its scopes, with a JWT in a header or a stored token in the query")
-    func http() async throws {
-        try await Self.with { running, make in
+    func routesRequireTheirScopes() async throws {
+        try await Self.withGateway { running, make in
             for scope in [nil] + AccessScopes.allNames as [String?] {
                 var token = ""
                 if let scope { token = try await make(#"{"may":"\#(scope)"}"#) }
@@ -152,7 +152,7 @@ struct AccessMatrixTests {
                         (route.path + "\(joint)access_token=\(token)", []),
                     ] {
                         let http = try await running.connect()
-                        let answer = try await http.ask(route.method, path, route.body, headers: headers)
+                        let answer = try await http.request(route.method, path, route.body, headers: headers)
                         let isRefused = [401, 403].contains(answer.status)
                         #expect(
                             isRefused != isOpen,
@@ -180,10 +180,10 @@ struct AccessMatrixTests {
 
     @Test("A read token cannot hide a write behind a duplicate member")
     func duplicateMemberCannotHideWrite() async throws {
-        try await Self.with { running, make in
+        try await Self.withGateway { running, make in
             let token = try await make(#"{"may":["read"]}"#)
             let http = try await running.connect()
-            let answer = try await http.ask(
+            let answer = try await http.request(
                 "POST", "/actors/counter/a/database/query", #"{"sql":"DROP","write":false,"write":true}"#,
                 headers: [Self.bearer(token)])
             #expect(answer.status == 400, "\(answer.body)")
@@ -193,7 +193,7 @@ struct AccessMatrixTests {
 
     @Test("WebSocket requests require the same scopes, with the token in hello")
     func webSocketRequiresSameScopes() async throws {
-        try await Self.with { running, make in
+        try await Self.withGateway { running, make in
             let address = ActorAddress(kind: try ActorKind("counter"), key: try ActorKey(["a"]))
             func request(_ id: UInt64, _ operation: RequestFrame.Operation) -> ClientFrame {
                 .request(id: id, RequestFrame(target: address, operation: operation))
@@ -235,12 +235,12 @@ struct AccessMatrixTests {
 
     @Test("A token covers its actors until it is revoked")
     func aTokenCoversItsActorsUntilItIsRevoked() async throws {
-        try await Self.with { running, make in
+        try await Self.withGateway { running, make in
             let token = try await make(
                 #"{"may":["call","read"],"name":"shop","kinds":["counter"],"keys":["org-1/*"]}"#)
             let http = try await running.connect()
             func status(_ method: String, _ path: String, _ token: String = token) async throws -> Int {
-                try await http.ask(method, path, headers: [Self.bearer(token)]).status
+                try await http.request(method, path, headers: [Self.bearer(token)]).status
             }
             #expect(try await status("PUT", "/actors/counter/org-1/a") == 201)
             #expect(try await status("GET", "/actors/counter/org-1/a") == 200)
@@ -251,7 +251,7 @@ struct AccessMatrixTests {
             #expect(try await status("DELETE", "/access/shop", Self.operatorToken) == 200)
             #expect(try await status("GET", "/actors/counter/org-1/a") == 401)
             #expect(try await status("GET", "/audit", Self.operatorToken) == 200)
-            let audit = try await http.ask("GET", "/audit", headers: [Self.bearer(Self.operatorToken)]).body
+            let audit = try await http.request("GET", "/audit", headers: [Self.bearer(Self.operatorToken)]).body
             #expect(audit.contains(#""command":"tokens revoke shop","result":"done""#), "\(audit)")
             #expect(audit.contains(#""command":"cancel""#), "\(audit)")
             #expect(!audit.contains(token))
@@ -260,16 +260,16 @@ struct AccessMatrixTests {
 
     @Test("A renewed token is the same caller and another token is not")
     func aRenewedTokenIsTheSameCallerAndAnotherTokenIsNot() async throws {
-        try await Self.with { running, make in
+        try await Self.withGateway { running, make in
             let http = try await running.connect()
             func caller(_ grant: String) async throws -> String? {
                 let headers = [Self.bearer(try await make(grant)), "Idempotency-Key: k"]
-                _ = try await http.ask("PUT", "/actors/counter/a", headers: headers)
+                _ = try await http.request("PUT", "/actors/counter/a", headers: headers)
                 return running.service.requests.last?.caller
             }
             let (shop, unnamed) = (#"{"may":"call","name":"shop"}"#, #"{"may":"call","keys":["a"]}"#)
             let first = [try await caller(shop), try await caller(unnamed)]
-            _ = try await http.ask("DELETE", "/access/shop", headers: [Self.bearer(Self.operatorToken)])
+            _ = try await http.request("DELETE", "/access/shop", headers: [Self.bearer(Self.operatorToken)])
             #expect([try await caller(shop), try await caller(unnamed)] == first)
             let others = [
                 try await caller(#"{"may":"call","name":"bank"}"#), try await caller(#"{"may":"call"}"#),
@@ -280,39 +280,39 @@ struct AccessMatrixTests {
 
     @Test("Probes without a token receive only health and membership")
     func anonymousProbesAreRestricted() async throws {
-        try await Self.with { running, make in
+        try await Self.withGateway { running, make in
             let (http, token) = (try await running.connect(), try await make(#"{"may":"cluster"}"#))
-            #expect(try await http.ask("GET", "/cluster").body == #"{"member":false}"#)
-            #expect(try await http.ask("GET", "/healthz").body == #"{"status":"ok"}"#)
+            #expect(try await http.request("GET", "/cluster").body == #"{"member":false}"#)
+            #expect(try await http.request("GET", "/healthz").body == #"{"status":"ok"}"#)
             #expect(
-                try await http.ask("GET", "/healthz", headers: [Self.bearer(token)]).body.contains("kinds"))
-            let whole = try await http.ask("GET", "/cluster", headers: [Self.bearer(token)]).body
+                try await http.request("GET", "/healthz", headers: [Self.bearer(token)]).body.contains("kinds"))
+            let whole = try await http.request("GET", "/cluster", headers: [Self.bearer(token)]).body
             #expect(whole == #"{"member":false,"node":1}"#)
         }
     }
 
     @Test("A caller that can create but not read an actor does not receive its state")
     func creationHidesState() async throws {
-        try await Self.with { running, make in
+        try await Self.withGateway { running, make in
             let token = try await make(#"{"may":"call"}"#)
             let http = try await running.connect()
-            let made = try await http.ask("PUT", "/actors/counter/a", headers: [Self.bearer(token)])
+            let made = try await http.request("PUT", "/actors/counter/a", headers: [Self.bearer(token)])
             #expect(made.status == 201 && made.body == "{}")
         }
     }
 
     @Test("A key-scoped token can read the routing map")
-    func mapForLimitedTokens() async throws {
-        try await Self.with { running, make in
+    func keyScopedTokenReadsMap() async throws {
+        try await Self.withGateway { running, make in
             let token = try await make(#"{"may":"call","kinds":"counter","keys":"org-1/*"}"#)
             let http = try await running.connect()
-            #expect(try await http.ask("GET", "/cluster/map", headers: [Self.bearer(token)]).status == 200)
+            #expect(try await http.request("GET", "/cluster/map", headers: [Self.bearer(token)]).status == 200)
         }
     }
 
     @Test("A connection outlives its first token only if it renews it in time with an equivalent token")
     func renewalKeepsConnectionOpen() async throws {
-        try await Self.with { running, make in
+        try await Self.withGateway { running, make in
             let permissions = #"{"may":"call","expiresInSeconds":600"#
             let (first, second) = (try await make(permissions + "}"), try await make(permissions + "}"))
             let narrower = try await make(permissions + #","keys":"b"}"#)
@@ -339,7 +339,7 @@ struct AccessMatrixTests {
             let id = AccessGrant(
                 digest: AccessToken.digest(of: first), name: "", scopes: [], createdAt: .init(rawValue: 0)
             ).id
-            _ = try await http.ask("DELETE", "/access/\(id)", headers: [Self.bearer(Self.operatorToken)])
+            _ = try await http.request("DELETE", "/access/\(id)", headers: [Self.bearer(Self.operatorToken)])
             try await renewing.send(call)
             #expect(try await renewing.takeText().contains("output"))
             try await late.send(.renewToken(id: 0, token: second))
@@ -349,7 +349,7 @@ struct AccessMatrixTests {
 
     @Test("A connection is closed when its token is revoked")
     func revocationClosesConnection() async throws {
-        try await Self.with { running, make in
+        try await Self.withGateway { running, make in
             let token = try await make(#"{"may":"call","name":"short"}"#)
             let address = ActorAddress(kind: try ActorKind("counter"), key: try ActorKey(["a"]))
             let call = ClientFrame.request(
@@ -359,7 +359,7 @@ struct AccessMatrixTests {
             _ = try await socket.takeText()
             #expect(try await socket.takeText().contains("output"))
             let http = try await running.connect()
-            _ = try await http.ask("DELETE", "/access/short", headers: [Self.bearer(Self.operatorToken)])
+            _ = try await http.request("DELETE", "/access/short", headers: [Self.bearer(Self.operatorToken)])
             try await socket.send(call)
             #expect(try await socket.takeClose().code == 1008)
             // A token that was never accepted gets an error. Closing would cause a reconnect loop.
@@ -380,30 +380,30 @@ struct AccessMatrixTests {
 
     @Test("A rate-limited caller receives Retry-After, and other callers are unaffected")
     func rateLimitAppliesPerCaller() async throws {
-        try await Self.with { running, make in
+        try await Self.withGateway { running, make in
             let slow = try await make(#"{"may":"call","requestsPerSecond":3}"#)
             let other = try await make(#"{"may":"call"}"#)
             let http = try await running.connect()
             let path = "/actors/counter/a/actions/count"
             var answers: [RawHTTPResponse] = []
             for _ in 0..<30 {
-                answers.append(try await http.ask("POST", path, "null", headers: [Self.bearer(slow)]))
+                answers.append(try await http.request("POST", path, "null", headers: [Self.bearer(slow)]))
             }
             #expect(answers[..<3].allSatisfy { $0.status == 200 })
             let refused = try #require(answers.first { $0.status == 429 })
             #expect(refused.headers["retry-after"] == "1" && refused.body.contains(#""code":"limited""#))
-            #expect(try await http.ask("POST", path, "null", headers: [Self.bearer(other)]).status == 200)
+            #expect(try await http.request("POST", path, "null", headers: [Self.bearer(other)]).status == 200)
         }
     }
 
     @Test("Without authentication, invented tokens do not bypass the rate limit")
-    func limitsWithoutTokens() async throws {
-        try await Self.with(isClosed: false, rate: 2) { running, _ in
+    func inventedTokensShareRateLimit() async throws {
+        try await Self.withGateway(isClosed: false, rate: 2) { running, _ in
             let http = try await running.connect()
             var refused = 0
             for number in 0..<20 {
                 let headers = [Self.bearer("made-up-\(number)")]
-                let answer = try await http.ask(
+                let answer = try await http.request(
                     "POST", "/actors/counter/a/actions/count", "1", headers: headers)
                 refused += answer.status == 429 ? 1 : 0
             }
@@ -413,15 +413,15 @@ struct AccessMatrixTests {
 
     @Test("Without authentication, local clients have all scopes")
     func localClientsHaveAllScopes() async throws {
-        try await Self.with(isClosed: false) { running, _ in
+        try await Self.withGateway(isClosed: false) { running, _ in
             let http = try await running.connect()
             for (method, path) in [
                 ("PUT", "/actors/counter/a"), ("GET", "/cluster"), ("DELETE", "/actors/counter/a"),
                 ("GET", "/audit"),
             ] {
-                #expect(try await http.ask(method, path).status < 300, "\(method) \(path)")
+                #expect(try await http.request(method, path).status < 300, "\(method) \(path)")
             }
-            let refused = try await http.ask("POST", "/access", #"{"may":"call"}"#)
+            let refused = try await http.request("POST", "/access", #"{"may":"call"}"#)
             #expect(refused.status == 409 && refused.body.contains("--operator-token-file"))
         }
     }
@@ -435,9 +435,9 @@ struct AccessMatrixTests {
             (#"{"may":"call","kind":"order"}"#, "kind"), (#"{"may":4}"#, "may"), ("[", "body"),
         ])
     func anInvalidTokenRequestIsExplained(body: String, hint: String) async throws {
-        try await Self.with { running, _ in
+        try await Self.withGateway { running, _ in
             let http = try await running.connect()
-            let answer = try await http.ask(
+            let answer = try await http.request(
                 "POST", "/access", body, headers: [Self.bearer(Self.operatorToken)])
             #expect(answer.status == 400 && answer.body.contains(hint), "\(answer.body)")
         }

@@ -7,7 +7,7 @@ import Testing
     static let path = "/actors/counter/a/actions/echo"
 
     @Test("A15: an oversized body is rejected by its Content-Length before it is sent")
-    func tooLargeDeclared() async throws {
+    func rejectsOversizedContentLength() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
             try await http.send("POST \(Self.path) HTTP/1.1\r\nhost: t\r\ncontent-length: 4194305\r\n\r\n")
@@ -76,7 +76,7 @@ import Testing
             http.sendWithoutWaiting(Array(head.text.utf8))
             let all = await http.takeAll()
             #expect(all.hasPrefix("HTTP/1.1 \(head.status) "), "\(all.prefix(80))")
-            #expect(try await other.ask("GET", "/healthz").status == 200)
+            #expect(try await other.request("GET", "/healthz").status == 200)
         }
     }
 
@@ -113,7 +113,7 @@ import Testing
             try await half.send("GET /heal")
             #expect(await half.takeAll() == "")
             let idle = try await running.connect()
-            #expect(try await idle.ask("GET", "/healthz").status == 200)
+            #expect(try await idle.request("GET", "/healthz").status == 200)
             #expect(await idle.takeAll() == "")
         }
     }
@@ -125,11 +125,11 @@ import Testing
         try await RunningGateway.with(configuration) { running in
             let first = try await running.connect()
             let second = try await running.connect()
-            #expect(try await first.ask("GET", "/healthz").status == 200)
-            #expect(try await second.ask("GET", "/healthz").status == 200)
+            #expect(try await first.request("GET", "/healthz").status == 200)
+            #expect(try await second.request("GET", "/healthz").status == 200)
             let third = try await running.connect()
             #expect(try await third.takeResponse().status == 503)
-            #expect(try await first.ask("GET", "/healthz").status == 200)
+            #expect(try await first.request("GET", "/healthz").status == 200)
         }
     }
 
@@ -143,10 +143,10 @@ import Testing
             let request = "POST /actors/counter/a/actions/large HTTP/1.1\r\nhost: t\r\n\r\n"
             // The responses total 128 MiB, far more than the socket buffers hold.
             nonReadingClient.sendWithoutWaiting(Array(String(repeating: request, count: 2000).utf8))
-            await nonReadingClient.ended()
-            #expect(running.service.executions < 2000)
+            await nonReadingClient.waitUntilClosed()
+            #expect(running.service.executionCount < 2000)
             let other = try await running.connect()
-            #expect(try await other.ask("GET", "/healthz").status == 200)
+            #expect(try await other.request("GET", "/healthz").status == 200)
         }
     }
 
@@ -170,13 +170,13 @@ import Testing
     func stopCompletesRunningRequests() async throws {
         try await RunningGateway.with { running in
             let idle = try await running.connect()
-            #expect(try await idle.ask("GET", "/healthz").status == 200)
+            #expect(try await idle.request("GET", "/healthz").status == 200)
             let busy = try await running.connect()
             try await busy.send("POST /actors/counter/a/actions/hold HTTP/1.1\r\nhost: t\r\n\r\n")
             await running.service.waitForRequests(1)
             async let stopped: Void = running.gateway.stop(within: .seconds(30))
             #expect(await idle.takeAll() == "")
-            running.service.release(.success(.output(Payload("7"))))
+            running.service.completePending(.success(.output(Payload("7"))))
             let answer = try await busy.takeResponse()
             #expect(answer.body == #"{"output":7}"# && answer.headers["connection"] == "close")
             await stopped

@@ -51,7 +51,7 @@ import Testing
     @Test(
         "A71: a malformed frame closes only its connection, with a code and a reason",
         arguments: badFrames)
-    func badFrame(_ bad: BadFrame) async throws {
+    func badFrameClosesConnection(_ bad: BadFrame) async throws {
         var configuration = GatewayConfiguration()
         configuration.linger = .milliseconds(20)
         try await RunningGateway.with(configuration) { running in

@@ -15,7 +15,7 @@ import Testing
     }
 
     @Test("Common spellings of origins are accepted, and invalid origins are rejected")
-    func origins() {
+    func originsAreValidated() {
         var origins = BrowserOrigins()
         for text in [
             "https://shop.example", "HTTPS://Shop.Example/", "http://localhost:3000", "*", "null",
@@ -38,16 +38,16 @@ import Testing
             let http = try await running.connect()
             let path = "/actors/counter/a/actions/increment"
             for origin in ["https://foreign.example", "null", "http://test", "http://127.0.0.1:1"] {
-                let refused = try await http.ask("POST", path, "1", headers: ["Origin: \(origin)"])
+                let refused = try await http.request("POST", path, "1", headers: ["Origin: \(origin)"])
                 #expect(refused.status == 403 && refused.body.contains("foreign_origin"), "\(origin)")
                 #expect(refused.headers["access-control-allow-origin"] == nil)
-                let asked = try await http.ask(
+                let asked = try await http.request(
                     "OPTIONS", path, headers: ["Origin: \(origin)", "Access-Control-Request-Method: POST"])
                 #expect(asked.status == 403)
             }
             #expect(running.service.requests.isEmpty)
-            #expect(try await http.ask("POST", path, "1").status == 200)
-            let handshake = RawWebSocket.upgrade.replacing(
+            #expect(try await http.request("POST", path, "1").status == 200)
+            let handshake = RawWebSocket.upgradeRequest.replacing(
                 "\r\n\r\n", with: "\r\norigin: https://foreign.example\r\n\r\n")
             try await http.send(handshake)
             #expect(try await http.takeResponse().status == 403)
@@ -60,7 +60,7 @@ import Testing
             let http = try await running.connect()
             let path = "/actors/counter/a/actions/increment"
             let origin = "Origin: https://shop.example"
-            let asked = try await http.ask(
+            let asked = try await http.request(
                 "OPTIONS", path,
                 headers: [
                     origin, "Access-Control-Request-Method: POST",
@@ -70,12 +70,12 @@ import Testing
             #expect(asked.headers["access-control-allow-methods"]?.contains("POST") ?? false)
             #expect(asked.headers["access-control-allow-headers"]?.contains("Idempotency-Key") ?? false)
             for (method, path, status) in [("POST", path, 200), ("GET", "/actors/nothing/a", 404)] {
-                let answer = try await http.ask(method, path, "1", headers: [origin])
+                let answer = try await http.request(method, path, "1", headers: [origin])
                 #expect(answer.status == status)
                 #expect(answer.headers["access-control-allow-origin"] == "https://shop.example")
                 #expect(answer.headers["vary"] == "Origin")
             }
-            try await http.send(RawWebSocket.upgrade.replacing("\r\n\r\n", with: "\r\n\(origin)\r\n\r\n"))
+            try await http.send(RawWebSocket.upgradeRequest.replacing("\r\n\r\n", with: "\r\n\(origin)\r\n\r\n"))
             #expect(try await http.takeResponse().status == 101)
         }
     }
@@ -102,8 +102,8 @@ import Testing
             let path = "/actors/counter/a/actions/increment"
             let upgrade = ["Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABk"]
             for _ in 0..<3 {
-                #expect(try await http.ask("POST", path, "1", headers: upgrade).status == 200)
-                #expect(try await http.ask("GET", "/healthz").status == 200)
+                #expect(try await http.request("POST", path, "1", headers: upgrade).status == 200)
+                #expect(try await http.request("GET", "/healthz").status == 200)
             }
             // Pipeline the next requests before the first response.
             let head = "GET /healthz HTTP/1.1\r\nhost: t\r\n"
@@ -141,7 +141,7 @@ import Testing
                 #expect(try await http.takeResponse().status == 200)
             }
             let http = try await running.connect()
-            #expect(try await http.ask("GET", "/healthz").status == 200)
+            #expect(try await http.request("GET", "/healthz").status == 200)
         }
     }
 
@@ -149,14 +149,14 @@ import Testing
     func reusedConnectionCanUpgrade() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
-            for _ in 0..<2 { #expect(try await http.ask("GET", "/healthz").status == 200) }
+            for _ in 0..<2 { #expect(try await http.request("GET", "/healthz").status == 200) }
             // A rejected upgrade leaves the connection usable.
-            let wrong = RawWebSocket.upgrade.replacing("apus.v1.json", with: "other")
+            let wrong = RawWebSocket.upgradeRequest.replacing("apus.v1.json", with: "other")
             try await http.send(wrong)
             #expect(try await http.takeResponse().status == 426)
             var hello: [UInt8] = []
             ClientFrame.hello(version: 1, session: .init(high: 1, low: 2)).encode(into: &hello)
-            try await http.send(Array(RawWebSocket.upgrade.utf8) + RawWebSocket.frame(hello))
+            try await http.send(Array(RawWebSocket.upgradeRequest.utf8) + RawWebSocket.frame(hello))
             #expect(try await http.takeResponse().status == 101)
             #expect(try await http.take(1) == [0x81])
         }

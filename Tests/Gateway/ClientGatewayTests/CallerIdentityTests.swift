@@ -8,12 +8,12 @@ import Testing
 
 /// Accepts `SUBJECT.SCOPES.NOTE`, where `+` separates the scopes and the note selects a special behavior.
 final class FakeVerifier: JWTVerifier {
-    let verifications = Mutex(0)
+    let verificationCount = Mutex(0)
     let hasNewKey = Mutex(false)
     let isKeyWithdrawn = Mutex(false)
 
     func verify(_ token: String, now: Timestamp) throws(ActorError) -> VerifiedJWT {
-        verifications.withLock { $0 += 1 }
+        verificationCount.withLock { $0 += 1 }
         let parts = token.split(separator: ".", omittingEmptySubsequences: false).map(String.init)
         guard parts[2] != "forged", !lacksKey(for: token) else {
             throw ActorError(.unauthenticated, "forged")
@@ -46,19 +46,19 @@ struct CallerIdentityTests {
         id: 1, RequestFrame(target: counter("a"), operation: .call(action: "count", input: .null)))
     private let verifier = FakeVerifier()
 
-    private func with(_ body: (RunningGateway) async throws -> Void) async throws {
-        try await AccessMatrixTests.with(verifier: verifier) { running, _ in try await body(running) }
+    private func withGateway(_ body: (RunningGateway) async throws -> Void) async throws {
+        try await AccessMatrixTests.withGateway(verifier: verifier) { running, _ in try await body(running) }
     }
 
-    private func ask(
+    private func sendRequest(
         _ running: RunningGateway, _ token: String, _ method: String = "PUT",
         _ path: String = "/actors/counter/a",
         _ body: String? = nil
     ) async throws -> RawHTTPResponse {
-        try await running.connect().ask(method, path, body, headers: ["Authorization: Bearer \(token)"])
+        try await running.connect().request(method, path, body, headers: ["Authorization: Bearer \(token)"])
     }
 
-    private func socket(
+    private func openSocket(
         _ running: RunningGateway, _ token: String, calls: Bool = true
     ) async throws -> RawWebSocket {
         let socket = try await RawWebSocket(running, sendsHello: false)
@@ -71,41 +71,41 @@ struct CallerIdentityTests {
 
     @Test("A token is verified once for all requests and connections")
     func aTokenIsVerifiedOnceForAllRequestsAndConnections() async throws {
-        try await with { (running) async throws in
+        try await withGateway { (running) async throws in
             for _ in 0..<5 {
-                #expect(try await ask(running, "ann.call.").status < 300)
-                #expect(try await socket(running, "ann.call.").takeText().contains("output"))
+                #expect(try await sendRequest(running, "ann.call.").status < 300)
+                #expect(try await openSocket(running, "ann.call.").takeText().contains("output"))
             }
-            #expect(verifier.verifications.withLock { $0 } == 1)
+            #expect(verifier.verificationCount.withLock { $0 } == 1)
             #expect(running.service.requests.allSatisfy { $0.context?.subject == "ann" })
-            let forged = try await socket(running, "ann.call.forged")
+            let forged = try await openSocket(running, "ann.call.forged")
             try await forged.send(Self.call)
             for _ in 0..<2 { #expect(try await forged.takeText().contains("unauthenticated")) }
-            #expect(verifier.verifications.withLock { $0 } == 2)
+            #expect(verifier.verificationCount.withLock { $0 } == 2)
         }
     }
 
     @Test("A request waits for an unknown key")
     func aRequestWaitsForAnUnknownKey() async throws {
-        try await with { (running) async throws in
+        try await withGateway { (running) async throws in
             let large = "\"" + String(repeating: "x", count: 100 << 10) + "\""
             #expect(
-                try await ask(running, "ann.call.newKey", "POST", "/actors/counter/a/actions/echo", large)
+                try await sendRequest(running, "ann.call.newKey", "POST", "/actors/counter/a/actions/echo", large)
                     .status == 200)
             verifier.hasNewKey.withLock { $0 = false }
-            let open = try await socket(running, "bob.call.")
+            let open = try await openSocket(running, "bob.call.")
             #expect(try await open.takeText().contains("output"))
             try await open.send(.renewToken(id: 0, token: "bob.call.newKey"))
             #expect(try await open.takeText().contains("expiresInMs"))
             verifier.hasNewKey.withLock { $0 = false }
-            #expect(try await socket(running, "cy.call.newKey").takeText().contains("output"))
+            #expect(try await openSocket(running, "cy.call.newKey").takeText().contains("output"))
         }
     }
 
     @Test("A renewal must keep the subject and the claims")
     func aRenewalMustKeepTheSubjectAndTheClaims() async throws {
-        try await with { (running) async throws in
-            let open = try await socket(running, "ann.call.admin")
+        try await withGateway { (running) async throws in
+            let open = try await openSocket(running, "ann.call.admin")
             _ = try await open.takeText()
             for token in ["ann.call.demoted", "bob.call.admin", "ann.read.admin"] {
                 try await open.send(.renewToken(id: 0, token: token))
@@ -114,28 +114,28 @@ struct CallerIdentityTests {
         }
     }
 
-    enum Ending: CaseIterable { case storedTokenRevoked, subjectRevoked, keyWithdrawn }
+    enum RevocationCause: CaseIterable { case storedTokenRevoked, subjectRevoked, keyWithdrawn }
 
-    @Test("Revocation ends open requests", arguments: Ending.allCases)
-    func revocationEndsOpenRequests(ending: Ending) async throws {
-        try await AccessMatrixTests.with(verifier: verifier) { running, make in
+    @Test("Revocation ends open requests", arguments: RevocationCause.allCases)
+    func revocationEndsOpenRequests(ending: RevocationCause) async throws {
+        try await AccessMatrixTests.withGateway(verifier: verifier) { running, make in
             let token =
                 ending == .storedTokenRevoked ? try await make(#"{"may":"call","name":"ann"}"#) : "ann.call."
             let headers = "HTTP/1.1\r\nhost: t\r\ncontent-length: 0\r\nauthorization: Bearer \(token)\r\n\r\n"
             let (waiting, listening) = (try await running.connect(), try await running.connect())
             try await waiting.send("POST /actors/counter/a/await " + headers)
             try await listening.send("GET /actors/counter/a/events/changed " + headers)
-            let idle = try await socket(running, token)
+            let idle = try await openSocket(running, token)
             _ = try await idle.takeText()
-            let silent = try await socket(running, token, calls: false)
+            let silent = try await openSocket(running, token, calls: false)
             await running.service.waitForRequests(2)
             await running.service.waitForSubscriptions(1)
             let other = try await make(#"{"may":"call"}"#)
             switch ending {
             case .storedTokenRevoked:
-                _ = try await ask(running, AccessMatrixTests.operatorToken, "DELETE", "/access/ann")
+                _ = try await sendRequest(running, AccessMatrixTests.operatorToken, "DELETE", "/access/ann")
             case .subjectRevoked:
-                _ = try await ask(running, AccessMatrixTests.operatorToken, "DELETE", "/access/jwt:ann")
+                _ = try await sendRequest(running, AccessMatrixTests.operatorToken, "DELETE", "/access/jwt:ann")
             case .keyWithdrawn: verifier.isKeyWithdrawn.withLock { $0 = true }
             }
             #expect(try await waiting.takeResponse().status == 401)
@@ -145,55 +145,55 @@ struct CallerIdentityTests {
             while !stream.suffix(7).elementsEqual("\r\n0\r\n\r\n".utf8) {
                 stream += try await listening.take(1)
             }
-            #expect(try await ask(running, token).status == 401)
-            #expect(try await ask(running, other).status < 300)
+            #expect(try await sendRequest(running, token).status == 401)
+            #expect(try await sendRequest(running, other).status < 300)
         }
     }
 
     @Test("A waiting request ends when its token expires")
     func aWaitingRequestEndsWhenItsTokenExpires() async throws {
-        try await with { (running) async throws in
-            #expect(try await ask(running, "ann.call.brief", "POST", "/actors/counter/a/await").status == 401)
+        try await withGateway { (running) async throws in
+            #expect(try await sendRequest(running, "ann.call.brief", "POST", "/actors/counter/a/await").status == 401)
         }
     }
 
     @Test("A revocation spares other subjects and later tokens")
     func aRevocationSparesOtherSubjectsAndLaterTokens() async throws {
-        try await with { (running) async throws in
+        try await withGateway { (running) async throws in
             for token in ["ann.call.59", "bob.call."] {
-                #expect(try await ask(running, token).status < 300)
+                #expect(try await sendRequest(running, token).status < 300)
             }
-            _ = try await ask(running, AccessMatrixTests.operatorToken, "DELETE", "/access/jwt:ann")
-            #expect(try await ask(running, "ann.call.59").status == 401)
+            _ = try await sendRequest(running, AccessMatrixTests.operatorToken, "DELETE", "/access/jwt:ann")
+            #expect(try await sendRequest(running, "ann.call.59").status == 401)
             for token in ["ann.call.61", "bob.call."] {
-                #expect(try await ask(running, token).status < 300)
+                #expect(try await sendRequest(running, token).status < 300)
             }
             // The name of a stored revocation must not be accepted as a token.
             for token in ["ann", "jwt:ann"] {
-                #expect(try await ask(running, token, "GET", "/status").status == 401)
+                #expect(try await sendRequest(running, token, "GET", "/status").status == 401)
             }
-            let list = try await ask(running, AccessMatrixTests.operatorToken, "GET", "/access").body
+            let list = try await sendRequest(running, AccessMatrixTests.operatorToken, "GET", "/access").body
             #expect(list.hasPrefix(#"{"tokens":[],"revocations":[{"#) && list.contains("jwt:ann"))
         }
     }
 
     @Test("A command is recorded under the authenticated name")
     func aCommandIsRecordedUnderTheAuthenticatedName() async throws {
-        try await with { (running) async throws in
-            _ = try await ask(running, "ann.call.")
-            let answer = try await ask(
+        try await withGateway { (running) async throws in
+            _ = try await sendRequest(running, "ann.call.")
+            let answer = try await sendRequest(
                 running, "ann.cancel.", "POST", "/actors/counter/a/cancel", #"{"by":"the boss"}"#)
             #expect(answer.body.contains("jwt:ann has given the command cancel"))
-            let audit = try await ask(running, AccessMatrixTests.operatorToken, "GET", "/audit").body
+            let audit = try await sendRequest(running, AccessMatrixTests.operatorToken, "GET", "/audit").body
             #expect(audit.contains(#""by":"jwt:ann""#) && !audit.contains("the boss"))
         }
     }
 
     @Test("A follower receives only the state and the status of the run")
     func aFollowerReceivesOnlyTheStateAndTheStatusOfTheRun() async throws {
-        try await with { (running) async throws in
+        try await withGateway { (running) async throws in
             let actor = #"{"state":1,"input":"private","run":{"status":"waiting","steering":["private"]}}"#
-            let sockets = [try await socket(running, "ann.follow."), try await socket(running, "bob.read.")]
+            let sockets = [try await openSocket(running, "ann.follow."), try await openSocket(running, "bob.read.")]
             for socket in sockets {
                 try await socket.send(.subscribe(id: 2, counter("a"), event: ClientWire.changesEvent))
                 for _ in 0..<2 { _ = try await socket.takeText() }
@@ -210,8 +210,8 @@ struct CallerIdentityTests {
 
     @Test("Whoami describes the caller")
     func whoamiDescribesTheCaller() async throws {
-        try await with { (running) async throws in
-            let body = try await ask(running, "ann.call+follow.", "GET", "/whoami").body
+        try await withGateway { (running) async throws in
+            let body = try await sendRequest(running, "ann.call+follow.", "GET", "/whoami").body
             #expect(
                 body.hasPrefix(
                     #"{"authentication":true,"name":"jwt:ann","subject":"ann","may":["call","follow"]"#))

@@ -21,7 +21,7 @@ private final class EchoingAdministration: ClusterAdministration {
 
 @Suite("Cluster routes") struct ClusterRouteTests {
     /// Starts a gateway whose actor service is not available yet.
-    private static func with(
+    private static func withGateway(
         _ body: (RawConnection, DeferredActorService, EchoingAdministration) async throws -> Void
     ) async throws {
         var logger = Logger(label: "test")
@@ -39,20 +39,20 @@ private final class EchoingAdministration: ClusterAdministration {
     }
 
     @Test("An EventSource receives a retry delay while the node is starting")
-    func eventSourceDuringStart() async throws {
-        try await Self.with { http, service, _ in
+    func startingNodeSendsRetryDelay() async throws {
+        try await Self.withGateway { http, service, _ in
             service.rejectRequests(with: .startingInCluster)
             let path = "/actors/counter/a/events/changed"
-            let answer = try await http.ask("GET", path, headers: ["Accept: text/event-stream"])
+            let answer = try await http.request("GET", path, headers: ["Accept: text/event-stream"])
             #expect(answer.status == 200 && answer.headers["content-type"] == "text/event-stream")
             #expect(answer.body.hasPrefix("retry: 1000\n: {"))
-            #expect(try await http.ask("GET", path).status == 503)
+            #expect(try await http.request("GET", path).status == 503)
         }
     }
 
     @Test("Every command has its route, its method and its body")
-    func routes() async throws {
-        try await Self.with { http, _, cluster in
+    func everyCommandHasRoute() async throws {
+        try await Self.withGateway { http, _, cluster in
             let routes: [(String, String, ClusterOperation)] = [
                 ("GET", "/cluster", .describe), ("GET", "/cluster/nodes", .nodes),
                 ("GET", "/cluster/partitions", .partitions), ("GET", "/cluster/tokens", .tokens),
@@ -64,19 +64,19 @@ private final class EchoingAdministration: ClusterAdministration {
                 ("GET", "/cluster/map?after=17", .map(after: 17, waitMillis: 0)),
             ]
             for (method, path, _) in routes {
-                let answer = try await http.ask(method, path, method == "POST" ? #"{"a":1}"# : nil)
+                let answer = try await http.request(method, path, method == "POST" ? #"{"a":1}"# : nil)
                 #expect(answer.status == 200, "\(method) \(path)")
                 #expect(answer.body == (method == "POST" ? #"{"body":{"a":1}}"# : #"{"body":null}"#))
             }
             #expect(cluster.recordedOperations.withLock { $0 } == routes.map(\.2))
-            let refused = try await http.ask("POST", "/cluster/down", "{}")
+            let refused = try await http.request("POST", "/cluster/down", "{}")
             #expect(refused.status == 404 && refused.body.contains(#""code":"unknown_node""#))
         }
     }
 
     @Test("Invalid commands are rejected by the gateway")
     func invalidCommandsAreRejected() async throws {
-        try await Self.with { http, _, cluster in
+        try await Self.withGateway { http, _, cluster in
             let cases: [(String, String, String?, Int)] = [
                 ("POST", "/cluster", "{}", 405), ("GET", "/cluster/init", nil, 405),
                 ("PUT", "/cluster/tokens", "{}", 405), ("POST", "/cluster/tokens/00", "{}", 405),
@@ -87,25 +87,25 @@ private final class EchoingAdministration: ClusterAdministration {
                 ("POST", "/cluster/init", "{", 400),
             ]
             for (method, path, body, status) in cases {
-                let answer = try await http.ask(method, path, body)
+                let answer = try await http.request(method, path, body)
                 #expect(answer.status == status, "\(method) \(path)")
             }
             let blanks = String(repeating: " ", count: 70_000)
-            #expect(try await http.ask("POST", "/cluster/admit", "\(blanks)1").status == 413)
+            #expect(try await http.request("POST", "/cluster/admit", "\(blanks)1").status == 413)
             #expect(cluster.recordedOperations.withLock { $0 }.isEmpty)
         }
     }
 
     @Test("Other routes return not_member until the node joins a cluster")
-    func notMember() async throws {
-        try await Self.with { http, service, _ in
+    func routesFailUntilNodeJoins() async throws {
+        try await Self.withGateway { http, service, _ in
             let requests: [(String, String, String?)] = [
                 ("GET", "/healthz", nil), ("GET", "/status", nil), ("GET", "/actors", nil),
                 ("PUT", "/actors/counter/a", nil), ("GET", "/actors/counter/a", nil),
                 ("POST", "/actors/counter/a/actions/increment", "1"),
             ]
             for (method, path, body) in requests {
-                let answer = try await http.ask(method, path, body)
+                let answer = try await http.request(method, path, body)
                 #expect(answer.status == 503, "\(method) \(path)")
                 #expect(answer.body.contains(#""group":"node","code":"not_member""#), "\(answer.body)")
                 #expect(answer.body.contains("apus cluster init"), "\(answer.body)")
@@ -115,12 +115,12 @@ private final class EchoingAdministration: ClusterAdministration {
                 _ = try service.subscribe(to: "changed", of: address) { _ in }
             }
             service.rejectRequests(with: ActorError("starting", "a moment", group: "node"))
-            #expect(try await http.ask("GET", "/healthz").body.contains(#""code":"starting""#))
+            #expect(try await http.request("GET", "/healthz").body.contains(#""code":"starting""#))
             let actors = FakeActorService()
             service.setService(actors)
-            #expect(try await http.ask("GET", "/healthz").body.hasPrefix(#"{"status":"ok""#))
-            #expect(try await http.ask("POST", requests[5].1, "1").body == #"{"output":1}"#)
-            #expect(service.kinds == actors.kinds && actors.executions == 1)
+            #expect(try await http.request("GET", "/healthz").body.hasPrefix(#"{"status":"ok""#))
+            #expect(try await http.request("POST", requests[5].1, "1").body == #"{"output":1}"#)
+            #expect(service.kinds == actors.kinds && actors.executionCount == 1)
         }
     }
 
@@ -128,10 +128,10 @@ private final class EchoingAdministration: ClusterAdministration {
     func singleNodeIsNotInCluster() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
-            let cluster = try await http.ask("GET", "/cluster")
+            let cluster = try await http.request("GET", "/cluster")
             #expect(
                 cluster.status == 200 && cluster.body.hasPrefix(#"{"member":false,"message":"this node is"#))
-            let refused = try await http.ask("POST", "/cluster/init", "{}")
+            let refused = try await http.request("POST", "/cluster/init", "{}")
             #expect(refused.status == 409 && refused.body.contains("start it with --mesh"))
         }
     }

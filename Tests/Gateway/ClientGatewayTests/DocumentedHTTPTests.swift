@@ -3,7 +3,7 @@ import Testing
 
 @Suite("Documented HTTP") struct DocumentedHTTPTests {
     @Test("A62: the gateway matches the exchanges in docs/reference/protocol.md")
-    func vectors() async throws {
+    func gatewayMatchesDocumentation() async throws {
         let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
             .deletingLastPathComponent().deletingLastPathComponent()
         let text = try String(contentsOf: root.appending(path: "docs/reference/protocol.md"), encoding: .utf8)
@@ -16,7 +16,7 @@ import Testing
             for line in lines {
                 let sides = line.split(separator: " -> ")
                 let asked = sides[0].split(separator: " ", maxSplits: 2).map(String.init)
-                let answer = try await http.ask(asked[0], asked[1], asked.count > 2 ? asked[2] : nil)
+                let answer = try await http.request(asked[0], asked[1], asked.count > 2 ? asked[2] : nil)
                 #expect("\(answer.status) \(answer.body)" == sides[1], "\(line)")
             }
         }

@@ -5,7 +5,7 @@ import Testing
 
 extension RawConnection {
     /// Requests an event stream and reads the response head.
-    fileprivate func listen(
+    fileprivate func openEventStream(
         _ path: String, method: String = "GET", version: String = "1.1", headers: [String] = []
     ) async throws -> RawHTTPResponse {
         let lines = ["\(method) \(path) HTTP/\(version)", "host: test"] + headers
@@ -28,7 +28,7 @@ extension RawConnection {
     func eventsAreStreamed() async throws {
         try await RunningGateway.with { running in
             let connection = try await running.connect()
-            let head = try await connection.listen(Self.path)
+            let head = try await connection.openEventStream(Self.path)
             #expect(head.status == 200)
             for (name, value) in [
                 ("content-type", "text/event-stream"), ("cache-control", "no-store"),
@@ -41,10 +41,10 @@ extension RawConnection {
             #expect(
                 try await connection.takeChunk() == "id: 7.1\ndata: {\ndata: \"a\":\ndata: 2\ndata: }\n\n")
             // When the host ends the subscription, the response ends and the connection is reusable.
-            running.service.end("changed", of: counter("a"), .internalError)
+            running.service.endSubscriptions("changed", of: counter("a"), .internalError)
             #expect(try await connection.takeChunk() == "")
             #expect(running.service.subscriptionCount == 0)
-            #expect(try await connection.ask("GET", "/healthz").status == 200)
+            #expect(try await connection.request("GET", "/healthz").status == 200)
         }
     }
 
@@ -52,9 +52,9 @@ extension RawConnection {
     func clientResumesAfterLastEvent() async throws {
         try await RunningGateway.with { running in
             let query = Self.path + "?x=1&lastEventId=7%2E1"
-            _ = try await running.connect().listen(query)
-            _ = try await running.connect().listen(query, headers: ["last-event-id: 8.1"])
-            #expect(running.service.starts == ["7.1", "8.1"])
+            _ = try await running.connect().openEventStream(query)
+            _ = try await running.connect().openEventStream(query, headers: ["last-event-id: 8.1"])
+            #expect(running.service.startPositions == ["7.1", "8.1"])
         }
     }
 
@@ -63,12 +63,12 @@ extension RawConnection {
         try await RunningGateway.with { running in
             let head = try await running.connect()
             #expect(
-                try await head.listen(Self.path, method: "HEAD").headers["content-type"]
+                try await head.openEventStream(Self.path, method: "HEAD").headers["content-type"]
                     == "text/event-stream")
             #expect(await head.takeAll() == "")
             #expect(running.service.subscriptionCount == 0)
             let old = try await running.connect()
-            let answer = try await old.listen(Self.path, version: "1.0")
+            let answer = try await old.openEventStream(Self.path, version: "1.0")
             #expect(answer.headers["transfer-encoding"] == nil && answer.headers["connection"] == "close")
             running.service.broadcast("changed", of: counter("a"), Payload("1"))
             let expected = ":\n\ndata: 1\n\n"
@@ -80,22 +80,22 @@ extension RawConnection {
     func unknownEventsAreRejected() async throws {
         try await RunningGateway.with { running in
             let connection = try await running.connect()
-            let unknown = try await connection.ask("GET", "/actors/counter/a/events/nope")
+            let unknown = try await connection.request("GET", "/actors/counter/a/events/nope")
             #expect(unknown.status == 404 && unknown.body.contains("has no event"))
-            #expect(try await connection.ask("GET", "/actors/nothing/a/events/changed").status == 404)
-            #expect(try await connection.ask("PUT", "/actors/counter/a/events/nope").status == 201)
-            let actor = try await connection.ask("GET", "/actors/counter/a/events/nope")
+            #expect(try await connection.request("GET", "/actors/nothing/a/events/changed").status == 404)
+            #expect(try await connection.request("PUT", "/actors/counter/a/events/nope").status == 201)
+            let actor = try await connection.request("GET", "/actors/counter/a/events/nope")
             #expect(actor.status == 200 && actor.body.contains("count"))
         }
     }
 
     @Test("An idle stream receives keep-alive comments")
-    func heartbeat() async throws {
+    func idleStreamGetsKeepAlives() async throws {
         var configuration = GatewayConfiguration()
         configuration.deadlines.heartbeat = .milliseconds(30)
         try await RunningGateway.with(configuration) { running in
             let connection = try await running.connect()
-            _ = try await connection.listen(Self.path)
+            _ = try await connection.openEventStream(Self.path)
             for _ in 0..<3 { #expect(try await connection.takeChunk() == ":\n\n") }
         }
     }
@@ -107,14 +107,14 @@ extension RawConnection {
         try await RunningGateway.with(configuration) { running in
             let payload = Payload("\"" + String(repeating: "x", count: 64 << 10) + "\"")
             let slow = try await running.connect()
-            _ = try await slow.listen(Self.path)
+            _ = try await slow.openEventStream(Self.path)
             try await slow.stopReading()
             while running.service.subscriptionCount == 1 {
                 running.service.broadcast("changed", of: counter("a"), payload)
                 await Task.yield()
             }
             let observer = try await running.connect()
-            _ = try await observer.listen("/actors/counter/a/events/@changes")
+            _ = try await observer.openEventStream("/actors/counter/a/events/@changes")
             try await observer.stopReading()
             while running.service.subscriptionCount == 1 {
                 running.service.broadcast(ClientWire.changesEvent, of: counter("a"), payload, at: "1")
@@ -122,7 +122,7 @@ extension RawConnection {
             }
             try await observer.resumeReading()
             while running.service.subscriptionCount == 0 { await Task.yield() }
-            #expect(running.service.starts.last == "1")
+            #expect(running.service.startPositions.last == "1")
             running.service.broadcast(ClientWire.changesEvent, of: counter("a"), Payload("2"), at: "2")
             while try await !observer.takeChunk().hasSuffix("id: 2\ndata: 2\n\n") {}
         }
@@ -132,13 +132,13 @@ extension RawConnection {
     func stopAndDisconnectEndStreams() async throws {
         try await RunningGateway.with { running in
             let leaving = try await running.connect()
-            _ = try await leaving.listen(Self.path)
+            _ = try await leaving.openEventStream(Self.path)
             try await leaving.close()
             await running.service.waitUntil {
                 $0.contains { if case .unsubscribed = $0 { true } else { false } }
             }
             let staying = try await running.connect()
-            _ = try await staying.listen(Self.path)
+            _ = try await staying.openEventStream(Self.path)
             _ = try await staying.takeChunk()
             async let stopped: Void = running.gateway.stop(within: .seconds(30))
             #expect(await staying.takeAll() == "0\r\n\r\n")
@@ -148,14 +148,14 @@ extension RawConnection {
     }
 
     @Test("Only allowed origins can open a stream")
-    func origins() async throws {
+    func streamRequiresAllowedOrigin() async throws {
         var configuration = GatewayConfiguration()
         _ = configuration.origins.allow("https://shop.example")
         try await RunningGateway.with(configuration) { running in
-            let forbidden = try await running.connect().listen(
+            let forbidden = try await running.connect().openEventStream(
                 Self.path, headers: ["origin: https://evil.example"])
-            #expect(forbidden.status == 403 && running.service.starts.isEmpty)
-            let friend = try await running.connect().listen(
+            #expect(forbidden.status == 403 && running.service.startPositions.isEmpty)
+            let friend = try await running.connect().openEventStream(
                 Self.path, headers: ["origin: https://shop.example"])
             #expect(friend.headers["access-control-allow-origin"] == "https://shop.example")
         }

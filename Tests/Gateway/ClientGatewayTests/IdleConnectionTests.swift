@@ -7,7 +7,7 @@ import Testing
 @Suite("Idle connections") struct IdleConnectionTests {
     /// The number of idle connections. Each uses two file descriptors in this process, so the total stays
     /// below a limit of 20,000.
-    static let count = 9_000
+    static let connectionCount = 9_000
 
     @Test("With thousands of idle connections, new and existing clients are served")
     func idleConnectionsDoNotBlockClients() async throws {
@@ -16,20 +16,20 @@ import Testing
         configuration.deadlines.handshake = .seconds(600)
         try await RunningGateway.with(configuration) { running in
             let first = try await running.connect()
-            #expect(try await first.ask("GET", "/healthz").status == 200)
+            #expect(try await first.request("GET", "/healthz").status == 200)
             let bootstrap = ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             var idle: [any Channel] = []
-            for _ in 0..<(Self.count / 100) {
+            for _ in 0..<(Self.connectionCount / 100) {
                 let batch = (0..<100).map { _ in
                     bootstrap.connect(host: "127.0.0.1", port: running.gateway.port)
                 }
                 for connecting in batch { idle.append(try await connecting.get()) }
             }
             let last = try await running.connect()
-            #expect(try await last.ask("GET", "/healthz").status == 200)
-            #expect(try await first.ask("GET", "/healthz").status == 200)
+            #expect(try await last.request("GET", "/healthz").status == 200)
+            #expect(try await first.request("GET", "/healthz").status == 200)
             // The backlog is FIFO, so all earlier connections have been accepted.
-            #expect(running.gateway.connectionCount == Self.count + 2)
+            #expect(running.gateway.connectionCount == Self.connectionCount + 2)
             for channel in idle { channel.close(promise: nil) }
         }
     }

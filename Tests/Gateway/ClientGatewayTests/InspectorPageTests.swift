@@ -28,18 +28,18 @@ struct InspectorPageTests {
     func pagesAreServedOnlyIfEnabled() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
-            let page = try await http.ask("GET", "/")
+            let page = try await http.request("GET", "/")
             #expect(page.status == 200 && page.headers["content-type"] == "text/html; charset=utf-8")
             #expect(page.headers["content-security-policy"]?.hasPrefix("default-src 'self';") == true)
-            let script = try await http.ask("GET", "/inspector/main.js?1")
+            let script = try await http.request("GET", "/inspector/main.js?1")
             #expect(script.headers["content-type"] == "text/javascript; charset=utf-8")
-            #expect(try await http.ask("POST", "/").status == 405)
+            #expect(try await http.request("POST", "/").status == 405)
         }
         var configuration = GatewayConfiguration()
         configuration.servesInspector = false
         try await RunningGateway.with(configuration) { running in
             let http = try await running.connect()
-            #expect(try await http.ask("GET", "/").status == 404)
+            #expect(try await http.request("GET", "/").status == 404)
         }
     }
 }

@@ -9,7 +9,7 @@ import Testing
 /// A cluster whose map never changes, so a long poll ends only with its connection.
 private final class StaticCluster: ClusterAdministration {
     let recordedOperations = Mutex<[ClusterOperation]>([])
-    let ended = Mutex(0)
+    let endedPollCount = Mutex(0)
 
     func perform(
         _ operation: ClusterOperation, _ body: Payload
@@ -17,7 +17,7 @@ private final class StaticCluster: ClusterAdministration {
         recordedOperations.withLock { $0.append(operation) }
         guard case .map(_, let waitMillis) = operation, waitMillis > 0 else { return Payload("{}") }
         try? await Task.sleep(for: .seconds(3600))
-        ended.withLock { $0 += 1 }
+        endedPollCount.withLock { $0 += 1 }
         throw .stopping
     }
 }
@@ -46,6 +46,6 @@ private final class StaticCluster: ClusterAdministration {
         // The stop timeout exceeds the test's time limit, so the test passes only if stopping ends the long
         // polls.
         await gateway.stop(within: .seconds(3000))
-        while cluster.ended.withLock({ $0 }) < 4 { await Task.yield() }
+        while cluster.endedPollCount.withLock({ $0 }) < 4 { await Task.yield() }
     }
 }

@@ -33,13 +33,13 @@ struct RunningGateway {
 }
 
 struct ConnectionEnded: Error {
-    var received: String
+    var receivedText: String
 }
 
 /// A TCP connection that sends exactly the bytes that a test specifies.
 final class RawConnection {
     private let channel: any Channel
-    private var arrivals: AsyncStream<[UInt8]>.Iterator
+    private var inboundChunks: AsyncStream<[UInt8]>.Iterator
     private var buffer: [UInt8] = []
 
     init(port: Int) async throws {
@@ -51,7 +51,7 @@ final class RawConnection {
                 }
             }
             .connect(host: "127.0.0.1", port: port).get()
-        arrivals = stream.makeAsyncIterator()
+        inboundChunks = stream.makeAsyncIterator()
     }
 
     private final class Collector: ChannelInboundHandler {
@@ -73,31 +73,31 @@ final class RawConnection {
     }
     func close() async throws { try await channel.close() }
     /// Waits until the connection closes, without reading.
-    func ended() async { try? await channel.closeFuture.get() }
+    func waitUntilClosed() async { try? await channel.closeFuture.get() }
     func stopReading() async throws { try await channel.setOption(.autoRead, value: false).get() }
     func resumeReading() async throws {
         try await channel.setOption(.autoRead, value: true).get()
         channel.read()
     }
 
-    private func need(_ count: Int) async throws {
+    private func fillBuffer(_ count: Int) async throws {
         while buffer.count < count {
-            guard let more = await arrivals.next(isolation: #isolation) else {
-                throw ConnectionEnded(received: String(decoding: buffer, as: UTF8.self))
+            guard let more = await inboundChunks.next(isolation: #isolation) else {
+                throw ConnectionEnded(receivedText: String(decoding: buffer, as: UTF8.self))
             }
             buffer += more
         }
     }
 
     func take(_ count: Int) async throws -> [UInt8] {
-        try await need(count)
+        try await fillBuffer(count)
         defer { buffer.removeFirst(count) }
         return Array(buffer.prefix(count))
     }
 
     /// Reads until the server closes the connection.
     func takeAll() async -> String {
-        while let more = await arrivals.next(isolation: #isolation) { buffer += more }
+        while let more = await inboundChunks.next(isolation: #isolation) { buffer += more }
         defer { buffer = [] }
         return String(decoding: buffer, as: UTF8.self)
     }
@@ -110,7 +110,7 @@ final class RawConnection {
                 return String(decoding: buffer[..<(end - 1)], as: UTF8.self)
             }
             checked = buffer.count
-            try await need(buffer.count + 1)
+            try await fillBuffer(buffer.count + 1)
         }
     }
 }
@@ -139,7 +139,7 @@ extension RawConnection {
     }
 
     /// Sends one request and reads its response.
-    func ask(
+    func request(
         _ method: String, _ path: String, _ body: String? = nil, headers: [String] = []
     ) async throws -> RawHTTPResponse {
         var text = "\(method) \(path) HTTP/1.1\r\nhost: test\r\n"

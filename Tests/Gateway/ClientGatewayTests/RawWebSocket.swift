@@ -5,7 +5,7 @@ import ApusProtocol
 struct RawWebSocket {
     let connection: RawConnection
 
-    static let upgrade =
+    static let upgradeRequest =
         "GET /connect HTTP/1.1\r\nhost: t\r\nupgrade: websocket\r\nconnection: Upgrade\r\n"
         + "sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\nsec-websocket-version: 13\r\n"
         + "sec-websocket-protocol: apus.v1.json\r\n\r\n"
@@ -15,7 +15,7 @@ struct RawWebSocket {
         _ running: RunningGateway, sendsHello: Bool = true, subprotocol: String = "apus.v1.json"
     ) async throws {
         connection = try await running.connect()
-        try await connection.send(Self.upgrade.replacing("apus.v1.json", with: subprotocol))
+        try await connection.send(Self.upgradeRequest.replacing("apus.v1.json", with: subprotocol))
         _ = try await connection.takeResponse()
         guard sendsHello else { return }
         try await send(.hello(version: 1, session: SessionID(high: 1, low: 2)))
@@ -62,7 +62,7 @@ struct RawWebSocket {
 
     func takeText() async throws -> String {
         let (opcode, payload) = try await take()
-        guard opcode == 1 else { throw ConnectionEnded(received: "opcode \(opcode): \(payload)") }
+        guard opcode == 1 else { throw ConnectionEnded(receivedText: "opcode \(opcode): \(payload)") }
         return String(decoding: payload, as: UTF8.self)
     }
 

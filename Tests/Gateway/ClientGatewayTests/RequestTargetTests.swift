@@ -47,7 +47,7 @@ struct RequestTargetTests {
 
     @Test("A node with tokens accepts any name")
     func aNodeWithTokensAcceptsAnyName() async throws {
-        try await AccessMatrixTests.with { (running, _) async throws in
+        try await AccessMatrixTests.withGateway { (running, _) async throws in
             let token = "authorization: Bearer \(AccessMatrixTests.operatorToken)\r\n"
             #expect(try await status(running, "/status", host: "any.example", token) == 200)
         }
@@ -67,10 +67,10 @@ struct RequestTargetTests {
     func aCompressedBodyIsRejectedWithItsCause() async throws {
         try await RunningGateway.with { (running) async throws in
             let (http, path) = (try await running.connect(), "/actors/counter/a/actions/increment")
-            let answer = try await http.ask("POST", path, "1", headers: ["Content-Encoding: GZIP"])
+            let answer = try await http.request("POST", path, "1", headers: ["Content-Encoding: GZIP"])
             #expect(answer.status == 415 && answer.headers["accept-encoding"] == "identity")
             #expect(
-                try await http.ask("POST", path, "1", headers: ["Content-Encoding: identity"]).status == 200)
+                try await http.request("POST", path, "1", headers: ["Content-Encoding: identity"]).status == 200)
         }
     }
 }

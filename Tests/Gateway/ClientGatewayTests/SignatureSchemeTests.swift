@@ -12,7 +12,7 @@ import Testing
         var hasTimestamp = true
         var testDescription: String { headers.keys.sorted()[0] }
 
-        func code(secrets: [String]? = nil, body: String = body, now: UInt64 = time) -> String? {
+        func errorCode(secrets: [String]? = nil, body: String = body, now: UInt64 = time) -> String? {
             let request = RawRequest(
                 method: "POST", target: "/", headers: headers.map { RawHeader($0, $1) },
                 body: Array(body.utf8))
@@ -25,20 +25,20 @@ import Testing
 
     private static let body = "{\"id\": \"evt_1\",\n \"name\": \"Zoë\"}"
     private static let time: UInt64 = 1_700_000_000
-    private static let stripe = "4a73d806d27018904cb4d405c99437f111d97c4bdf0a0bdca606c016a1481e75"
-    private static let v0: String = "v0=07aebdc6916b6e73fc409326640460400c04e67f1337545b0bfbb3c83feb3ee6"
+    private static let stripeSignature = "4a73d806d27018904cb4d405c99437f111d97c4bdf0a0bdca606c016a1481e75"
+    private static let v0Signature: String = "v0=07aebdc6916b6e73fc409326640460400c04e67f1337545b0bfbb3c83feb3ee6"
 
     static let samples: [Sample] =
         [
             Sample(
                 format: .slack, secret: "secret",
-                headers: ["x-slack-request-timestamp": "\(time)", "x-slack-signature": v0]),
+                headers: ["x-slack-request-timestamp": "\(time)", "x-slack-signature": v0Signature]),
             Sample(
                 format: .zoom, secret: "secret",
-                headers: ["x-zm-request-timestamp": "\(time)", "x-zm-signature": v0]),
+                headers: ["x-zm-request-timestamp": "\(time)", "x-zm-signature": v0Signature]),
             Sample(
                 format: .stripe, secret: "whsec_test",
-                headers: ["stripe-signature": "t=\(time),v1=00,v1=\(stripe),v0=00"]),
+                headers: ["stripe-signature": "t=\(time),v1=00,v1=\(stripeSignature),v0=00"]),
             Sample(
                 format: .header(name: "X-Hub-Signature-256", prefix: "sha256="), secret: "secret",
                 headers: [
@@ -62,32 +62,32 @@ import Testing
 
     @Test("Only the signed body with a known secret is accepted", arguments: samples)
     func onlyTheSignedBodyWithAKnownSecretIsAccepted(sample: Sample) {
-        #expect(sample.code() == nil)
-        #expect(sample.code(secrets: ["b3RoZXI=", sample.secret + "\n"]) == nil)
-        #expect(sample.code(secrets: ["b3RoZXI="]) == "invalid_signature")
-        #expect(sample.code(body: Self.body + " ") == "invalid_signature")
-        #expect(sample.code(secrets: ["", " "]) == "unconfigured")
+        #expect(sample.errorCode() == nil)
+        #expect(sample.errorCode(secrets: ["b3RoZXI=", sample.secret + "\n"]) == nil)
+        #expect(sample.errorCode(secrets: ["b3RoZXI="]) == "invalid_signature")
+        #expect(sample.errorCode(body: Self.body + " ") == "invalid_signature")
+        #expect(sample.errorCode(secrets: ["", " "]) == "unconfigured")
         for name in sample.headers.keys {
             for value in [nil, "", "t=,v1=", "v1,"] {
                 var broken = sample
                 broken.headers[name] = value
-                #expect(broken.code() == "invalid_signature")
+                #expect(broken.errorCode() == "invalid_signature")
             }
         }
     }
 
     @Test("A request cannot be replayed later", arguments: samples.filter(\.hasTimestamp))
     func aRequestCannotBeReplayedLater(sample: Sample) {
-        #expect(sample.code(now: Self.time + 300) == nil)
-        #expect(sample.code(now: Self.time + 301) == "invalid_signature")
-        #expect(sample.code(now: Self.time - 301) == "invalid_signature")
+        #expect(sample.errorCode(now: Self.time + 300) == nil)
+        #expect(sample.errorCode(now: Self.time + 301) == "invalid_signature")
+        #expect(sample.errorCode(now: Self.time - 301) == "invalid_signature")
     }
 
     @Test("Stripe's unsigned scheme is ignored")
     func stripesUnsignedSchemeIsIgnored() {
         var sample = Self.samples[2]
-        sample.headers["stripe-signature"] = "t=\(Self.time),v0=\(Self.stripe)"
-        #expect(sample.code() == "invalid_signature")
+        sample.headers["stripe-signature"] = "t=\(Self.time),v0=\(Self.stripeSignature)"
+        #expect(sample.errorCode() == "invalid_signature")
     }
 
     @Test("Generated headers are accepted", arguments: samples)
@@ -96,7 +96,7 @@ import Testing
         let headers = scheme.headers(signing: Array(Self.body.utf8), now: Self.time)
         var signed = sample
         signed.headers = Dictionary(uniqueKeysWithValues: headers.map { ($0.name, $0.value) })
-        #expect(signed.code() == nil)
+        #expect(signed.errorCode() == nil)
     }
 
     @Test("A public key verifies an Ed25519 signature from OpenSSL")
@@ -109,6 +109,6 @@ import Testing
                 "webhook-id": "msg_1", "webhook-timestamp": "\(Self.time)",
                 "webhook-signature": "v1a," + signature,
             ])
-        #expect(sample.code() == nil && sample.code(body: "{}") == "invalid_signature")
+        #expect(sample.errorCode() == nil && sample.errorCode(body: "{}") == "invalid_signature")
     }
 }

@@ -39,12 +39,12 @@ struct TypedRequestTests {
     func commonMistakesAreExplained(path: String, body: String, sentence: String) async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
-            let answer = try await http.ask("POST", path, body)
+            let answer = try await http.request("POST", path, body)
             #expect([400, 404].contains(answer.status))
             #expect(answer.body.contains(sentence), "\(answer.body)")
             // Unrelated members are ignored.
             let other = #"{"body":1,"trace":"x"}"#
-            #expect(try await http.ask("POST", "/actors/counter/a/queues/requests", other).status == 200)
+            #expect(try await http.request("POST", "/actors/counter/a/queues/requests", other).status == 200)
         }
     }
 
@@ -63,13 +63,13 @@ struct TypedRequestTests {
     func nullMeansNoInput() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
-            _ = try await http.ask("PUT", "/actors/counter/a", " null ")
+            _ = try await http.request("PUT", "/actors/counter/a", " null ")
             guard case .getOrCreate(input: nil)? = running.service.requests.first?.operation else {
                 Issue.record("`null` was taken for an input")
                 return
             }
-            #expect(try await http.ask("GET", "/status/").status == 200)
-            let missing = try await http.ask("GET", "/actors/counter/b/")
+            #expect(try await http.request("GET", "/status/").status == 200)
+            let missing = try await http.request("GET", "/actors/counter/b/")
             #expect(missing.body.contains("the last part of its key is empty"))
         }
     }
@@ -78,7 +78,7 @@ struct TypedRequestTests {
     func datesAreFormattedAsText() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
-            let answer = try await http.ask("POST", "/actors/counter/a/actions/echo", "[804592800.5E+000]")
+            let answer = try await http.request("POST", "/actors/counter/a/actions/echo", "[804592800.5E+000]")
             #expect(answer.body == #"{"output":["2026-07-01T10:00:00.500Z"]}"#)
         }
     }

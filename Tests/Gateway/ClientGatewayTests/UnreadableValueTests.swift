@@ -6,14 +6,14 @@ import Testing
 
 /// An invalid or too deeply nested value fails one request, and its connection stays open.
 @Suite("Unreadable values") struct UnreadableValueTests {
-    private static func nest(_ levels: Int) -> String {
+    private static func nestedArrays(_ levels: Int) -> String {
         String(repeating: "[", count: levels) + String(repeating: "]", count: levels)
     }
 
     @Test(
         "A14: a stored reply with invalid JSON becomes an error, in JSON and in CBOR",
         arguments: [
-            ("{\"total\":NaN}", "apus.v1.json"), (nest(64), "apus.v1.json"), (nest(64), "apus.v1.cbor"),
+            ("{\"total\":NaN}", "apus.v1.json"), (nestedArrays(64), "apus.v1.json"), (nestedArrays(64), "apus.v1.cbor"),
         ])
     func invalidReplyBecomesError(value: String, encoding: String) async throws {
         try await RunningGateway.with { running in
@@ -36,9 +36,9 @@ import Testing
             let call = RequestFrame(target: counter("a"), operation: .call(action: "hold", input: .null))
             try await send(socket, .request(id: 1, call))
             await running.service.waitForRequests(1)
-            running.service.release(.success(.output(Payload(value))))
+            running.service.completePending(.success(.output(Payload(value))))
             guard case .error(1, let error) = try await take(socket) else {
-                throw ConnectionEnded(received: "no error")
+                throw ConnectionEnded(receivedText: "no error")
             }
             #expect(error.code == "unreadable_reply")
             try await send(socket, .ping(id: 2))
@@ -47,12 +47,12 @@ import Testing
     }
 
     @Test("A14: a reply with invalid JSON becomes an error over HTTP")
-    func http() async throws {
+    func invalidReplyBecomesHTTPError() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
-            async let answer = http.ask("POST", "/actors/counter/a/actions/hold", "1")
+            async let answer = http.request("POST", "/actors/counter/a/actions/hold", "1")
             await running.service.waitForRequests(1)
-            running.service.release(.success(.output(Payload("NaN"))))
+            running.service.completePending(.success(.output(Payload("NaN"))))
             let told = try await answer
             #expect(told.status == 500 && told.body.contains("unreadable_reply"))
         }
@@ -77,10 +77,10 @@ import Testing
         try await RunningGateway.with { running in
             let socket = try await RawWebSocket(running)
             let call = RequestFrame(
-                target: counter("a"), operation: .call(action: "echo", input: Payload(Self.nest(64))))
+                target: counter("a"), operation: .call(action: "echo", input: Payload(Self.nestedArrays(64))))
             try await socket.send(.request(id: 7, call))
             guard case .error(7, let error) = try await socket.takeFrame() else {
-                throw ConnectionEnded(received: "no error")
+                throw ConnectionEnded(receivedText: "no error")
             }
             #expect(error.code == "validation_error" && error.message.contains("nested deeper than 64"))
             try await socket.send(.ping(id: 8))

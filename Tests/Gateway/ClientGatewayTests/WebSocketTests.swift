@@ -14,7 +14,7 @@ func counter(_ key: String...) -> ActorAddress {
     func subprotocolNegotiation() async throws {
         try await RunningGateway.with { running in
             let connection = try await running.connect()
-            try await connection.send(RawWebSocket.upgrade)
+            try await connection.send(RawWebSocket.upgradeRequest)
             let answer = try await connection.takeResponse()
             #expect(answer.status == 101 && answer.headers["sec-websocket-protocol"] == "apus.v1.json")
             #expect(answer.headers["sec-websocket-accept"] == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
@@ -22,7 +22,7 @@ func counter(_ key: String...) -> ActorAddress {
             try await socket.send(.hello(version: 9, session: SessionID(high: 1, low: 2)))
             #expect(try await socket.takeText() == #"{"type":"welcome","version":2,"node":"apus"}"#)
             let other = try await running.connect()
-            try await other.send(RawWebSocket.upgrade.replacing("apus.v1.json", with: "chat"))
+            try await other.send(RawWebSocket.upgradeRequest.replacing("apus.v1.json", with: "chat"))
             #expect(try await other.takeResponse().status == 426)
         }
     }
@@ -71,7 +71,7 @@ func counter(_ key: String...) -> ActorAddress {
     }
 
     @Test("A61: one connection carries calls, sends, requests and descriptions of many actors")
-    func requests() async throws {
+    func connectionMultiplexesRequests() async throws {
         try await RunningGateway.with { running in
             let socket = try await RawWebSocket(running)
             let body = Payload(#"{"a" : [1, "\u00e9"]}"#)
@@ -123,7 +123,7 @@ func counter(_ key: String...) -> ActorAddress {
                 try await socket.send(.request(id: id, call))
                 #expect(try await socket.takeFrame() == .reply(id: id, .output(Payload("5"))))
             }
-            #expect(running.service.executions == 1)
+            #expect(running.service.executionCount == 1)
             let session = SessionID(high: 1, low: 2)
             let identity = RequestIdentity.session(session, sequence: 1, acknowledged: 0)
             #expect(running.service.requests.map(\.identity) == [identity, identity])
@@ -138,7 +138,7 @@ func counter(_ key: String...) -> ActorAddress {
             #expect(try await socket.takeFrame() == .subscribed(id: 1))
             try await socket.send(.subscribe(id: 2, counter("a"), event: "nope"))
             guard case .error(2, let error) = try await socket.takeFrame() else {
-                throw ConnectionEnded(received: "")
+                throw ConnectionEnded(receivedText: "")
             }
             #expect(error.group == "event")
             for number in 1...3 {
@@ -164,7 +164,7 @@ func counter(_ key: String...) -> ActorAddress {
             for _ in 0..<2 {
                 try await socket.send(.subscribe(id: 1, counter("a"), event: "changed"))
                 #expect(try await socket.takeFrame() == .subscribed(id: 1))
-                running.service.end("changed", of: counter("a"), .moved)
+                running.service.endSubscriptions("changed", of: counter("a"), .moved)
                 #expect(try await socket.takeFrame() == .error(id: 1, .moved))
                 #expect(running.service.subscriptionCount == 0)
             }
@@ -172,7 +172,7 @@ func counter(_ key: String...) -> ActorAddress {
     }
 
     @Test("A42: a subscriber that never reads is closed; another one gets every event")
-    func slowReader() async throws {
+    func slowSubscriberIsClosed() async throws {
         var configuration = GatewayConfiguration()
         configuration.session.pendingBytesMax = 256 << 10
         configuration.linger = .milliseconds(10)
@@ -205,7 +205,7 @@ func counter(_ key: String...) -> ActorAddress {
                 try await socket.takeFrame()
                     == .event(id: 1, name: changes, payload: Payload("1"), at: "3.4"))
             await running.service.waitForSubscriptions(2)
-            #expect(running.service.starts == ["1.2", "3.4"] && running.service.subscriptionCount == 1)
+            #expect(running.service.startPositions == ["1.2", "3.4"] && running.service.subscriptionCount == 1)
             running.service.broadcast(changes, of: counter("a"), Payload("2"), at: "5.6")
             #expect(
                 try await socket.takeFrame()
@@ -236,12 +236,12 @@ func counter(_ key: String...) -> ActorAddress {
             var told: [String] = []
             while told.last != "all" {
                 guard case .event(1, changes, _, let position?) = try await socket.takeFrame() else {
-                    throw ConnectionEnded(received: "\(told)")
+                    throw ConnectionEnded(receivedText: "\(told)")
                 }
                 told.append(position)
             }
             #expect(told.count <= count, "unread updates are coalesced")
-            #expect(running.service.starts.dropFirst().allSatisfy { told.contains($0 ?? "") })
+            #expect(running.service.startPositions.dropFirst().allSatisfy { told.contains($0 ?? "") })
         }
     }
 
@@ -271,7 +271,7 @@ func counter(_ key: String...) -> ActorAddress {
             for id in 1...4 { try await socket.send(.request(id: UInt64(id), hold)) }
             await running.service.waitForRequests(4)
             try await socket.send(.request(id: 5, RequestFrame(target: counter("a"), operation: .get)))
-            running.service.release(.success(.output(.null)))
+            running.service.completePending(.success(.output(.null)))
             var ids: Set<UInt64> = []
             for _ in 1...5 {
                 switch try await socket.takeFrame() {
@@ -312,7 +312,7 @@ func counter(_ key: String...) -> ActorAddress {
             await running.service.waitForRequests(1)
             async let stopped: Void = running.gateway.stop(within: .seconds(30))
             #expect(try await idle.takeClose().code == 1001)
-            running.service.release(.success(.output(Payload("1"))))
+            running.service.completePending(.success(.output(Payload("1"))))
             #expect(try await busy.takeFrame() == .reply(id: 1, .output(Payload("1"))))
             #expect(try await busy.takeClose().code == 1001)
             await stopped

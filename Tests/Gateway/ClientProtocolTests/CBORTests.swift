@@ -3,7 +3,7 @@ import Testing
 
 /// A61: the examples are from RFC 8949, appendix A.
 @Suite("A61: conversion between CBOR and JSON") struct CBORTests {
-    static let both: [(json: String, cbor: [UInt8])] = [
+    static let roundTripExamples: [(json: String, cbor: [UInt8])] = [
         ("0", [0x00]), ("23", [0x17]), ("24", [0x18, 0x18]), ("1000", [0x19, 0x03, 0xE8]),
         ("1000000", [0x1A, 0x00, 0x0F, 0x42, 0x40]),
         ("1000000000000", [0x1B, 0, 0, 0, 0xE8, 0xD4, 0xA5, 0x10, 0]),
@@ -41,7 +41,7 @@ import Testing
 
     @Test("The examples of the CBOR standard are supported")
     func examplesOfTheStandard() throws {
-        for (json, cbor) in Self.both {
+        for (json, cbor) in Self.roundTripExamples {
             #expect(try Self.cbor(json) == cbor, "\(json)")
             #expect(try Self.json(cbor) == json)
         }
@@ -50,14 +50,14 @@ import Testing
 
     @Test("Every truncation is an error")
     func everyTruncationIsAnError() {
-        for (_, cbor) in Self.both + Self.decodeOnlyExamples {
+        for (_, cbor) in Self.roundTripExamples + Self.decodeOnlyExamples {
             for count in cbor.indices {
                 #expect(throws: CBORError.self) { try Self.json(Array(cbor[..<count])) }
             }
         }
     }
 
-    static let refused: [(cbor: [UInt8], reason: CBORError.Reason)] = [
+    static let rejectedExamples: [(cbor: [UInt8], reason: CBORError.Reason)] = [
         ([0x00, 0x00], .trailingBytes), ([0x61, 0xFF], .notUTF8),
         ([0x9B] + [UInt8](repeating: 0xFF, count: 8), .truncated),
         ([0x5B] + [UInt8](repeating: 0xFF, count: 8), .truncated),
@@ -75,7 +75,7 @@ import Testing
 
     @Test("Values without a JSON equivalent are rejected")
     func valuesWithoutJSONAreRejected() {
-        for (cbor, reason) in Self.refused {
+        for (cbor, reason) in Self.rejectedExamples {
             let found = #expect(throws: CBORError.self) { try Self.json(cbor) }
             #expect(found?.reason == reason, "\(cbor)")
         }

@@ -3,13 +3,13 @@ import Testing
 
 @Suite("Duplicate JSON members")
 struct DuplicateMemberTests {
-    private static let many = (0..<40).map { "\"k\($0)\":0" }.joined(separator: ",")
+    private static let manyMembers = (0..<40).map { "\"k\($0)\":0" }.joined(separator: ",")
 
     @Test(
         "A member is a duplicate only within one object, however it is spelled",
         arguments: [
             (#"{"a":1,"b":2,"a" : 3}"#, true), (#"[{"x":{"a":1,"\u0061":2}}]"#, true),
-            ("{\(many),\"k7\":1}", true), (#"{"a":{"b":1},"c":[{"b":1}],"a":0}"#, true), ("{\(many)}", false),
+            ("{\(manyMembers),\"k7\":1}", true), (#"{"a":{"b":1},"c":[{"b":1}],"a":0}"#, true), ("{\(manyMembers)}", false),
             (#"{"a":{"a":1},"b":[{"a":1},{"a":"a"}]}"#, false), (#"{"a":"\"a\":{","b":"}"}"#, false),
         ])
     func duplicatesAreDetectedPerObject(json: String, isDuplicate: Bool) {

@@ -39,10 +39,10 @@ import Testing
             [0x80],
             [0xF0, 0x82, 0x82, 0xAC], [0xE2, 0x82],
         ] as [[UInt8]])
-    func notUTF8(_ bytes: [UInt8]) { #expect(check([0x22] + bytes + [0x22])?.reason == .notUTF8) }
+    func rejectsInvalidUTF8(_ bytes: [UInt8]) { #expect(check([0x22] + bytes + [0x22])?.reason == .notUTF8) }
 
     @Test("64 levels pass, one more does not; a million cost nothing")
-    func depth() {
+    func nestingDepthIsLimited() {
         #expect(check(String(repeating: "[", count: 64) + String(repeating: "]", count: 64)) == nil)
         #expect(
             check(String(repeating: "[", count: 65) + String(repeating: "]", count: 65))?.reason == .tooDeep)
@@ -50,13 +50,13 @@ import Testing
     }
 
     @Test("Payloads come out as they were written, without the space around them")
-    func payloads() throws {
+    func payloadsArePreserved() throws {
         let bytes = Array(" {\"b\" : [ 1.50, \"\\u0041\" ]}\n".utf8)
         #expect(try JSONSlice.payload(checking: bytes.span).text == #"{"b" : [ 1.50, "\u0041" ]}"#)
     }
 
     @Test("Strings are written so that they read back, whatever is in them")
-    func strings() throws {
+    func stringsRoundTrip() throws {
         for text in [
             "", "a", "\"\\/", "\u{0}\u{1f}\u{7f}", "é🐦", "line\nend\r\t", String(repeating: "x\"", count: 99),
         ] {

@@ -3,7 +3,7 @@ import ApusProtocol
 import Testing
 
 @Suite("Checking encoder output") struct WrittenValueTests {
-    private func fault(_ text: String, levels: Int) -> JSONError.Reason? {
+    private func errorReason(_ text: String, levels: Int) -> JSONError.Reason? {
         do throws(JSONError) {
             try JSONScanner.check(written: Array(text.utf8).span, levels: levels)
             return nil
@@ -16,14 +16,14 @@ import Testing
             "1", "null", #""NaN""#, #"{"N":"[[[[","\\":"\"[[[N","a":[1,true]}"#, #"["\\\\",{"é":"N"}]"#,
             "[[],[],{},{}]",
         ])
-    func validOutputIsAccepted(text: String) { #expect(fault(text, levels: 2) == nil) }
+    func validOutputIsAccepted(text: String) { #expect(errorReason(text, levels: 2) == nil) }
 
     @Test("NaN and excessive nesting are rejected")
     func invalidOutputIsRejected() {
-        #expect(fault("NaN", levels: 2) == .syntax)
-        #expect(fault(#"{"a":"\\","b":NaN}"#, levels: 2) == .syntax)
-        #expect(fault("[[[]]]", levels: 2) == .tooDeep)
-        #expect(fault(#"{"a":"]]","b":[{}]}"#, levels: 2) == .tooDeep)
+        #expect(errorReason("NaN", levels: 2) == .syntax)
+        #expect(errorReason(#"{"a":"\\","b":NaN}"#, levels: 2) == .syntax)
+        #expect(errorReason("[[[]]]", levels: 2) == .tooDeep)
+        #expect(errorReason(#"{"a":"]]","b":[{}]}"#, levels: 2) == .tooDeep)
     }
 
     @Test("A document stays valid if a stored value is invalid")

@@ -37,7 +37,7 @@ import Testing
     }
 
     @Test("A63: backoff doubles from the minimum to the maximum")
-    func backoff() {
+    func backoffDoublesUpToMaximum() {
         let backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(30))
         #expect(
             (1...3).map { backoff.delay(attempts: $0, jitter: 1) } == [

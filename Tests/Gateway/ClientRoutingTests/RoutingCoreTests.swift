@@ -6,11 +6,11 @@ import Testing
 
 @Suite("Client request routing") struct RoutingCoreTests {
     @Test("A60: a request goes to its actor's owner, and through another node until there is a connection")
-    func owner() throws {
-        var (harness, first) = try RoutingHarness.started()
+    func requestGoesToOwner() throws {
+        var (harness, first) = try RoutingHarness.connectedToFirst()
         let mine = harness.request(try RoutingHarness.actor(in: 0))
         #expect(harness.takeSent(first) == [.request(mine, sequence: 1, epoch: 1)])
-        #expect(harness.connecting.isEmpty)
+        #expect(harness.pendingConnections.isEmpty)
         let passedOn = harness.request(try RoutingHarness.actor(in: 1))
         #expect(harness.takeSent(first) == [.request(passedOn, sequence: 2, epoch: nil)])
         let (second, address) = try harness.nextConnection()
@@ -42,11 +42,11 @@ import Testing
         for (epoch, revision) in [(1, 9), (2, 1)] as [(UInt64, UInt64)] {
             harness.receive(.error(id: id, redirect(epoch, revision, to: 1)), from: second)
             #expect(harness.takeSent(first).isEmpty && harness.takeSent(second).isEmpty)
-            harness.wait(.milliseconds(400))
+            harness.advance(.milliseconds(400))
             #expect(
                 harness.takeSent(second).filter { $0 != .ping } == [.request(id, sequence: 1, epoch: nil)])
         }
-        #expect(harness.answers.isEmpty)
+        #expect(harness.replies.isEmpty)
     }
 
     @Test("A60: after four redirects, a request is forwarded instead")
@@ -77,7 +77,7 @@ import Testing
         let ids = [harness.request(actor), harness.request(actor, .get), harness.request(actor)]
         let subscription = harness.subscribe(actor)
         #expect(harness.takeSent(second).count == 4)
-        harness.lose(second)
+        harness.disconnect(second)
         #expect(
             harness.takeSent(first) == [
                 .subscribe(subscription), .request(ids[0], sequence: 1, epoch: nil),
@@ -85,11 +85,11 @@ import Testing
             ])
         // Frames from the lost connection are ignored, and its address is in backoff.
         harness.receive(.event(id: subscription, name: "e", payload: Payload("1")), from: second)
-        #expect(harness.delivered.isEmpty && harness.connecting.isEmpty)
+        #expect(harness.deliveredEvents.isEmpty && harness.pendingConnections.isEmpty)
         harness.receive(.event(id: subscription, name: "e", payload: Payload("2")), from: first)
-        #expect(harness.delivered == ["2"])
+        #expect(harness.deliveredEvents == ["2"])
         #expect(harness.core.status == .connected)
-        harness.wait(.seconds(1))
+        harness.advance(.seconds(1))
         _ = harness.request(actor)
         #expect(try harness.nextConnection().address == "n2:1")
     }
@@ -103,16 +103,16 @@ import Testing
         _ = harness.request(counter("a"), .call(action: "x", input: .null))
         _ = harness.request(counter("a"), .request(queue: "q", body: .null, timeoutMillis: nil))
         for _ in 1...limit {
-            #expect(harness.answers.isEmpty)
+            #expect(harness.replies.isEmpty)
             let link = try harness.nextConnection().link
             harness.welcome(link)
             let asked = harness.takeSent(link).filter { if case .request = $0 { true } else { false } }
             #expect(asked.count == 2)
-            harness.lose(link)
-            while harness.connecting.isEmpty { harness.wait(.milliseconds(10)) }
+            harness.disconnect(link)
+            while harness.pendingConnections.isEmpty { harness.advance(.milliseconds(10)) }
         }
-        #expect(harness.answers.count == 1)
-        guard case .failure(.actor(let error))? = harness.answers.first else { return #expect(Bool(false)) }
+        #expect(harness.replies.count == 1)
+        guard case .failure(.actor(let error))? = harness.replies.first else { return #expect(Bool(false)) }
         #expect(error.code == "outcome_unknown")
     }
 
@@ -123,14 +123,14 @@ import Testing
         let done = harness.request(try RoutingHarness.actor(in: 0))
         harness.receive(.reply(id: done, .destroyed), from: first)
         #expect(harness.core.ledger.acknowledgedSequence == 0)
-        harness.lose(second)
+        harness.disconnect(second)
         #expect(harness.core.ledger.acknowledgedSequence == 0)
         harness.receive(.reply(id: open, .destroyed), from: first)
         #expect(harness.core.ledger.acknowledgedSequence == 2)
     }
 
     @Test("A7: a stopping node gets no new requests, and rejected ones are resent immediately")
-    func stopping() throws {
+    func stoppingNodeGetsNoRequests() throws {
         var (harness, first, second) = try RoutingHarness.connectedToBoth()
         let actor = try RoutingHarness.actor(in: 1)
         let (refused, answered) = (harness.request(actor), harness.request(actor))
@@ -140,7 +140,7 @@ import Testing
         let later = harness.request(actor)
         #expect(harness.takeSent(first) == [.request(later, sequence: 3, epoch: nil)])
         harness.receive(.reply(id: answered, .destroyed), from: second)
-        #expect(harness.answers == [.success(.destroyed)])
+        #expect(harness.replies == [.success(.destroyed)])
         #expect(harness.takeSent(second).isEmpty)
     }
 
@@ -155,56 +155,56 @@ import Testing
         let mine = harness.request(try RoutingHarness.actor(in: 0))
         #expect(harness.takeSent(first) == [.request(mine, sequence: 2, epoch: 2)])
         // The retry uses another node, in case the first node is the one that is stopping.
-        harness.wait(.milliseconds(200))
+        harness.advance(.milliseconds(200))
         #expect(harness.takeSent(second) == [.request(behind, sequence: 1, epoch: nil)])
     }
 
     @Test(
         "A63: a request for a moved or unavailable actor is retried after a delay",
         arguments: [ActorError.moved, .startingInCluster, ActorError("unavailable", "", group: "node")])
-    func later(_ error: ActorError) throws {
-        var (harness, first) = try RoutingHarness.started()
+    func temporaryErrorIsRetried(_ error: ActorError) throws {
+        var (harness, first) = try RoutingHarness.connectedToFirst()
         let actor = try RoutingHarness.actor(in: 0)
         let (id, subscription) = (harness.request(actor), harness.subscribe(actor))
         _ = harness.takeSent(first)
         harness.receive(.error(id: id, error), from: first)
         harness.receive(.error(id: subscription, error), from: first)
         #expect(harness.takeSent(first).isEmpty)
-        harness.wait(.seconds(2))
+        harness.advance(.seconds(2))
         let again = harness.takeSent(first)
         #expect(again.contains { if case .request(id, 1, _) = $0 { true } else { false } })
         #expect(again.contains(.subscribe(subscription)))
-        #expect(harness.answers.isEmpty && harness.failures.isEmpty)
+        #expect(harness.replies.isEmpty && harness.failures.isEmpty)
     }
 
     @Test("A14: an actor's error fails a request or subscription without a retry")
     func actorErrorIsNotRetried() throws {
-        var (harness, first) = try RoutingHarness.started()
+        var (harness, first) = try RoutingHarness.connectedToFirst()
         let actor = try RoutingHarness.actor(in: 0)
         let (id, subscription) = (harness.request(actor), harness.subscribe(actor))
         harness.receive(.error(id: id, ActorError("no", "")), from: first)
         harness.receive(.error(id: subscription, ActorError("no", "")), from: first)
-        #expect(harness.answers == [.failure(.actor(ActorError("no", "")))])
+        #expect(harness.replies == [.failure(.actor(ActorError("no", "")))])
         #expect(harness.failures == [.actor(ActorError("no", ""))])
     }
 
     @Test("A63: deadlines apply to in-flight, delayed and queued requests")
     func deadlinesApplyInEveryState() throws {
-        var (harness, first) = try RoutingHarness.started()
+        var (harness, first) = try RoutingHarness.connectedToFirst()
         let actor = try RoutingHarness.actor(in: 0)
         let sent = harness.request(actor, within: .seconds(1))
         let putOff = harness.request(actor, within: .seconds(1))
         harness.receive(.error(id: putOff, .moved), from: first)
         _ = harness.takeSent(first)
-        harness.wait(.milliseconds(990))
-        #expect(harness.answers.isEmpty)
-        harness.wait(.milliseconds(20))
-        #expect(harness.answers == [.failure(.timedOut), .failure(.timedOut)])
+        harness.advance(.milliseconds(990))
+        #expect(harness.replies.isEmpty)
+        harness.advance(.milliseconds(20))
+        #expect(harness.replies == [.failure(.timedOut), .failure(.timedOut)])
         #expect(harness.takeSent(first).contains(.cancel(sent)))
-        harness.lose(first)
+        harness.disconnect(first)
         _ = harness.request(actor, within: .seconds(1))
-        harness.wait(.milliseconds(1_010))
-        #expect(harness.answers.count == 3)
+        harness.advance(.milliseconds(1_010))
+        #expect(harness.replies.count == 3)
         #expect(harness.core.waitingIDs.isEmpty && harness.core.retryTimes.isEmpty)
     }
 
@@ -216,7 +216,7 @@ import Testing
         let id = harness.request(try RoutingHarness.actor(in: 0), within: .seconds(5))
         // Each node names the other as the owner, in an epoch that the client knows is stale.
         var sent = 0
-        while harness.answers.isEmpty {
+        while harness.replies.isEmpty {
             for (link, other) in [(first, 2), (second, 1)] as [(ClientLinkID, UInt64)] {
                 let requests = harness.takeSent(link).filter {
                     if case .request(id, 1, _) = $0 { true } else { false }
@@ -230,9 +230,9 @@ import Testing
                 harness.receive(.error(id: id, .redirect(to: entry, at: "n\(other):1")), from: link)
                 #expect(harness.takeSent(first).isEmpty && harness.takeSent(second).isEmpty)
             }
-            harness.wait(.milliseconds(10))
+            harness.advance(.milliseconds(10))
         }
-        #expect(harness.answers == [.failure(.timedOut)])
+        #expect(harness.replies == [.failure(.timedOut)])
         #expect(harness.now <= .milliseconds(5_020))
         // The delays double up to one second.
         #expect((5...14).contains(sent), "\(sent) times in five seconds")

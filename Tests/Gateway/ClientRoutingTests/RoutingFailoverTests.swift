@@ -7,13 +7,13 @@ import Testing
 @Suite("A client during a failover") struct RoutingFailoverTests {
     @Test("A slow request makes the client poll other nodes, and is rerouted when its node is marked down")
     func slowRequestIsRerouted() throws {
-        var (harness, silent) = try RoutingHarness.started()
+        var (harness, silent) = try RoutingHarness.connectedToFirst()
         let actor = try RoutingHarness.actor(in: 0)
         let (id, subscription) = (harness.request(actor), harness.subscribe(actor))
-        harness.wait(.milliseconds(400))
-        #expect(harness.connecting.isEmpty)
-        harness.wait(.milliseconds(200))
-        #expect(harness.connecting.map(\.address) == ["n2:1", "n3:1"])
+        harness.advance(.milliseconds(400))
+        #expect(harness.pendingConnections.isEmpty)
+        harness.advance(.milliseconds(200))
+        #expect(harness.pendingConnections.map(\.address) == ["n2:1", "n3:1"])
         let other = try harness.nextConnection().link
         harness.welcome(other)
         try harness.deliverMap(RoutingHarness.map([], reported: 2), from: other)
@@ -27,7 +27,7 @@ import Testing
                 .subscribe(subscription), .request(id, sequence: 1, epoch: 2),
             ])
         harness.receive(.reply(id: id, .destroyed), from: other)
-        #expect(harness.answers == [.success(.destroyed)])
+        #expect(harness.replies == [.success(.destroyed)])
     }
 
     @Test("A new map ends the backoff of a request") func newMapEndsBackoff() throws {

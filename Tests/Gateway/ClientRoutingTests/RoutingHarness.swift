@@ -28,12 +28,12 @@ struct RoutingHarness {
     var core: RoutingCore
     var now = Duration.zero
     /// The effects that the test has not consumed yet.
-    var connecting: [(link: ClientLinkID, address: String)] = []
-    var closing: [ClientLinkID] = []
+    var pendingConnections: [(link: ClientLinkID, address: String)] = []
+    var closingLinks: [ClientLinkID] = []
     var sentFrames: [ClientLinkID: [SentFrame]] = [:]
-    var answers: [Result<ActorReply, ClientError>] = []
+    var replies: [Result<ActorReply, ClientError>] = []
     var failures: [ClientError] = []
-    var delivered: [String] = []
+    var deliveredEvents: [String] = []
     var statuses: [ConnectionStatus] = []
 
     init(_ seeds: [String], _ settings: RoutingCore.Settings = .init(), session: UInt64 = 1) {
@@ -42,21 +42,21 @@ struct RoutingHarness {
             settings: settings, seed: session)
     }
 
-    mutating func act<Value>(
+    mutating func withCore<Value>(
         _ body: (inout RoutingCore, Duration, inout [RoutingCore.Effect]) -> Value
     ) -> Value {
         var effects: [RoutingCore.Effect] = []
         let value = body(&core, now, &effects)
         for effect in effects {
             switch effect {
-            case .connect(let link, let address): connecting.append((link, address.description))
-            case .send(let link, let frame): sentFrames[link, default: []].append(Self.short(frame))
-            case .close(let link): closing.append(link)
+            case .connect(let link, let address): pendingConnections.append((link, address.description))
+            case .send(let link, let frame): sentFrames[link, default: []].append(Self.summary(frame))
+            case .close(let link): closingLinks.append(link)
             case .answer(let reply, let result):
                 reply(result)
-                answers.append(result)
-            case .value(_, let value, _): delivered.append(value.text)
-            case .deliver(_, let delivery): delivered.append(delivery.payload.text)
+                replies.append(result)
+            case .value(_, let value, _): deliveredEvents.append(value.text)
+            case .deliver(_, let delivery): deliveredEvents.append(delivery.payload.text)
             case .fail(_, let error): failures.append(error)
             case .status(let status): statuses.append(status)
             case .note: break
@@ -65,7 +65,7 @@ struct RoutingHarness {
         return value
     }
 
-    private static func short(_ frame: ClientFrame) -> SentFrame {
+    private static func summary(_ frame: ClientFrame) -> SentFrame {
         switch frame {
         case .hello: .hello
         case .request(let id, let request):
@@ -82,12 +82,12 @@ struct RoutingHarness {
 
     // MARK: The client
 
-    mutating func connect() { act { core, now, effects in core.connect(now: now, &effects) } }
+    mutating func connect() { withCore { core, now, effects in core.connect(now: now, &effects) } }
 
     mutating func request(
         _ actor: ActorAddress, _ operation: RequestFrame.Operation = .destroy, within limit: Duration? = nil
     ) -> UInt64 {
-        act { core, now, effects in
+        withCore { core, now, effects in
             core.begin(
                 actor, operation, deadline: limit.map { now + $0 }, now: now, &effects, reply: { _ in })
         }
@@ -96,15 +96,15 @@ struct RoutingHarness {
     mutating func subscribe(_ actor: ActorAddress) -> UInt64 {
         let subscription = RequestLedger.Subscription(
             actor: actor, event: "e", deliver: { _ in }, fail: { _ in })
-        return act { core, now, effects in core.subscribe(subscription, now: now, &effects) }
+        return withCore { core, now, effects in core.subscribe(subscription, now: now, &effects) }
     }
 
     /// Advances the clock in steps of ten milliseconds.
-    mutating func wait(_ time: Duration) {
+    mutating func advance(_ time: Duration) {
         let end = now + time
         while now < end {
             now += .milliseconds(10)
-            act { core, now, effects in core.tick(now, &effects) }
+            withCore { core, now, effects in core.tick(now, &effects) }
         }
     }
 
@@ -112,23 +112,23 @@ struct RoutingHarness {
 
     /// Removes and returns the oldest pending connection attempt.
     mutating func nextConnection() throws -> (link: ClientLinkID, address: String) {
-        try #require(!connecting.isEmpty)
-        return connecting.removeFirst()
+        try #require(!pendingConnections.isEmpty)
+        return pendingConnections.removeFirst()
     }
 
     /// Opens the connection and delivers `welcome`.
     mutating func welcome(_ link: ClientLinkID, version: UInt64 = 2) {
-        let isWanted = act { core, now, effects in core.linkOpened(link, now: now, &effects) }
+        let isWanted = withCore { core, now, effects in core.linkOpened(link, now: now, &effects) }
         #expect(isWanted)
         receive(.welcome(version: version, node: "n"), from: link)
     }
 
     mutating func receive(_ frame: ServerFrame, from link: ClientLinkID) {
-        act { core, now, effects in core.receive(frame, from: link, now: now, &effects) }
+        withCore { core, now, effects in core.receive(frame, from: link, now: now, &effects) }
     }
 
-    mutating func lose(_ link: ClientLinkID) {
-        act { core, now, effects in core.linkClosed(link, now: now, &effects) }
+    mutating func disconnect(_ link: ClientLinkID) {
+        withCore { core, now, effects in core.linkClosed(link, now: now, &effects) }
     }
 
     /// Returns and clears the frames that were sent on a connection.
@@ -140,7 +140,7 @@ struct RoutingHarness {
         receive(.reply(id: mapRequest, .document(map.encoded())), from: link)
     }
 
-    mutating func refuseMap(_ error: ActorError, from link: ClientLinkID) throws {
+    mutating func rejectMap(_ error: ActorError, from link: ClientLinkID) throws {
         let mapRequest = try #require(core.links[link]?.mapRequest)
         receive(.error(id: mapRequest, error), from: link)
     }
@@ -168,7 +168,7 @@ struct RoutingHarness {
     }
 
     /// Returns a client that is connected to node 1. Node 1 owns partition 0, and node 2 owns partition 1.
-    static func started(_ settings: RoutingCore.Settings = .init()) throws -> (RoutingHarness, ClientLinkID) {
+    static func connectedToFirst(_ settings: RoutingCore.Settings = .init()) throws -> (RoutingHarness, ClientLinkID) {
         var harness = RoutingHarness(["n1:1"], settings)
         harness.connect()
         let (link, _) = try harness.nextConnection()
@@ -178,11 +178,11 @@ struct RoutingHarness {
         return (harness, link)
     }
 
-    /// Returns a client like `started` does, but connected to both node 1 and node 2.
+    /// Returns a client like `connectedToFirst` does, but connected to both node 1 and node 2.
     static func connectedToBoth(
         _ settings: RoutingCore.Settings = .init()
     ) throws -> (RoutingHarness, ClientLinkID, ClientLinkID) {
-        var (harness, first) = try started(settings)
+        var (harness, first) = try connectedToFirst(settings)
         let id = harness.request(try actor(in: 1), .get)
         let (second, address) = try harness.nextConnection()
         #expect(address == "n2:1")
@@ -190,7 +190,7 @@ struct RoutingHarness {
         try harness.deliverMap(map([], version: 10, reported: 2), from: second)
         harness.receive(.reply(id: id, .document(.null)), from: first)
         _ = (harness.takeSent(first), harness.takeSent(second))
-        harness.answers = []
+        harness.replies = []
         return (harness, first, second)
     }
 }

@@ -10,14 +10,14 @@ import Testing
         var harness = RoutingHarness(["a:1", "b:1", "c:1"])
         harness.connect()
         let first = try harness.nextConnection()
-        harness.lose(first.link)
+        harness.disconnect(first.link)
         // After a failed connection, the next seed is tried immediately.
         let second = try harness.nextConnection()
         #expect(second.address != first.address)
         // Without a response, the next seed is tried after the stagger delay.
-        harness.wait(.milliseconds(490))
-        #expect(harness.connecting.isEmpty)
-        harness.wait(.milliseconds(20))
+        harness.advance(.milliseconds(490))
+        #expect(harness.pendingConnections.isEmpty)
+        harness.advance(.milliseconds(20))
         let third = try harness.nextConnection()
         #expect(Set([first.address, second.address, third.address]).count == 3)
         let id = harness.request(counter("a"))
@@ -37,18 +37,18 @@ import Testing
     }
 
     @Test("A63: when all nodes are down, seeds and map addresses are retried with backoff")
-    func allNodesDown() throws {
-        var (harness, first) = try RoutingHarness.started()
-        harness.lose(first)
+    func outageIsRetriedWithBackoff() throws {
+        var (harness, first) = try RoutingHarness.connectedToFirst()
+        harness.disconnect(first)
         let ends = [try harness.nextConnection().address]
         #expect(["n2:1", "n3:1"].contains(ends[0]))
         var tried = Set(ends)
         for _ in 0..<6 {
-            harness.wait(.seconds(1))
-            while let next = harness.connecting.first {
+            harness.advance(.seconds(1))
+            while let next = harness.pendingConnections.first {
                 tried.insert(next.address)
-                harness.connecting.removeFirst()
-                harness.lose(next.link)
+                harness.pendingConnections.removeFirst()
+                harness.disconnect(next.link)
             }
         }
         #expect(tried == ["n1:1", "n2:1", "n3:1"])
@@ -62,9 +62,9 @@ import Testing
         let id = harness.request(counter("a"))
         harness.welcome(link)
         #expect(harness.takeSent(link).contains(.request(id, sequence: 1, epoch: nil)))
-        try harness.refuseMap(ActorError("alone", "", group: "cluster"), from: link)
-        harness.wait(.seconds(5))
-        #expect(harness.takeSent(link).isEmpty && harness.connecting.isEmpty)
+        try harness.rejectMap(ActorError("alone", "", group: "cluster"), from: link)
+        harness.advance(.seconds(5))
+        #expect(harness.takeSent(link).isEmpty && harness.pendingConnections.isEmpty)
         #expect(harness.core.status == .connected)
     }
 
@@ -75,68 +75,68 @@ import Testing
         let (link, _) = try harness.nextConnection()
         harness.welcome(link, version: 1)
         let id = harness.request(counter("a"))
-        harness.wait(.seconds(5))
+        harness.advance(.seconds(5))
         #expect(harness.takeSent(link) == [.hello, .request(id, sequence: 1, epoch: nil)])
     }
 
     @Test("Behind NAT, all requests use the reachable node")
     func requestsUseReachableNode() throws {
-        var (harness, first) = try RoutingHarness.started()
+        var (harness, first) = try RoutingHarness.connectedToFirst()
         let actor = try RoutingHarness.actor(in: 1)
         var attempts = 0
         for number in 1...20 {
             let id = harness.request(actor)
             #expect(harness.takeSent(first).contains(.request(id, sequence: UInt64(number), epoch: nil)))
             harness.receive(.reply(id: id, .destroyed), from: first)
-            while !harness.connecting.isEmpty {
+            while !harness.pendingConnections.isEmpty {
                 attempts += 1
-                harness.lose(harness.connecting.removeFirst().link)
+                harness.disconnect(harness.pendingConnections.removeFirst().link)
             }
-            harness.wait(.milliseconds(100))
+            harness.advance(.milliseconds(100))
         }
-        #expect(harness.answers.count == 20)
+        #expect(harness.replies.count == 20)
         // Backoff limits the attempts to an unreachable address.
         #expect(2...6 ~= attempts)
     }
 
     @Test("An advertised address that belongs to another cluster gets no requests")
     func otherClusterGetsNoRequests() throws {
-        var (harness, first) = try RoutingHarness.started()
+        var (harness, first) = try RoutingHarness.connectedToFirst()
         let actor = try RoutingHarness.actor(in: 1)
         _ = harness.request(actor)
         let (second, _) = try harness.nextConnection()
         harness.welcome(second)
         // The other cluster's node must be rejected even if no other node is connected.
-        harness.lose(first)
+        harness.disconnect(first)
         let other = RoutingHarness.map([2, 2], reported: 2, cluster: ClusterID(high: 9, low: 9))
         try harness.deliverMap(other, from: second)
-        #expect(harness.closing == [second])
+        #expect(harness.closingLinks == [second])
         _ = harness.request(actor)
         #expect(!harness.takeSent(second).contains { if case .request = $0 { true } else { false } })
     }
 
     @Test("A second connection to the same node is closed")
     func duplicateConnectionIsClosed() throws {
-        var (harness, _) = try RoutingHarness.started()
+        var (harness, _) = try RoutingHarness.connectedToFirst()
         _ = harness.request(try RoutingHarness.actor(in: 1))
         let (second, _) = try harness.nextConnection()
         harness.welcome(second)
         try harness.deliverMap(RoutingHarness.map([], reported: 1), from: second)
-        #expect(harness.closing == [second])
+        #expect(harness.closingLinks == [second])
         #expect(harness.core.links.count == 1)
     }
 
     @Test("A recreated cluster is accepted when no node of the old cluster is reachable")
     func recreatedClusterIsAccepted() throws {
-        var (harness, first) = try RoutingHarness.started()
-        harness.lose(first)
+        var (harness, first) = try RoutingHarness.connectedToFirst()
+        harness.disconnect(first)
         let id = harness.request(try RoutingHarness.actor(in: 0))
         var reopened: ClientLinkID?
         for _ in 0..<20 where reopened == nil {
-            harness.wait(.milliseconds(100))
-            while !harness.connecting.isEmpty {
-                let next = harness.connecting.removeFirst()
-                if next.address == "n1:1" { reopened = next.link } else { harness.lose(next.link) }
+            harness.advance(.milliseconds(100))
+            while !harness.pendingConnections.isEmpty {
+                let next = harness.pendingConnections.removeFirst()
+                if next.address == "n1:1" { reopened = next.link } else { harness.disconnect(next.link) }
             }
         }
         let link = try #require(reopened)
@@ -158,8 +158,8 @@ import Testing
         }
         let moved = harness.request(try RoutingHarness.actor(in: 0))
         #expect(harness.takeSent(second) == [.request(moved, sequence: 1, epoch: 2)])
-        harness.lose(first)
-        harness.wait(.seconds(2))
+        harness.disconnect(first)
+        harness.advance(.seconds(2))
         #expect(harness.core.links[second]?.mapRequest != nil)
     }
 
@@ -179,12 +179,12 @@ import Testing
         let id = harness.request(try RoutingHarness.actor(in: 1))
         _ = harness.takeSent(second)
         for _ in 0..<50 {
-            harness.wait(.milliseconds(100))
+            harness.advance(.milliseconds(100))
             if harness.takeSent(first).contains(.ping) { harness.receive(.pong(id: 0), from: first) }
             if harness.core.ledger.pending[id]?.link == first { break }
         }
         #expect(harness.core.ledger.pending[id]?.link == first)
-        #expect(harness.closing == [second])
+        #expect(harness.closingLinks == [second])
         #expect(harness.now < .seconds(5))
     }
 
@@ -196,19 +196,19 @@ import Testing
         try harness.deliverMap(RoutingHarness.map([3], epoch: 2, version: 11), from: first)
         _ = harness.takeSent(first)
         let id = harness.request(try RoutingHarness.actor(in: 0))
-        #expect(harness.connecting.isEmpty)
+        #expect(harness.pendingConnections.isEmpty)
         #expect(harness.takeSent(first) == [.request(id, sequence: 1, epoch: nil)])
         // While the request is slow, the second connection watches the map.
-        harness.wait(.seconds(1))
+        harness.advance(.seconds(1))
         #expect(harness.core.links[second]?.mapRequest != nil)
         harness.receive(.reply(id: id, .destroyed), from: first)
         for _ in 0..<70 {
-            harness.wait(.seconds(1))
+            harness.advance(.seconds(1))
             for link in [first, second] where harness.takeSent(link).contains(.ping) {
                 harness.receive(.pong(id: 0), from: link)
             }
         }
-        #expect(harness.closing == [second])
+        #expect(harness.closingLinks == [second])
         #expect(harness.core.links.keys.sorted() == [first])
     }
 
@@ -220,16 +220,16 @@ import Testing
         let (link, _) = try harness.nextConnection()
         #expect(harness.core.nextTick(after: harness.now) == .seconds(10))
         harness.welcome(link)
-        try harness.refuseMap(ActorError("alone", "", group: "cluster"), from: link)
+        try harness.rejectMap(ActorError("alone", "", group: "cluster"), from: link)
         // Only the heartbeat is due.
         #expect(harness.core.nextTick(after: harness.now) == .seconds(30))
         let id = harness.request(counter("a"))
         #expect(harness.core.nextTick(after: harness.now) == .milliseconds(100))
         harness.receive(.reply(id: id, .destroyed), from: link)
-        harness.lose(link)
+        harness.disconnect(link)
         let retry = try #require(harness.core.nextTick(after: harness.now))
         #expect(.milliseconds(125) <= retry && retry <= .milliseconds(250))
-        harness.act { core, _, effects in core.close(&effects) }
+        harness.withCore { core, _, effects in core.close(&effects) }
         #expect(harness.core.nextTick(after: harness.now) == nil)
     }
 }

@@ -5,9 +5,9 @@ import Testing
 @testable import ApusTransport
 
 @Suite("Streams of a client") struct RoutingStreamTests {
-    private func begin(_ harness: inout RoutingHarness) throws -> UInt64 {
+    private func openStream(_ harness: inout RoutingHarness) throws -> UInt64 {
         let actor = try RoutingHarness.actor(in: 0)
-        return harness.act { core, now, effects in
+        return harness.withCore { core, now, effects in
             core.beginStream(
                 actor, .call(action: "tail", input: .null), credit: 4, after: nil,
                 deadline: now + .seconds(1),
@@ -18,9 +18,9 @@ import Testing
     @Test("A stream resumes at another node with its position and its unused credit")
     func aStreamResumesAtAnotherNodeWithItsPositionAndItsUnusedCredit() throws {
         var (harness, first, second) = try RoutingHarness.connectedToBoth()
-        let id = try begin(&harness)
+        let id = try openStream(&harness)
         harness.receive(.opened(id: id), from: first)
-        harness.wait(.milliseconds(1_200))
+        harness.advance(.milliseconds(1_200))
         harness.receive(.value(id: id, Payload("1"), at: "a"), from: first)
         #expect(harness.core.ledger.acknowledgedSequence == 1)
         harness.receive(.error(id: id, .stopping), from: first)
@@ -30,17 +30,17 @@ import Testing
         // Frames of the abandoned attempt are ignored.
         harness.receive(.value(id: id, Payload("2"), at: "b"), from: first)
         harness.receive(.reply(id: id, .output(.null)), from: first)
-        #expect(harness.delivered == ["1"] && harness.answers.isEmpty)
+        #expect(harness.deliveredEvents == ["1"] && harness.replies.isEmpty)
     }
 
     @Test("A stream without positions is sent again only before its first value")
     func aStreamWithoutPositionsIsSentAgainOnlyBeforeItsFirstValue() throws {
         var (harness, first, second) = try RoutingHarness.connectedToBoth()
-        let (untouched, started) = (try begin(&harness), try begin(&harness))
+        let (untouched, started) = (try openStream(&harness), try openStream(&harness))
         for id in [untouched, started] { harness.receive(.opened(id: id), from: first) }
         harness.receive(.value(id: started, Payload("1")), from: first)
-        harness.lose(first)
+        harness.disconnect(first)
         #expect(harness.takeSent(second).contains(.request(untouched, sequence: 1, epoch: nil)))
-        #expect(harness.answers == [.failure(.actor(.streamInterrupted))])
+        #expect(harness.replies == [.failure(.actor(.streamInterrupted))])
     }
 }

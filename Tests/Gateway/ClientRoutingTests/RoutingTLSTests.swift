@@ -34,13 +34,13 @@ import Testing
             partition: PartitionID(0), epoch: Epoch(rawValue: 2), revision: 1, owner: NodeID(rawValue: 4))
         harness.receive(.error(id: forwarded, .redirect(to: entry, at: "n4:1")), from: first)
         _ = harness.request(try RoutingHarness.actor(in: 1))
-        harness.wait(.seconds(1))
-        #expect(harness.connecting.map(\.address) == ["https://n3:1"])
+        harness.advance(.seconds(1))
+        #expect(harness.pendingConnections.map(\.address) == ["https://n3:1"])
     }
 
     private func rejectNext(_ harness: inout RoutingHarness) throws {
         let (link, _) = try harness.nextConnection()
-        harness.act { core, now, effects in core.tlsFailed(link, because: "expired", now: now, &effects) }
+        harness.withCore { core, now, effects in core.tlsFailed(link, because: "expired", now: now, &effects) }
     }
 
     @Test("Requests and subscriptions fail with the cause when TLS fails at every seed")
@@ -49,11 +49,11 @@ import Testing
         harness.connect()
         _ = (harness.request(counter("a")), harness.subscribe(counter("a")))
         try rejectNext(&harness)
-        #expect(harness.answers.isEmpty && harness.failures.isEmpty)
+        #expect(harness.replies.isEmpty && harness.failures.isEmpty)
         try rejectNext(&harness)
         let failure = try #require(harness.failures.first)
         #expect(failure.description.hasPrefix("node.tls_failed") && failure.description.hasSuffix("expired"))
-        #expect(harness.answers.count == 1)
+        #expect(harness.replies.count == 1)
     }
 
     @Test("After a successful connection, a bad certificate is treated as a temporary outage")
@@ -63,13 +63,13 @@ import Testing
         let (first, _) = try harness.nextConnection()
         harness.welcome(first)
         let id = harness.request(counter("a"))
-        harness.lose(first)
-        harness.wait(.seconds(1))
+        harness.disconnect(first)
+        harness.advance(.seconds(1))
         try rejectNext(&harness)
-        harness.wait(.seconds(2))
+        harness.advance(.seconds(2))
         let (third, _) = try harness.nextConnection()
         harness.welcome(third)
-        #expect(harness.answers.isEmpty)
+        #expect(harness.replies.isEmpty)
         #expect(harness.takeSent(third).contains(.request(id, sequence: 1, epoch: nil)))
     }
 }

@@ -15,7 +15,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     static let sessionID = SessionID(high: 1, low: 2)
     static let call = RequestFrame(target: actor, operation: .get, sequence: 7, acknowledged: 6)
 
-    private func greeted(_ limits: SessionLimits = .init()) -> ClientSession {
+    private func openSession(_ limits: SessionLimits = .init()) -> ClientSession {
         var session = ClientSession(limits: limits, node: "n")
         _ = session.receive(.hello(version: 1, session: Self.sessionID))
         return session
@@ -39,19 +39,19 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
         session.subscriptions.add(asked, as: SubscriptionID(rawValue: subscription))
     }
 
-    private func closes(_ directive: ClientSession.Directive) -> Bool {
+    private func isClose(_ directive: ClientSession.Directive) -> Bool {
         if case .close = directive { true } else { false }
     }
 
     @Test("A61: hello must be the first frame, occurs once, and negotiates the lower version")
-    func hello() {
+    func helloComesFirstAndOnce() {
         var session = ClientSession(limits: .init(), node: "n")
-        expect(closes(session.receive(.ping(id: 1))))
+        expect(isClose(session.receive(.ping(id: 1))))
         guard
             case .send(.welcome(version: 2, node: "n")) = session.receive(
                 .hello(version: 3, session: Self.sessionID))
         else { return #expect(Bool(false), "no welcome") }
-        expect(closes(session.receive(.hello(version: 1, session: Self.sessionID))))
+        expect(isClose(session.receive(.hello(version: 1, session: Self.sessionID))))
     }
 
     @Test("A61: an older client gets its own protocol version")
@@ -64,20 +64,20 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("A13: a request carries its session, sequence and acknowledgement")
-    func identity() {
-        var session = greeted()
+    func requestCarriesItsIdentity() {
+        var session = openSession()
         guard case .submit(id: 5, let request) = session.receive(.request(id: 5, Self.call)) else {
             return #expect(Bool(false), "not submitted")
         }
         #expect(request.identity == .session(Self.sessionID, sequence: 7, acknowledged: 6))
-        expect(closes(session.receive(.request(id: 5, Self.call))), "an id under way is used again")
+        expect(isClose(session.receive(.request(id: 5, Self.call))), "an id under way is used again")
         expect(session.completeRequest(id: 5))
         expect(!session.completeRequest(id: 5), "a second reply is not wanted")
     }
 
     @Test("A cancelled request is abandoned, and its late reply dropped")
     func cancelledRequestIsAbandoned() {
-        var session = greeted()
+        var session = openSession()
         _ = session.receive(.request(id: 1, Self.call))
         session.recordSubmission(id: 1, token: RequestToken(rawValue: 9))
         guard case .abandon(RequestToken(rawValue: 9)) = session.receive(.cancel(id: 1)) else {
@@ -90,7 +90,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     func readingPausesAtLimit() {
         var limits = SessionLimits()
         limits.inFlightMax = 4
-        var session = greeted(limits)
+        var session = openSession(limits)
         for id in 1...4 as ClosedRange<UInt64> {
             expect(session.mayRead())
             _ = session.receive(.request(id: id, Self.call))
@@ -103,10 +103,10 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("A42: an event for a full buffer closes the connection; replies only stop the reading")
-    func slowReader() {
+    func eventOverflowClosesConnection() {
         var limits = SessionLimits()
         limits.pendingBytesMax = 100
-        var session = greeted(limits)
+        var session = openSession(limits)
         subscribe(&session, id: 1, as: 1)
         #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .send)
         #expect(session.handleEvent(Self.event("e"), id: 2, pauses: 0) == .drop)
@@ -121,7 +121,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
 
     @Test("A42: reaching the frame limit also closes the connection")
     func frameLimitClosesConnection() {
-        var session = greeted()
+        var session = openSession()
         subscribe(&session, id: 1, as: 1)
         for _ in 0..<1024 {
             #expect(session.handleEvent(Self.event("e"), id: 1, pauses: 0) == .send)
@@ -134,7 +134,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     func slowObserverIsPaused() {
         var limits = SessionLimits()
         limits.pendingBytesMax = 100
-        var session = greeted(limits)
+        var session = openSession(limits)
         subscribe(&session, id: 1, to: ClientWire.changesEvent, as: 7)
         #expect(session.handleEvent(Self.event("@changes", at: "1"), id: 1, pauses: 0) == .send)
         session.outbound.recordWrite(bytes: 100)
@@ -148,7 +148,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
 
     @Test("The rest of a long history is requested after its first part is read")
     func historyIsRequestedInParts() {
-        var session = greeted()
+        var session = openSession()
         subscribe(&session, id: 1, to: ClientWire.changesEvent, as: 7)
         let part = Self.event("@changes", at: "1.5", isPartial: true)
         #expect(
@@ -165,21 +165,21 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("A71: subscriptions are limited, and the error includes the limit")
-    func subscriptions() {
+    func subscriptionsAreLimited() {
         var limits = SessionLimits()
         limits.subscriptionsMax = 1
-        var session = greeted(limits)
+        var session = openSession(limits)
         subscribe(&session, id: 1, as: 1)
         guard
             case .send(.error(id: 2, let error)) = session.receive(.subscribe(id: 2, Self.actor, event: "e"))
         else { return #expect(Bool(false), "not refused") }
         #expect(error.metadata["limit"] == "1" && error.httpStatus == 429)
-        expect(closes(session.receive(.subscribe(id: 1, Self.actor, event: "e"))))
+        expect(isClose(session.receive(.subscribe(id: 1, Self.actor, event: "e"))))
     }
 
     @Test("A stopping session rejects requests and is drained after its last reply")
-    func stopping() {
-        var session = greeted()
+    func stoppingSessionDrains() {
+        var session = openSession()
         _ = session.receive(.request(id: 1, Self.call))
         session.stop()
         guard case .send(.error(id: 2, .stopping)) = session.receive(.request(id: 2, Self.call)) else {
@@ -194,8 +194,8 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("Ending a session releases its resources exactly once")
-    func end() {
-        var session = greeted()
+    func endReleasesResourcesOnce() {
+        var session = openSession()
         _ = session.receive(.request(id: 1, Self.call))
         session.recordSubmission(id: 1, token: RequestToken(rawValue: 9))
         subscribe(&session, id: 2, as: 3)
@@ -210,7 +210,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     private func deadlines() -> ConnectionDeadlines { ConnectionDeadlines(settings: .init(), now: .zero) }
 
     @Test("A71: a handshake times out after 10 s, even if bytes keep arriving")
-    func handshake() {
+    func handshakeTimesOut() {
         var deadlines = deadlines()
         deadlines.record(.handshake, now: .seconds(9))
         #expect(deadlines.nextDeadline == .seconds(10))
@@ -219,7 +219,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("A partial message times out after 30 s of inactivity, and a head after 30 s in total")
-    func partialMessage() {
+    func partialMessageTimesOut() {
         var deadlines = deadlines()
         deadlines.record(.partialMessage, now: .seconds(1))
         deadlines.record(.partialMessage, now: .seconds(29))
@@ -231,7 +231,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("An idle socket is pinged, and closed unless it sends data")
-    func ping() {
+    func idleSocketIsPinged() {
         var deadlines = deadlines()
         deadlines.record(.open, now: .zero)
         expect(deadlines.check(now: .seconds(24)) == .wait)
@@ -243,7 +243,7 @@ private func expect(_ value: Bool, _ comment: Comment? = nil, at location: Sourc
     }
 
     @Test("A slow response does not time out, but a stalled write does")
-    func answering() {
+    func onlyStalledResponseTimesOut() {
         var deadlines = deadlines()
         deadlines.record(.answering, now: .zero)
         expect(deadlines.check(now: .seconds(100_000)) == .wait)

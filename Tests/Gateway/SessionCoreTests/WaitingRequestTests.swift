@@ -6,7 +6,7 @@ import Testing
 @Suite("Waiting requests of a connection") struct WaitingRequestTests {
     private var session: ClientSession
     private let target: ActorAddress
-    private static let wait = RequestFrame.Operation.request(queue: "q", body: .null, timeoutMillis: nil)
+    private static let waitingOperation = RequestFrame.Operation.request(queue: "q", body: .null, timeoutMillis: nil)
 
     init() throws {
         var limits = SessionLimits()
@@ -26,12 +26,12 @@ import Testing
 
     @Test("Waiting requests do not pause reading, and are rejected above their limit")
     mutating func waitingRequestsAreLimited() {
-        let codes = (1...7).map { send($0, Self.wait) }
+        let codes = (1...7).map { send($0, Self.waitingOperation) }
         #expect(codes == Array(repeating: nil, count: 6) + ["too_many_waiting"])
         let (mayRead, call) = (session.mayRead(), send(8, .get))
         #expect(mayRead && call == nil)
         _ = session.receive(.cancel(id: 1))
-        let (large, small) = (send(9, Self.wait, bytes: 996), send(10, Self.wait, bytes: 995))
+        let (large, small) = (send(9, Self.waitingOperation, bytes: 996), send(10, Self.waitingOperation, bytes: 995))
         #expect(large == "too_many_waiting" && small == nil)
         let abandoned = session.end().requests.map(\.rawValue).sorted()
         #expect(abandoned == [2, 3, 4, 5, 6, 8, 10])

@@ -230,7 +230,7 @@ private struct Limit {
     var setting: String?
 
     init(_ name: String, _ count: Int, _ setting: String? = nil) {
-        self.init(name: name, value: Self.grouped(count), setting: setting)
+        self.init(name: name, value: Self.groupedDigits(count), setting: setting)
     }
 
     init(_ name: String, bytes: Int, _ setting: String? = nil) {
@@ -253,11 +253,11 @@ private struct Limit {
     /// Formats an amount in the largest unit that divides it.
     private static func text(of amount: Int, in units: [(size: Int, name: String)]) -> String {
         let unit = units.first { amount.isMultiple(of: $0.size) } ?? (1, "")
-        return "\(grouped(amount / unit.size)) \(unit.name)"
+        return "\(groupedDigits(amount / unit.size)) \(unit.name)"
     }
 
-    private static func grouped(_ number: Int) -> String {
+    private static func groupedDigits(_ number: Int) -> String {
         number < 1_000
-            ? String(number) : grouped(number / 1_000) + "," + String(1_000 + number % 1_000).dropFirst()
+            ? String(number) : groupedDigits(number / 1_000) + "," + String(1_000 + number % 1_000).dropFirst()
     }
 }

@@ -5,7 +5,7 @@ import Testing
 @Suite("Optional dependencies stay optional")
 struct DependencyTests {
     /// The constants in Package.swift that refer to libraries that are slow to compile.
-    private static let slow: Set = ["nioSSL", "httpClient"]
+    private static let slowLibraries: Set = ["nioSSL", "httpClient"]
 
     /// Returns all words in the declarations of these targets and of their dependencies.
     private func words(from roots: [String], withTraits: Bool) throws -> Set<String> {
@@ -35,21 +35,21 @@ struct DependencyTests {
     func testingAnActorCompilesNoCryptographicLibrary() throws {
         let words = try words(from: ["Apus", "ApusTesting"], withTraits: true)
         #expect(words.isSuperset(of: ["ApusTransport", "CApusSQLite"]))
-        #expect(words.intersection(Self.slow) == [])
+        #expect(words.intersection(Self.slowLibraries) == [])
     }
 
     @Test("The demo compiles no slow library")
     func theDemoCompilesNoSlowLibrary() throws {
         let words = try words(from: ["ApusDemo"], withTraits: true)
         #expect(words.isSuperset(of: ["ApusServer", "CApusSQLite"]))
-        #expect(words.intersection(Self.slow.union(["lifecycle"])) == [])
+        #expect(words.intersection(Self.slowLibraries.union(["lifecycle"])) == [])
     }
 
     @Test("The traits control the libraries of nodes and clients")
     func traitsControlDependencies() throws {
         for roots in [["ApusNode"], ["ApusCommand"], ["ApusClient", "ApusClientTLS"]] {
             #expect(try words(from: roots, withTraits: true).contains("nioSSL"))
-            #expect(try words(from: roots, withTraits: false).intersection(Self.slow) == [])
+            #expect(try words(from: roots, withTraits: false).intersection(Self.slowLibraries) == [])
         }
     }
 }

@@ -63,13 +63,13 @@ extension StyleRules {
                 default: break
                 }
             }
-            if curly == 0, round == 0, !continues(code, behind: line) { return nil }
+            if curly == 0, round == 0, !signatureContinues(code, after: line) { return nil }
         }
         return nil
     }
 
     /// Returns whether a signature continues on the next line.
-    private static func continues(_ code: [[UInt8]], behind line: Int) -> Bool {
+    private static func signatureContinues(_ code: [[UInt8]], after line: Int) -> Bool {
         guard line + 1 < code.count else { return false }
         let next = String(decoding: code[line + 1], as: UTF8.self).split(separator: " ").first ?? ""
         return ["{", "where", "->", "throws", "async", "rethrows"].contains { next.hasPrefix($0) }

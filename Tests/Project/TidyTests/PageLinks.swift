@@ -3,14 +3,14 @@ import Foundation
 /// Checks Markdown links, and mentions of pages in other files.
 struct PageLinks {
     /// Returns whether a file or folder exists at a repository-relative path.
-    private let exists: @Sendable (String) -> Bool
+    private let pathExists: @Sendable (String) -> Bool
     /// The anchors of each page.
     private let anchors: [String: Set<String>]
 
     init(_ sources: [SourceText], exists: @escaping @Sendable (String) -> Bool) {
         let pages = sources.filter { $0.path.hasSuffix(".md") }
         anchors = Dictionary(uniqueKeysWithValues: pages.map { ($0.path, Self.anchors(of: $0)) })
-        self.exists = exists
+        self.pathExists = exists
     }
 
     /// Returns the links whose target or anchor does not exist.
@@ -36,7 +36,7 @@ struct PageLinks {
         var path = page
         if let target = pieces.first, !target.isEmpty {
             path = Self.normalized(page.split(separator: "/").dropLast() + target.split(separator: "/"))
-            guard exists(path) else { return false }
+            guard pathExists(path) else { return false }
         }
         guard pieces.count == 2 else { return true }
         return anchors[path]?.contains(String(pieces[1])) ?? false

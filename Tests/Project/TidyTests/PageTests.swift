@@ -16,7 +16,7 @@ struct PageTests {
         let rules = try ruleTable()
         #expect(rules.entries.count > 100)
         for breach in rules.violations { Issue.record("\(breach)") }
-        for breach in try Self.sources.get().flatMap(rules.unexplained) { Issue.record("\(breach)") }
+        for breach in try Self.sources.get().flatMap(rules.undefinedCodes) { Issue.record("\(breach)") }
     }
 
     @Test("Every test that is named exists")
@@ -42,10 +42,10 @@ struct PageTests {
     func everyDocumentedCodePathExists() throws {
         let sources = try Self.sources.get()
         let page = try #require(sources.first { $0.path == "docs/internals/architecture.md" })
-        let ways = Waypoints(page: page)
+        let ways = WalkthroughReferences(page: page)
         #expect(ways.count >= 5, "a request, a step, a failover, a message to another actor, and a database")
         for page in sources where page.path.hasSuffix(".md") && page.text.contains(".swift: ") {
-            for breach in Waypoints(page: page).violations(among: sources) { Issue.record("\(breach)") }
+            for breach in WalkthroughReferences(page: page).violations(among: sources) { Issue.record("\(breach)") }
         }
     }
 
@@ -67,13 +67,13 @@ struct PageTests {
             "// (\(Self.undefinedCode), R1)", "fail(\"\(Self.undefinedCode): no\")",
             "R1 to \(Self.undefinedCode)",
         ] {
-            #expect(rules.unexplained(in: source(text)).count == 1, "\(text)")
+            #expect(rules.undefinedCodes(in: source(text)).count == 1, "\(text)")
         }
         for text in [
             "// R1", "\"%\(Self.undefinedCode)\"", "let x\(Self.undefinedCode) = 1", "-O2", "SHA256", "A",
             "R0",
         ] {
-            #expect(rules.unexplained(in: source(text)).isEmpty, "\(text)")
+            #expect(rules.undefinedCodes(in: source(text)).isEmpty, "\(text)")
         }
     }
 
@@ -123,7 +123,7 @@ struct PageTests {
             source("struct A {\n    func a() {}\n    // func b()\n}\n", path: "Sources/API/Apus/A.swift")
         ]
         let way = { (text: String) in
-            Waypoints(page: self.source(text, path: "docs/internals/architecture.md")).violations(
+            WalkthroughReferences(page: self.source(text, path: "docs/internals/architecture.md")).violations(
                 among: sources)
         }
         #expect(way("# A way\n\n1. `A.swift: a` does it. `A.swift` has it, `a: b` is none.\n").isEmpty)

@@ -31,7 +31,7 @@ struct RuleTable {
     }
 
     /// Returns a violation for each invariant code that `source` cites but the page does not define.
-    func unexplained(in source: SourceText) -> [RuleViolation] {
+    func undefinedCodes(in source: SourceText) -> [RuleViolation] {
         source.lines.enumerated().flatMap { line, text in
             Self.codes(in: text).filter { entries[$0] == nil }
                 .map { RuleViolation(source, line, "\($0) is not in \(page.path)") }
@@ -93,7 +93,7 @@ struct TestNames {
 
     private static func types(of source: SourceText) -> [String] {
         ["struct", "class", "enum", "extension"].flatMap { keyword in
-            source.codeLines(with: keyword).compactMap { source.word(behind: keyword, line: $0) }
+            source.codeLines(with: keyword).compactMap { source.word(after: keyword, line: $0) }
         }
     }
 
@@ -101,7 +101,7 @@ struct TestNames {
         Set(
             source.codeLines(with: "@Test").compactMap { line in
                 (line..<min(line + functionLinesMax, source.code.count)).lazy
-                    .compactMap { source.word(behind: "func", line: $0) }.first
+                    .compactMap { source.word(after: "func", line: $0) }.first
             })
     }
 

@@ -8,7 +8,7 @@ struct RuleTests {
     }
 
     @Test("File length is limited")
-    func fileLength() {
+    func fileLengthIsLimited() {
         let lines = { (count: Int) in String(repeating: "// x\n", count: count) }
         #expect(StyleRules.fileLength(source(lines(500))).isEmpty)
         #expect(StyleRules.fileLength(source(lines(501))).count == 1)
@@ -17,7 +17,7 @@ struct RuleTests {
     }
 
     @Test("Function length is limited")
-    func functionLength() {
+    func functionLengthIsLimited() {
         let function = { (head: String, lines: Int) in
             head + " {\n" + String(repeating: "    work()\n", count: lines - 2) + "}\n"
         }
@@ -40,7 +40,7 @@ struct RuleTests {
     }
 
     @Test("Line length is limited")
-    func lineLength() {
+    func lineLengthIsLimited() {
         #expect(StyleRules.lineLength(source(String(repeating: "é", count: 110) + "\n")).isEmpty)
         #expect(
             StyleRules.lineLength(source("a\n" + String(repeating: "x", count: 111) + "\n")).map(\.line) == [
@@ -51,7 +51,7 @@ struct RuleTests {
     @Test(
         "Whitespace errors are reported",
         arguments: ["\tlet a = 1\n", "let a = 1 \n", "let a = 1", "let a = 1\r\n", "let a = 1\n\n"])
-    func whitespace(text: String) {
+    func badWhitespaceIsReported(text: String) {
         #expect(StyleRules.whitespace(source(text)).count == 1)
         #expect(StyleRules.whitespace(source("let a = 1\n")).isEmpty)
         #expect(StyleRules.whitespace(source("all:\n\ttrue\n", path: "Makefile")).isEmpty)
@@ -63,33 +63,33 @@ struct RuleTests {
             "struct StringUtils {}", "public final class LaneManager: Sendable {", "enum Helpers {}",
             "actor Manager {}",
         ])
-    func names(text: String) {
-        #expect(StyleRules.names(source(text + "\n")).count == 1)
+    func bannedNamesAreReported(text: String) {
+        #expect(StyleRules.bannedNames(source(text + "\n")).count == 1)
     }
 
     @Test("File names are checked without false positives")
     func fileNamesAreCheckedWithoutFalsePositives() {
-        #expect(StyleRules.names(source("", path: "Sources/API/Apus/StringUtils.swift")).count == 1)
-        #expect(StyleRules.names(source("", path: "Sources/API/Apus/Helpers/A.swift")).count == 1)
+        #expect(StyleRules.bannedNames(source("", path: "Sources/API/Apus/StringUtils.swift")).count == 1)
+        #expect(StyleRules.bannedNames(source("", path: "Sources/API/Apus/Helpers/A.swift")).count == 1)
         for text in [
             "extension FileManager {}", "let manager = FileManager.default", "// struct Utils",
             "struct Util1 {}",
         ] {
-            #expect(StyleRules.names(source(text + "\n")).isEmpty, "\(text)")
+            #expect(StyleRules.bannedNames(source(text + "\n")).isEmpty, "\(text)")
         }
     }
 
     @Test("Markers of unfinished work are reported")
     func unfinishedWorkIsReported() {
         for text in ["// TO" + "DO: later", "// FIX" + "ME", "let a = 1 // X" + "XX", "fatalError(\"no\")"] {
-            #expect(StyleRules.unfinished(source(text + "\n")).count == 1, "\(text)")
-            #expect(StyleRules.unfinished(source(text + "\n", path: "Tests/A/B.swift")).isEmpty)
+            #expect(StyleRules.unfinishedWork(source(text + "\n")).count == 1, "\(text)")
+            #expect(StyleRules.unfinishedWork(source(text + "\n", path: "Tests/A/B.swift")).isEmpty)
         }
-        #expect(StyleRules.unfinished(source("// fatalError(\"x\") is not used here\n")).isEmpty)
+        #expect(StyleRules.unfinishedWork(source("// fatalError(\"x\") is not used here\n")).isEmpty)
     }
 
     @Test("Escape hatches are checked")
-    func escapeHatches() {
+    func escapeHatchesNeedComments() {
         for text in [
             "final class A: @unchecked Sendable {}", "nonisolated(unsafe) var a = 1", "precondition(a > 0)",
             "let b = unsafe f()", "let url = \"http://a\"; precondition(a)", "preconditionFailure(\"x\")",
@@ -107,8 +107,8 @@ struct RuleTests {
 
     @Test("Forbidden words are reported")
     func forbiddenWordsAreReported() {
-        #expect(StyleRules.foreignWords(source("// written with Copi" + "lot\n")).count == 1)
-        #expect(StyleRules.foreignWords(source("// the pilot\n")).isEmpty)
+        #expect(StyleRules.forbiddenWords(source("// written with Copi" + "lot\n")).count == 1)
+        #expect(StyleRules.forbiddenWords(source("// the pilot\n")).isEmpty)
     }
 
     @Test(
@@ -119,7 +119,7 @@ struct RuleTests {
             ("ApusClient", "ApusStorage"), ("ApusGateway", "ApusClient"), ("ApusActorCore", "CApusSQLite"),
             ("ApusGateway/Session", "NIOCore"),
         ])
-    func importsOfOtherLayers(target: String, module: String) {
+    func forbiddenImportsAreReported(target: String, module: String) {
         for form in ["import \(module)", "@testable import \(module)", "public import struct \(module).A"] {
             let violations = Layers.violations(in: source(form + "\n", path: "Sources/X/\(target)/A.swift"))
             #expect(violations.count == 1, "\(target): \(form)")
@@ -134,13 +134,13 @@ struct RuleTests {
             ("ApusNode", "NIOCore"),
             ("ApusWorkflowCore", "ApusBase"), ("ApusGateway", "NIOHTTP1"), ("ApusClient", "ApusTransport"),
         ])
-    func importsOfLowerLayers(target: String, module: String) {
+    func lowerLayerImportsAreAllowed(target: String, module: String) {
         let text = "// import ApusRuntime\nimport \(module)\nlet a = \"import ApusRuntime\"\n"
         #expect(Layers.violations(in: source(text, path: "Sources/X/\(target)/A.swift")).isEmpty)
     }
 
     @Test("A target without a layer is reported")
-    func aTargetWithoutALayer() {
+    func targetWithoutLayerIsReported() {
         #expect(Layers.violations(in: source("", path: "Sources/X/Attic/A.swift")).count == 1)
         #expect(Layers.violations(in: source("", path: "Examples/Counter/A.swift")).isEmpty)
     }

@@ -3,16 +3,16 @@ struct RuleViolation: CustomStringConvertible {
     let path: String
     /// The one-based line number.
     let line: Int
-    let sentence: String
+    let message: String
 
     /// Creates a violation from a zero-based line number.
     init(_ source: SourceText, _ line: Int, _ sentence: String) {
         path = source.path
         self.line = line + 1
-        self.sentence = sentence
+        self.message = sentence
     }
 
-    var description: String { "\(path):\(line): \(sentence)" }
+    var description: String { "\(path):\(line): \(message)" }
 }
 
 /// The rules that are checked on each file separately (CONTRIBUTING.md).
@@ -25,8 +25,8 @@ enum StyleRules {
     /// Each rule with its name.
     static let all: [(name: String, check: @Sendable (SourceText) -> [RuleViolation])] = [
         ("file length", fileLength), ("function length", functionLength), ("line length", lineLength),
-        ("whitespace", whitespace), ("names", names), ("unfinished work", unfinished),
-        ("escape hatches", escapeHatches), ("foreign words", foreignWords),
+        ("whitespace", whitespace), ("names", bannedNames), ("unfinished work", unfinishedWork),
+        ("escape hatches", escapeHatches), ("foreign words", forbiddenWords),
     ]
 
     static func fileLength(_ source: SourceText) -> [RuleViolation] {
@@ -67,7 +67,7 @@ enum StyleRules {
         return violations
     }
 
-    static func names(_ source: SourceText) -> [RuleViolation] {
+    static func bannedNames(_ source: SourceText) -> [RuleViolation] {
         let banned = ["Utils", "Util", "Utilities", "Helpers", "Helper", "Manager"]
         func offends(_ name: String) -> Bool { banned.contains { name.hasSuffix($0) } }
         var violations: [RuleViolation] = []
@@ -93,7 +93,7 @@ enum StyleRules {
         return violations
     }
 
-    static func unfinished(_ source: SourceText) -> [RuleViolation] {
+    static func unfinishedWork(_ source: SourceText) -> [RuleViolation] {
         guard source.folder == "Sources" || source.folder == "Examples" else { return [] }
         var violations: [RuleViolation] = []
         for word in ["TODO", "FIXME", "XXX"] where source.text.contains(word) {
@@ -137,7 +137,7 @@ enum StyleRules {
     }
 
     /// Rejects remarks about the tools with which the code was written.
-    static func foreignWords(_ source: SourceText) -> [RuleViolation] {
+    static func forbiddenWords(_ source: SourceText) -> [RuleViolation] {
         // Concatenated, so that this file does not violate the rule.
         let words = ["Cla" + "ude", "Chat" + "GPT", "Copi" + "lot", "AI-gen" + "erated", "AI gen" + "erated"]
         return words.filter { source.text.contains($0) }.flatMap { word in

@@ -17,14 +17,14 @@ struct SwitchTests {
 
     private static let sources = Result { try Repository.sources() }
 
-    private func places(of word: String) throws -> [(source: SourceText, line: Int)] {
+    private func occurrences(of word: String) throws -> [(source: SourceText, line: Int)] {
         try Self.sources.get().filter { $0.isSwift && ["Sources", "Examples"].contains($0.folder) }
             .flatMap { source in source.codeLines(with: word).map { (source, $0) } }
     }
 
     @Test("Only cores use the test switches", arguments: switches)
     func onlyCoresUseTestSwitches(word: String) throws {
-        let places = try places(of: word)
+        let places = try occurrences(of: word)
         #expect(!places.isEmpty, "\(word) no longer exists")
         for (source, line) in places
         where Self.allowedFolders.isDisjoint(with: [source.target ?? "", source.subfolder]) {
@@ -35,7 +35,7 @@ struct SwitchTests {
     /// The switches must not be visible outside the package.
     @Test("No test switch is public", arguments: switches)
     func noTestSwitchIsPublic(word: String) throws {
-        for (source, line) in try places(of: word) {
+        for (source, line) in try occurrences(of: word) {
             #expect(!source.codeContains("public", line: line), "\(source.path):\(line + 1) shows \(word)")
         }
     }

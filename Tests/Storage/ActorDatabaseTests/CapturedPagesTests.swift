@@ -23,7 +23,7 @@ struct CapturedPagesTests {
 
     @Test(
         "A truncated page reads as zeros after regrowth, before and after the commits are applied")
-    func truncateThenGrow() throws {
+    func regrownPageReadsAsZeros() throws {
         let pages = try CapturedPages(table)
         try write(pages, [1, 2, 3, 4, 5], 7)
         try #require(try pages.commit()).apply(to: table)
@@ -46,7 +46,7 @@ struct CapturedPagesTests {
     }
 
     @Test("Reverting a commit restores the pages that it truncated")
-    func revertTruncation() throws {
+    func revertRestoresTruncatedPages() throws {
         let pages = try CapturedPages(table)
         try write(pages, [1, 2, 3], 7)
         _ = try pages.commit()
@@ -59,7 +59,7 @@ struct CapturedPagesTests {
     }
 
     @Test("Reverting a commit does not retain pages that were applied in the meantime")
-    func revertAfterApplying() throws {
+    func revertDropsAppliedPages() throws {
         let pages = try CapturedPages(table)
         try write(pages, [1], 7)
         let first = try #require(try pages.commit())
@@ -73,7 +73,7 @@ struct CapturedPagesTests {
     }
 
     @Test("Discarded writes have no effect")
-    func discard() throws {
+    func discardedWritesHaveNoEffect() throws {
         let pages = try CapturedPages(table)
         try write(pages, [1, 2], 7)
         pages.discard()

@@ -20,7 +20,7 @@ struct ConversionTests {
 
     /// Each SQL expression with every type that can read it, and the result. All other types must throw.
     /// Dates are shown as Unix time.
-    private static let table: [(expression: String, results: [String: String])] = [
+    private static let conversions: [(expression: String, results: [String: String])] = [
         ("NULL", [:]),
         (
             "1",
@@ -89,7 +89,7 @@ struct ConversionTests {
 
     @Test("Every storage class converts to every type exactly, or throws")
     func conversionMatrix() {
-        for (sql, expected) in Self.table {
+        for (sql, expected) in Self.conversions {
             let found: [String: String?] = [
                 "Int": read(Int.self, sql), "UInt8": read(UInt8.self, sql), "Double": read(Double.self, sql),
                 "Float": read(Float.self, sql), "Bool": read(Bool.self, sql),
@@ -106,7 +106,7 @@ struct ConversionTests {
     }
 
     @Test("A number that is not a Unix time is rejected with the conversion to use")
-    func dateHints() {
+    func invalidDateSuggestsConversion() {
         for (sql, hint) in [("2461406.5", "datetime(column)"), ("1798761600000", "column / 1000.0")] {
             let error = #expect(throws: DatabaseError.self) {
                 try database.first(Date.self, SQL(text: "SELECT \(sql)"))
@@ -116,7 +116,7 @@ struct ConversionTests {
     }
 
     @Test("UTC offsets are accepted in their usual spellings, and impossible ones are rejected")
-    func offsets() {
+    func utcOffsetsAreValidated() {
         let valid: [(String, Double)] = [
             ("Z", 0), ("z", 0), (" UTC", 0), (" +00:00", 0), ("+0200", 2), ("+02", 2), (" -0330", -3.5),
             ("\u{2212}05:00", -5), (" GMT+0545", 5.75), (" +0100 CET", 1), ("+14:00", 14), (" ", 0),
@@ -137,7 +137,7 @@ struct ConversionTests {
     private enum Shape: Codable, Equatable { case circle(radius: Double) }
 
     @Test("A single JSON column decodes as the whole value or as one property")
-    func jsonColumns() throws {
+    func singleJSONColumnDecodes() throws {
         let settings = Settings(theme: "dark", size: 3)
         #expect(
             try database.query(Settings?.self, "SELECT \(settings) UNION ALL SELECT NULL") == [settings, nil])
@@ -162,7 +162,7 @@ struct ConversionTests {
     }
 
     @Test("A collection in an IN list is expanded, and is JSON everywhere else")
-    func inLists() throws {
+    func collectionExpandsForINList() throws {
         try database.execute("CREATE TABLE t (id); INSERT INTO t VALUES (1), (2), (3), ('user')")
         let (ids, none, optional): ([Int], [Int], [Int]?) = ([1, 2], [], [3])
         let piece: SQL = "\(ids)"

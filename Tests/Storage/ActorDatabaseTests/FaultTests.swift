@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Page I/O failures")
 struct FaultTests {
-    private static let moment = TransactionContext(microseconds: 0, seed: 0)
+    private static let context = TransactionContext(microseconds: 0, seed: 0)
 
     /// Test transactions, each of which changes several pages.
     private static let turns: [(name: String, statements: [SQL])] = [
@@ -15,7 +15,7 @@ struct FaultTests {
     ]
 
     private func content(_ database: ActorDatabase) throws -> [[SQLRow]] {
-        database.begin(.read, at: Self.moment)
+        database.begin(.read, at: Self.context)
         defer { database.rollback() }
         return [
             try database.rows("SELECT * FROM a"), try database.rows("SELECT * FROM sqlite_schema"),
@@ -27,7 +27,7 @@ struct FaultTests {
     func failureOfEachPageCall(name: String) throws {
         let table = PageTable()
         let database = ActorDatabase(source: table)
-        database.begin(at: Self.moment)
+        database.begin(at: Self.context)
         try database.execute("CREATE TABLE a (b INTEGER PRIMARY KEY, c)")
         for number in 1...200 { try database.execute("INSERT INTO a VALUES (\(number), zeroblob(200))") }
         try #require(try database.commit()).apply(to: table)
@@ -36,7 +36,7 @@ struct FaultTests {
         let statements = try #require(Self.turns.first { $0.name == name }).statements
 
         func turn() throws(DatabaseError) -> DatabaseChange? {
-            database.begin(at: Self.moment)
+            database.begin(at: Self.context)
             for statement in statements { try database.execute(statement) }
             return try database.commit()
         }
@@ -71,12 +71,12 @@ struct FaultTests {
     }
 
     @Test("Invalid pages are reported as damaged, and I/O failures as unavailable")
-    func damagedPages() throws {
+    func invalidPagesAreDamage() throws {
         let table = PageTable()
         table.writePage(1, [UInt8](repeating: 7, count: PageDelta.pageBytes))
         table.setPageCount(1)
         let database = ActorDatabase(source: table)
-        database.begin(at: Self.moment)
+        database.begin(at: Self.context)
         let error = #expect(throws: DatabaseError.self) { try database.execute("CREATE TABLE a (b)") }
         #expect(error?.reason == .damaged)
         #expect(error?.message == "file is not a database")
@@ -86,15 +86,15 @@ struct FaultTests {
     }
 
     @Test("An I/O failure aborts the transaction even if the actor catches the error")
-    func caughtFailure() throws {
+    func caughtIOFailureStillAborts() throws {
         let table = PageTable()
         let database = ActorDatabase(source: table)
-        database.begin(at: Self.moment)
+        database.begin(at: Self.context)
         try database.execute("CREATE TABLE a (b); CREATE TABLE c (d); INSERT INTO c VALUES (1)")
         try #require(try database.commit()).apply(to: table)
         database.markApplied(through: database.revision)
         database.close()
-        database.begin(at: Self.moment)
+        database.begin(at: Self.context)
         try database.execute("INSERT INTO a VALUES (1)")
         database.faultInjector = { _ in true }
         #expect(throws: DatabaseError.self) { try database.execute("INSERT INTO c VALUES (2)") }

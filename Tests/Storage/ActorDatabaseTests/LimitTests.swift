@@ -5,15 +5,15 @@ import Testing
 
 @Suite("Restrictions, limits and errors of an actor's database")
 struct LimitTests {
-    private static let moment = TransactionContext(microseconds: 0, seed: 0)
+    private static let context = TransactionContext(microseconds: 0, seed: 0)
 
     private func open(_ limits: DatabaseLimits = DatabaseLimits()) throws -> ActorDatabase {
         let database = ActorDatabase(source: PageTable(), limits: limits)
-        database.begin(at: Self.moment)
+        database.begin(at: Self.context)
         try database.execute("CREATE TABLE a (b UNIQUE NOT NULL, c REFERENCES a (b))")
         // This puts the internal BEGIN and COMMIT in the statement cache.
         #expect(try database.commit() != nil)
-        database.begin(at: Self.moment)
+        database.begin(at: Self.context)
         return database
     }
 
@@ -33,7 +33,7 @@ struct LimitTests {
             ("SELECT * FROM pragma_journal_mode('WAL')", ""), ("VACUUM", "cannot VACUUM"),
             ("VACUUM INTO 'file'", "cannot VACUUM"),
         ])
-    func refusals(statement: String, sentence: String) throws {
+    func rejectsForbiddenStatements(statement: String, sentence: String) throws {
         let database = try open()
         let error = #expect(throws: DatabaseError.self) { try database.execute(SQL(text: statement)) }
         #expect(error?.description.contains(sentence) == true, "\(error?.description ?? "")")
@@ -49,10 +49,10 @@ struct LimitTests {
             "SELECT * FROM pragma_table_info('a')", "PRAGMA application_id = 7", "PRAGMA optimize",
             "PRAGMA defer_foreign_keys = ON", "PRAGMA foreign_key_check", "PRAGMA integrity_check",
         ])
-    func allowedPragmas(statement: String) throws { try open().execute(SQL(text: statement)) }
+    func safePragmasAreAllowed(statement: String) throws { try open().execute(SQL(text: statement)) }
 
     @Test("Errors include the statement, the position and SQLite's message")
-    func errors() throws {
+    func errorsIncludeStatement() throws {
         let database = try open()
         func failure(_ statement: SQL) -> DatabaseError? {
             #expect(throws: DatabaseError.self) { try database.execute(statement) }
@@ -83,7 +83,7 @@ struct LimitTests {
     }
 
     @Test("A decoding error names the column")
-    func wrongTypes() throws {
+    func decodingErrorNamesColumn() throws {
         let database = try open()
         func failure(_ statement: SQL) -> String? {
             (#expect(throws: DatabaseError.self) { try database.query(Person.self, statement) })?.message
@@ -101,14 +101,14 @@ struct LimitTests {
     }
 
     @Test("Exceeding a limit reports that limit, and the database remains usable")
-    func limits() throws {
+    func exceededLimitIsReported() throws {
         let limits = DatabaseLimits(
             databaseBytesMax: 400_000, changedBytesMax: 200_000, resultRowsMax: 10, resultBytesMax: 50_000,
             valueBytesMax: 100_000, statementTime: .milliseconds(50))
         let database = try open(limits)
         let endless = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) "
         func failure(_ text: String) -> String {
-            database.begin(at: Self.moment)
+            database.begin(at: Self.context)
             let error = #expect(throws: DatabaseError.self) {
                 _ = try database.rows(SQL(text: text))
                 _ = try database.commit()
@@ -126,16 +126,16 @@ struct LimitTests {
         #expect(failure(many).contains("200000 bytes of changed pages"))
         let tooMany = "INSERT INTO a SELECT zeroblob(90000) || value, NULL FROM json_each('[1,2,3,4,5]')"
         #expect(failure(tooMany).contains("limit of 400000 bytes"))
-        database.begin(at: Self.moment)
+        database.begin(at: Self.context)
         #expect(try database.query(Int.self, "SELECT count(*) FROM a") == [0])
         try database.execute("INSERT INTO a VALUES (1, NULL)")
         #expect(try database.commit() != nil)
     }
 
     @Test("A read-only transaction rejects writes")
-    func readOnly() throws {
+    func readTransactionRejectsWrites() throws {
         let database = try open()
-        database.begin(.read, at: Self.moment)
+        database.begin(.read, at: Self.context)
         for statement: SQL in ["INSERT INTO a VALUES (1, 1)", "DROP TABLE a", "PRAGMA application_id = 3"] {
             let error = #expect(throws: DatabaseError.self) { try database.execute(statement) }
             #expect(error?.message == "the database is read-only here")
@@ -144,17 +144,17 @@ struct LimitTests {
     }
 
     @Test("A temporary table is dropped when its transaction ends")
-    func temporaryTables() throws {
+    func tempTableEndsWithTransaction() throws {
         let database = try open()
         try database.execute("CREATE TEMP TABLE t (x); INSERT INTO t VALUES (1)")
         #expect(try database.query(Int.self, "SELECT x FROM t") == [1])
         #expect(try database.commit() == nil)
-        database.begin(at: Self.moment)
+        database.begin(at: Self.context)
         #expect(throws: DatabaseError.self) { try database.rows("SELECT x FROM t") }
     }
 
     @Test("ON CONFLICT ROLLBACK aborts the whole transaction")
-    func conflictRollback() throws {
+    func conflictRollbackAbortsTransaction() throws {
         let database = try open()
         try database.execute("INSERT INTO a VALUES (1, NULL)")
         #expect(throws: DatabaseError.self) {
@@ -169,12 +169,12 @@ struct LimitTests {
     }
 
     @Test("A deferred foreign key violation fails the commit")
-    func deferredForeignKey() throws {
+    func deferredViolationFailsCommit() throws {
         let database = try open()
         try database.execute("PRAGMA defer_foreign_keys = ON; INSERT INTO a VALUES (1, 5)")
         let error = #expect(throws: DatabaseError.self) { try database.commit() }
         #expect(error?.reason == .constraint)
-        database.begin(at: Self.moment)
+        database.begin(at: Self.context)
         #expect(try database.query(Int.self, "SELECT count(*) FROM a") == [0])
     }
 }

@@ -4,11 +4,11 @@ import ApusStorage
 /// A differential test harness that runs the same SQL on an `ActorDatabase` and on a plain SQLite file.
 final class OracleHarness {
     private let table = PageTable()
-    private let plain = PlainDatabase()
+    private let oracle = PlainDatabase()
     private var database: ActorDatabase
     private var sql: RandomSQL
     /// The commits that have not yet been applied to the page table.
-    private var unapplied: [(change: DatabaseChange, revision: UInt64)] = []
+    private var unappliedCommits: [(change: DatabaseChange, revision: UInt64)] = []
     /// The executed operations, for failure reports.
     private(set) var history: [String] = []
 
@@ -31,10 +31,10 @@ final class OracleHarness {
         database.begin(at: TransactionContext(microseconds: 0, seed: 0))
         for table in 0...2 {
             let statement = "CREATE TABLE t\(table) (id INTEGER PRIMARY KEY, a, b, c)"
-            plain.execute(statement)
+            oracle.execute(statement)
             _ = try? database.execute(SQL(text: statement))
         }
-        if let change = try? database.commit() { unapplied.append((change, database.revision)) }
+        if let change = try? database.commit() { unappliedCommits.append((change, database.revision)) }
     }
 
     /// A mismatch between the two databases.
@@ -47,17 +47,17 @@ final class OracleHarness {
     }
 
     /// Runs a random transaction on both databases.
-    func turn() throws {
-        var calls = sql.happens(25) ? sql.number(0...60) : Int.max
-        let isLasting = sql.happens(50)
+    func runTurn() throws {
+        var calls = sql.randomBool(25) ? sql.number(0...60) : Int.max
+        let isLasting = sql.randomBool(50)
         database.faultInjector = { _ in
             calls -= 1
             return isLasting ? calls < 0 : calls == -1
         }
         defer { database.faultInjector = nil }
         database.begin(at: TransactionContext(microseconds: 1_700_000_000_000_000, seed: 1))
-        plain.execute("BEGIN")
-        defer { if plain.isInTransaction { plain.execute("ROLLBACK") } }
+        oracle.execute("BEGIN")
+        defer { if oracle.isInTransaction { oracle.execute("ROLLBACK") } }
         for _ in 0..<sql.number(1...12) {
             let statement = sql.statement()
             history.append(String(statement.prefix(200)))
@@ -66,11 +66,11 @@ final class OracleHarness {
                 return
             }
         }
-        guard sql.happens(75) else {
+        guard sql.randomBool(75) else {
             history.append("-- rolled back")
             counts.rollbacks += 1
             guard injectedBug == .forgottenRollback else { return database.rollback() }
-            if let change = try database.commit() { unapplied.append((change, database.revision)) }
+            if let change = try database.commit() { unappliedCommits.append((change, database.revision)) }
             return
         }
         try commit()
@@ -88,9 +88,9 @@ final class OracleHarness {
             code = error.code ?? -1
             counts.errors += 1
         }
-        let right = plain.execute(statement)
+        let right = oracle.execute(statement)
         try expect(code == right, "the answer is \(code), and not \(right)")
-        guard !plain.isInTransaction else { return true }
+        guard !oracle.isInTransaction else { return true }
         history.append("-- ended by SQLite")
         do {
             _ = try database.commit()
@@ -106,24 +106,24 @@ final class OracleHarness {
                 counts.faults += 1
                 return
             }
-            let right = plain.execute("COMMIT")
+            let right = oracle.execute("COMMIT")
             return try expect(error.code == right, "COMMIT fails with \(error), and not with \(right)")
         }
-        if let change, sql.happens(3) {
+        if let change, sql.randomBool(3) {
             // Simulate a record that is rejected.
             history.append("-- taken back")
             try expect(database.revertCommit(), "\(change.changes.count) changes cannot be taken back")
             return
         }
-        let right = plain.execute("COMMIT")
+        let right = oracle.execute("COMMIT")
         try expect(right == 0, "COMMIT succeeds, and \(right) is right")
         counts.commits += 1
-        if let change { unapplied.append((change, database.revision)) }
+        if let change { unappliedCommits.append((change, database.revision)) }
     }
 
     /// Applies some of the commits, closes or replaces the captured database, or vacuums both.
-    func pause() throws {
-        while !unapplied.isEmpty, sql.happens(60) { try applyOne() }
+    func runMaintenance() throws {
+        while !unappliedCommits.isEmpty, sql.randomBool(60) { try applyOne() }
         switch sql.number(0...19) {
         case 0..<3: database.close()
         case 3..<6:
@@ -133,14 +133,14 @@ final class OracleHarness {
             history.append("-- VACUUM")
             let moment = TransactionContext(microseconds: 0, seed: 0)
             let change = try database.vacuum(at: moment)
-            if let change { unapplied.append((change, database.revision)) }
-            plain.execute("VACUUM")
+            if let change { unappliedCommits.append((change, database.revision)) }
+            oracle.execute("VACUUM")
         default: break
         }
     }
 
     private func applyOne() throws {
-        let (change, revision) = unapplied.removeFirst()
+        let (change, revision) = unappliedCommits.removeFirst()
         // Round-trip the change through its encoding, as replication does.
         var bytes = change.encoded()
         if injectedBug == .skippedPage, change.changes.count > 1 {
@@ -156,7 +156,7 @@ final class OracleHarness {
     }
 
     private func reopen() throws {
-        while !unapplied.isEmpty { try applyOne() }
+        while !unappliedCommits.isEmpty { try applyOne() }
         try expect(!database.hasUnappliedCommits, "pages are kept that the table has")
         database = ActorDatabase(source: table)
         counts.reopenings += 1
@@ -164,7 +164,7 @@ final class OracleHarness {
 
     /// Compares the two databases, before and after reopening the actor database.
     func compare() throws {
-        let right = try Self.dump { plain.rows($0) }
+        let right = try Self.dump { oracle.rows($0) }
         for _ in 0..<2 {
             database.begin(.read, at: TransactionContext(microseconds: 0, seed: 0))
             let found = try Self.dump { try database.rows(SQL(text: $0)).map(\.values) }

@@ -12,7 +12,7 @@ struct OracleTests {
     private static let seed = environment["APUS_SQL_SEED"].flatMap { UInt64($0) }
 
     @Test("Random SQL gives the same results despite rollbacks, faults and reopening")
-    func randomSQL() {
+    func randomSQLMatchesOracle() {
         let end = Date(timeIntervalSinceNow: Self.seconds ?? 0)
         var total = OracleHarness.Counts()
         var seed = Self.seed ?? (Self.seconds == nil ? 0 : UInt64.random(in: 0..<1 << 40))
@@ -47,8 +47,8 @@ struct OracleTests {
 
     private func run(_ runScenario: OracleHarness) throws {
         for turn in 1...60 {
-            try runScenario.turn()
-            try runScenario.pause()
+            try runScenario.runTurn()
+            try runScenario.runMaintenance()
             if turn % 10 == 0 { try runScenario.compare() }
         }
     }

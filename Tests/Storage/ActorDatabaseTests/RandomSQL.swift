@@ -7,7 +7,7 @@ struct RandomSQL {
     init(seed: UInt64) { random = SplitMix64(seed: seed) }
 
     mutating func number(_ range: ClosedRange<Int>) -> Int { Int.random(in: range, using: &random) }
-    mutating func happens(_ percent: Int) -> Bool { number(1...100) <= percent }
+    mutating func randomBool(_ percent: Int) -> Bool { number(1...100) <= percent }
     private mutating func pick(_ texts: [String]) -> String { texts[number(0...texts.count - 1)] }
 
     private mutating func table() -> String { "t\(number(0...3))" }
@@ -38,7 +38,7 @@ struct RandomSQL {
         case 30..<32: "PRAGMA application_id = \(number(0...99))"
         case 32..<34: pick(["SELECT FROM", "INSERT INTO nowhere VALUES (1)", "ANALYZE", "REINDEX"])
         case 34..<60: insertion()
-        case 60..<65: many()
+        case 60..<65: bulkInsertion()
         case 65..<85: "UPDATE \(table()) SET \(pick(["a", "b", "c"])) = \(value()) WHERE \(condition())"
         default: "DELETE FROM \(table()) WHERE \(condition())"
         }
@@ -118,11 +118,11 @@ struct RandomSQL {
         ])
         // INSERT OR ROLLBACK is rare, because a conflict aborts the whole transaction.
         let rows = (0..<number(1...3)).map { _ in "(\(value()), \(value()), \(value()))" }
-        return (happens(2) ? "INSERT OR ROLLBACK" : verb) + " INTO \(table()) (a, b, c) VALUES "
+        return (randomBool(2) ? "INSERT OR ROLLBACK" : verb) + " INTO \(table()) (a, b, c) VALUES "
             + rows.joined(separator: ", ")
     }
 
-    private mutating func many() -> String {
+    private mutating func bulkInsertion() -> String {
         """
         WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < \(number(1...300)))
         INSERT OR IGNORE INTO \(table()) (a, b, c) SELECT i, 'row ' || i, i * \(number(1...9)) FROM n

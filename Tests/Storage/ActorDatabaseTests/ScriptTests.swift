@@ -9,19 +9,19 @@ struct ScriptTests {
         CREATE TABLE post (author REFERENCES author ON DELETE CASCADE); CREATE TABLE junk (a);
         INSERT INTO author VALUES (1, 'ann'), (2, 'dropbox'); INSERT INTO post VALUES (1), (2);
         """
-    private static let rebuild = """
+    private static let rebuildScript = """
         CREATE TABLE next (id INTEGER PRIMARY KEY, name TEXT NOT NULL);--> statement-breakpoint
         INSERT INTO next SELECT * FROM author; DROP TABLE author; ALTER TABLE next RENAME TO author;
         """
 
     private let database = ActorDatabase(source: PageTable())
-    private let moment = TransactionContext(microseconds: 0, seed: 0)
+    private let context = TransactionContext(microseconds: 0, seed: 0)
 
     init() throws {
-        database.begin(at: moment)
+        database.begin(at: context)
         try database.migrate([Self.schema])
         _ = try database.commit()
-        database.beginBulk(BulkOptions(.script), at: moment)
+        database.beginBulk(BulkOptions(.script), at: context)
     }
 
     @Test(
@@ -30,14 +30,14 @@ struct ScriptTests {
             // These scripts have the form of the migrations that Prisma, Drizzle and Diesel generate.
             (
                 """
-                /* Warnings: */ PRAGMA defer_foreign_keys=ON; PRAGMA foreign_keys=OFF; \(rebuild)
+                /* Warnings: */ PRAGMA defer_foreign_keys=ON; PRAGMA foreign_keys=OFF; \(rebuildScript)
                 PRAGMA foreign_key_check; PRAGMA foreign_keys=ON; PRAGMA defer_foreign_keys=OFF;
                 """, [1, 2]
             ),
-            ("PRAGMA foreign_keys=OFF;--> statement-breakpoint\n\(rebuild) PRAGMA foreign_keys=ON;", [1, 2]),
-            ("\u{FEFF}-- Your SQL goes here\r\nBEGIN; \(rebuild) COMMIT; -- done", [1, 2]),
+            ("PRAGMA foreign_keys=OFF;--> statement-breakpoint\n\(rebuildScript) PRAGMA foreign_keys=ON;", [1, 2]),
+            ("\u{FEFF}-- Your SQL goes here\r\nBEGIN; \(rebuildScript) COMMIT; -- done", [1, 2]),
             ("-- This is an empty migration.\n", [1, 2]), ("", [1, 2]),
-            ("PRAGMA defer_foreign_keys = ON; \(rebuild)", [1, 2]),
+            ("PRAGMA defer_foreign_keys = ON; \(rebuildScript)", [1, 2]),
             (
                 """
                 CREATE TABLE copy AS SELECT * FROM author; DELETE FROM author; DROP TABLE author;
@@ -54,14 +54,14 @@ struct ScriptTests {
             ("PRAGMA journal_mode=WAL; BEGIN; DELETE FROM author; ROLLBACK", [1, 2]),
             ("DELETE FROM author WHERE name = 'dropbox' -- drop it", [1]),
             ("DELETE FROM author WHERE id = 2; DROP TABLE junk", [1]),
-            ("DELETE FROM author WHERE id = 2; \(rebuild)", [1]),
-            ("\(rebuild) DELETE FROM author WHERE id = 2", [1]),
+            ("DELETE FROM author WHERE id = 2; \(rebuildScript)", [1]),
+            ("\(rebuildScript) DELETE FROM author WHERE id = 2", [1]),
         ], [true, false])
-    func children(script: (text: String, posts: [Int]), isMigration: Bool) throws {
+    func scriptKeepsOrDeletesChildRows(script: (text: String, posts: [Int]), isMigration: Bool) throws {
         let sql = SQL(text: script.text)
         if isMigration { try database.migrate([Self.schema, sql]) } else { _ = try database.runScript(sql) }
         _ = try database.commit()
-        database.begin(at: moment)
+        database.begin(at: context)
         #expect(try database.query(Int.self, "SELECT author FROM post") == script.posts)
         try database.execute("DELETE FROM author")
         #expect(try database.query(Int.self, "SELECT author FROM post") == [])
@@ -80,7 +80,7 @@ struct ScriptTests {
             ("BEGIN; DELETE FROM post;", "without a COMMIT"),
             ("SELECT 1;\n-- next\nDELETE FROM missing", "no such table: missing (line 3, column 1)"),
         ], [true, false])
-    func failures(script: (text: String, message: String), isMigration: Bool) throws {
+    func invalidScriptFails(script: (text: String, message: String), isMigration: Bool) throws {
         let sql = SQL(text: script.text)
         let error = #expect(throws: DatabaseError.self) {
             if isMigration {
@@ -94,7 +94,7 @@ struct ScriptTests {
 
     @Test("A migration may assume that foreign keys are off, and its settings end with it")
     func migrationSettingsDoNotPersist() throws {
-        database.begin(at: moment)
+        database.begin(at: context)
         try database.migrate([
             Self.schema, "INSERT INTO post VALUES (3); INSERT INTO author VALUES (3, 'c')",
             "PRAGMA legacy_alter_table=ON; PRAGMA defer_foreign_keys=ON; PRAGMA foreign_keys=OFF",
@@ -118,12 +118,12 @@ struct ScriptTests {
     }
 
     @Test("A trigger in the temp schema ends with its transaction")
-    func temporaryTrigger() throws {
-        database.begin(at: moment)
+    func tempTriggerEndsWithTransaction() throws {
+        database.begin(at: context)
         try database.execute(
             "CREATE TRIGGER temp.t AFTER INSERT ON main.junk BEGIN SELECT RAISE(ABORT, 'x'); END")
         _ = try database.commit()
-        database.begin(at: moment)
+        database.begin(at: context)
         #expect(try database.execute("INSERT INTO junk VALUES (1)").changedRows == 1)
     }
 }

@@ -55,9 +55,9 @@ private final class ItemTable: PageStore {
 
 @Suite("Changes that span many records")
 struct StagingTests {
-    private let moment = TransactionContext(microseconds: 0, seed: 0)
+    private let context = TransactionContext(microseconds: 0, seed: 0)
 
-    private static func fill(rows: Int) -> SQL {
+    private static func fillScript(rows: Int) -> SQL {
         """
         CREATE TABLE t (id INTEGER PRIMARY KEY, text);
         WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT \(rows))
@@ -68,8 +68,8 @@ struct StagingTests {
     private func table(rows: Int) throws -> ItemTable {
         let table = ItemTable()
         let database = ActorDatabase(source: table)
-        database.begin(at: moment)
-        try database.execute(Self.fill(rows: rows))
+        database.begin(at: context)
+        try database.execute(Self.fillScript(rows: rows))
         try database.commit()?.apply(to: table)
         return table
     }
@@ -112,7 +112,7 @@ struct StagingTests {
         if rowsBefore == 0 { old.setPageCount(0) }
         let database = ActorDatabase(source: old)
         try upload(try export(ActorDatabase(source: new)), to: database)
-        database.beginBulk(BulkOptions(.migration), at: moment)
+        database.beginBulk(BulkOptions(.migration), at: context)
         try database.replaceWithUpload(migrations: [])
         let records = try records(of: try database.stage(ifLargerThan: 0), pagesMax: 3)
         for written in 0...records.count {
@@ -135,17 +135,17 @@ struct StagingTests {
         let database = ActorDatabase(source: table, limits: limits)
         var migrations: [SQL] = []
         for migration in [
-            Self.fill(rows: 36_000), "UPDATE t SET text = 'y' || text; CREATE INDEX i ON t (text)",
+            Self.fillScript(rows: 36_000), "UPDATE t SET text = 'y' || text; CREATE INDEX i ON t (text)",
         ] {
             migrations.append(migration)
-            database.beginBulk(BulkOptions(.migration), at: moment)
+            database.beginBulk(BulkOptions(.migration), at: context)
             try database.migrate(migrations)
             let change = try database.stage(ifLargerThan: 1 << 20)
             for record in try records(of: change, pagesMax: 256) { table.apply(record) }
             try table.recover(pagesMax: 256)
             database.reload()
         }
-        database.begin(.read, at: moment)
+        database.begin(.read, at: context)
         #expect(try database.first(String.self, "PRAGMA integrity_check") == "ok")
         #expect(
             try database.first(Int.self, "SELECT count(*) FROM t INDEXED BY i WHERE text > 'y'") == 36_000)
@@ -155,23 +155,23 @@ struct StagingTests {
     func failedBulkTransactionChangesNothing() throws {
         let database = ActorDatabase(source: try table(rows: 500))
         for options in [BulkOptions(.migration) { true }, BulkOptions(.migration)] {
-            database.beginBulk(options, at: moment)
+            database.beginBulk(options, at: context)
             let error = #expect(throws: DatabaseError.self) {
                 try database.migrate(["UPDATE t SET text = ''; CREATE UNIQUE INDEX i ON t (text)"])
             }
             #expect(error?.reason == (options.isCancelled() ? .unavailable : .constraint))
-            database.begin(at: moment)
+            database.begin(at: context)
             #expect(try database.first(Int.self, "SELECT count(*) FROM t WHERE text <> ''") == 500)
         }
     }
 
     @Test("An export is a consistent snapshot while the actor keeps writing")
-    func snapshot() throws {
+    func exportIsConsistentSnapshot() throws {
         let database = ActorDatabase(source: try table(rows: 900))
         let before = try export(database)
         let during = try export(database) {
             #expect(database.isTransferring)
-            database.begin(at: moment)
+            database.begin(at: context)
             try database.execute("UPDATE t SET text = text || 'z' WHERE id % 50 = 0")
             _ = try database.commit()
         }
@@ -181,15 +181,15 @@ struct StagingTests {
     }
 
     @Test("A corrupt file is rejected, also when the last chunk is repeated, and an idle upload expires")
-    func rejectedUpload() throws {
+    func corruptUploadIsRejected() throws {
         let database = ActorDatabase(source: try table(rows: 40))
         var file = try export(database)
         file.replaceSubrange(4_096..<4_200, with: repeatElement(7, count: 104))
         try upload(file, to: database)
-        database.beginBulk(BulkOptions(.migration), at: moment)
+        database.beginBulk(BulkOptions(.migration), at: context)
         let error = #expect(throws: DatabaseError.self) { try database.replaceWithUpload(migrations: []) }
         #expect(error?.reason == .damaged)
-        database.begin(at: moment)
+        database.begin(at: context)
         let last = DatabaseDocuments.Chunk(offset: 30_000, size: file.count, version: "v", bytes: [])
         #expect(#expect(throws: DatabaseError.self) { try database.receive(last) } == error)
         #expect(try database.first(Int.self, "SELECT count(*) FROM t") == 40)

@@ -78,7 +78,7 @@ struct ValueTests {
     }
 
     @Test("Nested values are JSON, which SQLite's functions read")
-    func nestedValues() throws {
+    func nestedValuesAreJSON() throws {
         let place = Place(
             name: "here", since: Date(timeIntervalSince1970: 86_400.5), tags: ["x"], bytes: Data([1]),
             price: 2.5)
@@ -112,7 +112,7 @@ struct ValueTests {
     }
 
     @Test("Multiple statements consume their parameters in order")
-    func severalStatements() throws {
+    func statementsBindParametersInOrder() throws {
         let result = try database.execute(
             """
             CREATE TABLE a (b, c); -- the first

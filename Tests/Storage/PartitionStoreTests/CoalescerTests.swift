@@ -14,14 +14,14 @@ private struct ReferenceStateStore {
     }
     var actors: [UInt64: Actor] = [:]
     /// The items owned by the partition itself.
-    var own = Actor()
+    var partitionItems = Actor()
 
     mutating func apply(_ operation: TurnOperation, to actor: UInt64) {
         switch operation {
         case .ofPartition(let operation):
-            var others = ReferenceStateStore(actors: [0: own])
+            var others = ReferenceStateStore(actors: [0: partitionItems])
             others.apply(operation, to: 0)
-            own = others.actors[0] ?? Actor()
+            partitionItems = others.actors[0] ?? Actor()
         case .create(let address, _): actors[actor] = Actor(address: address)
         case .set(let field, let value): actors[actor]?.fields[field] = value
         case .wake(let time): actors[actor]?.wake = time
@@ -47,8 +47,8 @@ private struct ReferenceStateStore {
         arguments: 0..<4 as Range<UInt64>)
     func coalescedTurnsGiveSameStateAsApplyingThemOneByOne(seed: UInt64) throws {
         let scratch = Scratch()
-        let path = scratch.sub("state.db")
-        try StoreFile.replace(path, with: StateFile.template(scratch: scratch.sub("template")))
+        let path = scratch.subpath("state.db")
+        try StoreFile.replace(path, with: StateFile.template(scratch: scratch.subpath("template")))
         let file = try StateFile(path: path, what: "the test")
         var random = SplitMix64(seed: seed)
         var naive = ReferenceStateStore()
@@ -56,7 +56,7 @@ private struct ReferenceStateStore {
         for _ in 0..<40 {
             var records: [SealedRecord] = []
             for _ in 0..<Int.random(in: 1...30, using: &random) {
-                records.append(turn(&log, &naive, &random))
+                records.append(randomTurn(&log, &naive, &random))
             }
             try file.apply(records)
             #expect(file.appliedEnd == log.end)
@@ -64,7 +64,7 @@ private struct ReferenceStateStore {
         }
     }
 
-    private func turn(
+    private func randomTurn(
         _ log: inout LogMaker, _ naive: inout ReferenceStateStore, _ random: inout SplitMix64
     ) -> SealedRecord {
         var operations: [TurnOperation] = []
@@ -154,7 +154,7 @@ private struct ReferenceStateStore {
         for id in 0...file.appliedEnd.position.rawValue {
             for space in ItemSpace.allCases {
                 let items = try file.items(of: ActorID(rawValue: id), space: space)
-                let expected = (id == 0 ? naive.own : naive.actors[id])?.items[space] ?? [:]
+                let expected = (id == 0 ? naive.partitionItems : naive.actors[id])?.items[space] ?? [:]
                 #expect(Dictionary(uniqueKeysWithValues: items.map { ($0.id, $0.body) }) == expected)
                 #expect(items.map(\.id) == items.map(\.id).sorted { $0.lexicographicallyPrecedes($1) })
             }

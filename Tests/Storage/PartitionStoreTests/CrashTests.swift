@@ -9,7 +9,7 @@ import Testing
     @Test("A record is on disk when it is acknowledged (R6)")
     func recordIsOnDiskWhenItIsAcknowledged() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         let listener = Listener()
         let round = Atomic<Int>(0)
         let promised = Mutex<[[DurableMark]]>([])
@@ -39,7 +39,7 @@ import Testing
         var known: [PartitionID: LogPosition] = [:]
         for (number, marks) in rounds.enumerated() {
             for mark in marks { known[mark.partition] = mark.position }
-            let copy = try PartitionStore.open(.test(scratch.sub("crash-\(number)")))
+            let copy = try PartitionStore.open(.test(scratch.subpath("crash-\(number)")))
             for (partition, position) in known {
                 #expect(copy.logEnd(of: partition).position >= position)
                 #expect(copy.appliedPosition(of: partition) == copy.logEnd(of: partition).position)
@@ -55,7 +55,7 @@ import Testing
     @Test("Uncommitted records are not applied until recovery replays them")
     func uncommittedRecordsAreNotAppliedUntilRecoveryReplaysThem() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         let listener = Listener()
         listener.start(store)
         var log = LogMaker(2)
@@ -79,7 +79,7 @@ import Testing
     @Test("The journal restores state that a power failure lost")
     func journalRestoresStateThatPowerFailureLost() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         let listener = Listener()
         listener.start(store)
         var log = LogMaker(1)
@@ -115,7 +115,7 @@ import Testing
         let scratch = Scratch()
         var log = LogMaker(0)
         for round in 0..<6 {
-            let store = try PartitionStore.open(.test(scratch.sub("data")))
+            let store = try PartitionStore.open(.test(scratch.subpath("data")))
             try #require(store.logEnd(of: log.partition) == log.end)
             let listener = Listener()
             listener.start(store)
@@ -141,7 +141,7 @@ import Testing
     @Test("Ten thousand actors in many partitions survive a restart")
     func tenThousandActorsInManyPartitionsSurviveRestart() throws {
         let scratch = Scratch()
-        let configuration = StoreConfiguration.test(scratch.sub("data"), partitions: 64)
+        let configuration = StoreConfiguration.test(scratch.subpath("data"), partitions: 64)
         let store = try PartitionStore.open(configuration)
         let listener = Listener()
         listener.start(store)

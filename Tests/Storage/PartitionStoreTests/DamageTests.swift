@@ -12,7 +12,7 @@ import Testing
 
     /// Commits `count` records one by one and leaves the directory `data` as a crash would.
     private func fill(_ count: Int, logBytesMax: Int = 16 << 20) throws -> [LogMaker] {
-        var configuration = StoreConfiguration.test(scratch.sub("live"), partitions: 4)
+        var configuration = StoreConfiguration.test(scratch.subpath("live"), partitions: 4)
         configuration.journalLogBytesMax = logBytesMax
         let store = try PartitionStore.open(configuration)
         let listener = Listener()
@@ -35,7 +35,7 @@ import Testing
     /// damage.
     private func open(_ logs: [LogMaker], _ what: Comment) -> Bool {
         do throws(StoreError) {
-            let store = try PartitionStore.open(.test(scratch.sub("crash"), partitions: 4))
+            let store = try PartitionStore.open(.test(scratch.subpath("crash"), partitions: 4))
             for log in logs { #expect(store.logEnd(of: log.partition) == log.end, what) }
             try store.close()
             return true
@@ -49,7 +49,7 @@ import Testing
         }
     }
 
-    private func change(_ file: String, _ body: (inout [UInt8]) -> Void) throws {
+    private func corruptFile(_ file: String, _ body: (inout [UInt8]) -> Void) throws {
         let path = scratch.copy("data", to: "crash") + "/" + file
         var bytes = Array(try Data(contentsOf: URL(fileURLWithPath: path)))
         body(&bytes)
@@ -60,12 +60,12 @@ import Testing
     func flippedBitInWriteAheadLogNeverShortensLog() throws {
         let logs = try fill(12)
         let file = "lanes/0/journal.db-wal"
-        let count = try Data(contentsOf: URL(fileURLWithPath: scratch.sub("data") + "/" + file)).count
+        let count = try Data(contentsOf: URL(fileURLWithPath: scratch.subpath("data") + "/" + file)).count
         var random = SplitMix64(seed: 7)
         var damaged = 0
         let offsets = Array(0..<56) + (0..<100).map { _ in Int.random(in: 0..<count, using: &random) }
         for offset in offsets {
-            try change(file) { $0[offset] ^= 1 << UInt8(offset & 7) }
+            try corruptFile(file) { $0[offset] ^= 1 << UInt8(offset & 7) }
             if !open(logs, "bit \(offset & 7) of byte \(offset)") { damaged += 1 }
         }
         #expect(damaged > offsets.count / 2)
@@ -75,12 +75,12 @@ import Testing
     func flippedBitInJournalsFileNeverShortensLog() throws {
         let logs = try fill(30, logBytesMax: 40_000)
         let file = "lanes/0/journal.db"
-        let count = try Data(contentsOf: URL(fileURLWithPath: scratch.sub("data") + "/" + file)).count
+        let count = try Data(contentsOf: URL(fileURLWithPath: scratch.subpath("data") + "/" + file)).count
         #expect(count > 8_192)
         var random = SplitMix64(seed: 8)
         let offsets = Array(0..<100) + (0..<100).map { _ in Int.random(in: 100..<count, using: &random) }
         for offset in offsets {
-            try change(file) { $0[offset] ^= 1 << UInt8(offset & 7) }
+            try corruptFile(file) { $0[offset] ^= 1 << UInt8(offset & 7) }
             _ = open(logs, "bit \(offset & 7) of byte \(offset)")
         }
     }
@@ -88,7 +88,7 @@ import Testing
     /// A journal from which rows were deleted has free pages, which new rows will overwrite.
     @Test("A flipped bit around free pages loses nothing that is written later (R13)")
     func flippedBitAroundFreePagesLosesNothingThatIsWrittenLater() throws {
-        var configuration = StoreConfiguration.test(scratch.sub("data"))
+        var configuration = StoreConfiguration.test(scratch.subpath("data"))
         configuration.journalBytesMax = 64 << 10
         configuration.journalLogBytesMax = 64 << 10
         let store = try PartitionStore.open(configuration)
@@ -107,16 +107,16 @@ import Testing
         try store.close()
         // Reopen once, because opening checkpoints the whole write-ahead log.
         try PartitionStore.open(configuration).close()
-        try FileManager.default.removeItem(atPath: scratch.sub("data") + "/lanes/0/journal.db-wal")
+        try FileManager.default.removeItem(atPath: scratch.subpath("data") + "/lanes/0/journal.db-wal")
         let file = "lanes/0/journal.db"
-        let pages = try Data(contentsOf: URL(fileURLWithPath: scratch.sub("data") + "/" + file)).count / 4_096
+        let pages = try Data(contentsOf: URL(fileURLWithPath: scratch.subpath("data") + "/" + file)).count / 4_096
         #expect(pages > 10)
         for offset in Array(24..<60) + (0..<pages).map({ $0 * 4_096 + 3 }) {
-            try change(file) { $0[offset] ^= 1 << UInt8(offset & 7) }
+            try corruptFile(file) { $0[offset] ^= 1 << UInt8(offset & 7) }
             let what: Comment = "bit \(offset & 7) of byte \(offset)"
             guard open([log], what) else { continue }
             var again = log
-            let more = try PartitionStore.open(.test(scratch.sub("crash")))
+            let more = try PartitionStore.open(.test(scratch.subpath("crash")))
             for _ in 0..<5 {
                 more.append([again.turn(1, .set(.state, [UInt8](repeating: 1, count: 9_000)))])
             }
@@ -129,10 +129,10 @@ import Testing
     func truncatedOrMissingFileOfJournalIsDamage() throws {
         let logs = try fill(10)
         for file in ["lanes/0/journal.db", "lanes/0/journal.db-wal", "lanes/0/witness", "identity"] {
-            let path = scratch.sub("data") + "/" + file
+            let path = scratch.subpath("data") + "/" + file
             let count = try Data(contentsOf: URL(fileURLWithPath: path)).count
             for left in [0, 1, 31, 32, 33, count / 2, count - 1] where left < count {
-                try change(file) { $0.removeLast(count - left) }
+                try corruptFile(file) { $0.removeLast(count - left) }
                 let isOpen = open(logs, "\(file) with \(left) of \(count) bytes")
                 // Here the write-ahead log still has every page of the database.
                 #expect(!isOpen || file == "lanes/0/journal.db")
@@ -148,8 +148,8 @@ import Testing
     @Test("An older journal beside a newer witness is damage (D19)")
     func olderJournalBesideNewerWitnessIsDamage() throws {
         let logs = try fill(4)
-        let old = try Data(contentsOf: URL(fileURLWithPath: scratch.sub("data") + "/lanes/0/journal.db-wal"))
-        let more = try PartitionStore.open(.test(scratch.sub("data"), partitions: 4))
+        let old = try Data(contentsOf: URL(fileURLWithPath: scratch.subpath("data") + "/lanes/0/journal.db-wal"))
+        let more = try PartitionStore.open(.test(scratch.subpath("data"), partitions: 4))
         let listener = Listener()
         listener.start(more)
         var log = logs[0]
@@ -165,13 +165,13 @@ import Testing
     @Test("A mismatched witness is damage, but a lagging witness is not")
     func mismatchedWitnessIsDamageButLaggingWitnessIsNot() throws {
         let logs = try fill(6)
-        try change("lanes/0/witness") { $0 = Witness(sequence: 2, hash: 99).encoded() }
+        try corruptFile("lanes/0/witness") { $0 = Witness(sequence: 2, hash: 99).encoded() }
         #expect(open(logs, "after a power failure the witness may lag"))
-        try change("lanes/0/witness") { $0 = Witness(sequence: 6, hash: 99).encoded() }
+        try corruptFile("lanes/0/witness") { $0 = Witness(sequence: 6, hash: 99).encoded() }
         #expect(!open(logs, "another last row"))
-        try change("lanes/0/witness") { $0 = Witness(sequence: 7, hash: 99).encoded() }
+        try corruptFile("lanes/0/witness") { $0 = Witness(sequence: 7, hash: 99).encoded() }
         #expect(!open(logs, "a row too many"))
-        try change("lanes/0/witness") { $0[20] ^= 1 }
+        try corruptFile("lanes/0/witness") { $0[20] ^= 1 }
         #expect(!open(logs, "a bit"))
     }
 
@@ -179,17 +179,17 @@ import Testing
     func tornCommitsFromRepeatedPowerFailuresAreDropped() throws {
         var logs = try fill(9)
         for round in 0..<3 {
-            let log = scratch.sub("data") + "/lanes/0/journal.db-wal"
+            let log = scratch.subpath("data") + "/lanes/0/journal.db-wal"
             let bytes = Array(try Data(contentsOf: URL(fileURLWithPath: log)))
             let frames = WALScan(bytes).validFrameCount
             // Simulate a torn last commit, and a witness that lost its unsynced writes.
-            try change("lanes/0/journal.db-wal") { $0[32 + (frames - 1) * 4_120 + 500] ^= 1 }
+            try corruptFile("lanes/0/journal.db-wal") { $0[32 + (frames - 1) * 4_120 + 500] ^= 1 }
             let witness = Array(
-                try Data(contentsOf: URL(fileURLWithPath: scratch.sub("data") + "/lanes/0/witness")))
+                try Data(contentsOf: URL(fileURLWithPath: scratch.subpath("data") + "/lanes/0/witness")))
             let sequence = try #require(Witness(witness)?.sequence)
             try Data(Witness(sequence: sequence - 2, hash: 0).encoded()).write(
-                to: URL(fileURLWithPath: scratch.sub("crash") + "/lanes/0/witness"))
-            let store = try PartitionStore.open(.test(scratch.sub("crash"), partitions: 4))
+                to: URL(fileURLWithPath: scratch.subpath("crash") + "/lanes/0/witness"))
+            let store = try PartitionStore.open(.test(scratch.subpath("crash"), partitions: 4))
             let end = store.logEnd(of: PartitionID(round == 0 ? 2 : 0))
             #expect(end.position.next == logs[round == 0 ? 2 : 0].end.position, "round \(round)")
             logs[0].end = store.logEnd(of: PartitionID(0))
@@ -207,19 +207,19 @@ import Testing
 
     @Test("The error for a damaged state store names its partition")
     func errorForDamagedStateStoreNamesItsPartition() throws {
-        let store = try PartitionStore.open(.test(scratch.sub("data"), partitions: 4))
+        let store = try PartitionStore.open(.test(scratch.subpath("data"), partitions: 4))
         var log = LogMaker(2)
         let record = log.turn(nil, .create(address("A", "k"), time: 1))
         store.append([record])
         store.commit([record.mark])
         try store.close()
-        try change("parts/0002/state.db") { bytes in
+        try corruptFile("parts/0002/state.db") { bytes in
             for index in bytes.indices { bytes[index] = 0xAA }
         }
         // The write-ahead log has intact copies of all pages that opening reads.
-        try FileManager.default.removeItem(atPath: scratch.sub("crash/parts/0002/state.db-wal"))
+        try FileManager.default.removeItem(atPath: scratch.subpath("crash/parts/0002/state.db-wal"))
         do {
-            _ = try PartitionStore.open(.test(scratch.sub("crash"), partitions: 4))
+            _ = try PartitionStore.open(.test(scratch.subpath("crash"), partitions: 4))
             Issue.record("opened")
         } catch {
             guard case .damaged(let what, _) = error else { throw error }

@@ -9,22 +9,22 @@ extension DiskHarness {
 
     /// Checks the store's callbacks against the model, and updates the model.
     func processEvents() throws {
-        for storeEvent in received.take() {
+        for storeEvent in callbacks.takeEvents() {
             switch storeEvent {
             case .commit(let commit, let isAfterFailure):
                 guard !isAfterFailure else { throw makeViolation("acknowledged after an error (R14)") }
                 try processEvents(commit)
-                note("durable \(commit.marks.map { "\($0.partition.rawValue):\($0.position.rawValue)" })")
+                recordEvent("durable \(commit.marks.map { "\($0.partition.rawValue):\($0.position.rawValue)" })")
             case .read(let partition, let after, let records):
                 try check(records, partition, after)
-            case .installed(let partition): installing.remove(partition)
+            case .installed(let partition): installingPartitions.remove(partition)
             }
         }
     }
 
     private func processEvents(_ commit: GroupCommit) throws {
         let least = batches.last { $0.batch <= commit.batch }?.end ?? 0
-        var logs = durable
+        var logs = durableLogs
         var count = 0
         func isMet() -> Bool {
             count >= least
@@ -34,43 +34,43 @@ extension DiskHarness {
         }
         // A row has at least one entry.
         repeat {
-            guard count < pending.count else {
+            guard count < pendingEntries.count else {
                 throw makeViolation("reported as durable, and was never appended: \(commit)")
             }
-            logs.add(pending[count])
-            noteReset(pending[count])
+            logs.add(pendingEntries[count])
+            markSnapshotCommitted(pendingEntries[count])
             count += 1
         } while !isMet()
-        durable = logs
-        pending.removeFirst(count)
+        durableLogs = logs
+        pendingEntries.removeFirst(count)
         batches = batches.map { ($0.batch, max(0, $0.end - count)) }
     }
 
     /// Marks the records in a snapshot as committed.
-    private func noteReset(_ entry: ModelEntry) {
+    private func markSnapshotCommitted(_ entry: ModelEntry) {
         guard case .reset(let partition, let records) = entry else { return }
-        committed[partition] = LogPosition(rawValue: UInt64(records.count))
+        commitPositions[partition] = LogPosition(rawValue: UInt64(records.count))
     }
 
     /// Reads records back from the journal.
     func read(_ store: PartitionStore) {
         let partition = Int.random(in: 0..<partitions, using: &random)
-        let end = durable.logs[partition].end.position.rawValue
+        let end = durableLogs.logs[partition].end.position.rawValue
         let after = LogPosition(rawValue: UInt64.random(in: 0...end, using: &random))
-        store.readLog(of: PartitionID(partition), after: after, bytesMax: 5_000) { [received] in
-            received.read(partition, after: after, $0)
+        store.readLog(of: PartitionID(partition), after: after, bytesMax: 5_000) { [callbacks] in
+            callbacks.read(partition, after: after, $0)
         }
     }
 
     private func check(_ records: [LogRecord]?, _ partition: Int, _ after: LogPosition) throws {
         // The records were applied and deleted, or the disk failed.
         guard let records else {
-            guard after < committed[partition] || disk.hasFailed else {
+            guard after < commitPositions[partition] || disk.hasFailed else {
                 throw makeViolation("what is not applied was deleted")
             }
             return
         }
-        let log = durable.logs[partition].records
+        let log = durableLogs.logs[partition].records
         if records.isEmpty, Int(after.rawValue) < log.count { throw makeViolation("the log is too short") }
         for (index, record) in records.enumerated() {
             let place = Int(after.rawValue) + index
@@ -83,17 +83,17 @@ extension DiskHarness {
     }
 
     /// Checks that each state store matches the model at its applied position.
-    func checkTables(_ store: PartitionStore) throws {
+    func checkStateStores(_ store: PartitionStore) throws {
         guard !disk.hasFailed else { return }
         for partition in 0..<partitions {
             let applied = store.appliedPosition(of: PartitionID(partition))
-            let log = durable.logs[partition].records
-            guard applied <= committed[partition], Int(applied.rawValue) <= log.count else {
+            let log = durableLogs.logs[partition].records
+            guard applied <= commitPositions[partition], Int(applied.rawValue) <= log.count else {
                 throw makeViolation("partition \(partition) has applied \(applied.rawValue), not committed")
             }
-            if tables[partition].applied > applied { tables[partition] = ModelState() }
-            for record in log[Int(tables[partition].applied.rawValue)..<Int(applied.rawValue)] {
-                tables[partition].apply(record)
+            if expectedStates[partition].appliedPosition > applied { expectedStates[partition] = ModelState() }
+            for record in log[Int(expectedStates[partition].appliedPosition.rawValue)..<Int(applied.rawValue)] {
+                expectedStates[partition].apply(record)
             }
             try compare(store, partition)
         }
@@ -108,7 +108,7 @@ extension DiskHarness {
             if disk.hasFailed { return }
             throw makeViolation("partition \(partition) cannot be read: \(error)")
         }
-        let expected = tables[partition].actors
+        let expected = expectedStates[partition].actors
         guard found.count == expected.count else {
             throw makeViolation("partition \(partition) has \(found.count) actors, not \(expected.count)")
         }
@@ -131,44 +131,44 @@ extension DiskHarness {
     /// ones. The model then treats them as durable.
     func verifyRecovery(_ store: PartitionStore) throws {
         let found = (0..<partitions).map { store.logEnd(of: PartitionID($0)) }
-        var logs = durable
+        var logs = durableLogs
         var count = 0
         while !matches(found, logs.ends) {
-            guard count < pending.count else {
+            guard count < pendingEntries.count else {
                 throw makeViolation(
-                    "found \(Self.text(found)); durable were \(Self.text(durable.ends)), appended "
-                        + Self.text(appended.ends))
+                    "found \(Self.text(found)); durable were \(Self.text(durableLogs.ends)), appended "
+                        + Self.text(appendedLogs.ends))
             }
-            logs.add(pending[count])
-            noteReset(pending[count])
+            logs.add(pendingEntries[count])
+            markSnapshotCommitted(pendingEntries[count])
             count += 1
         }
-        note("found \(Self.text(found)), \(count) of \(pending.count) that were not acknowledged")
-        let promised = appended.logs.map(\.promised)
-        durable = logs
-        pending = []
-        appended = durable
+        recordEvent("found \(Self.text(found)), \(count) of \(pendingEntries.count) that were not acknowledged")
+        let promised = appendedLogs.logs.map(\.promisedEpoch)
+        durableLogs = logs
+        pendingEntries = []
+        appendedLogs = durableLogs
         if isReplicated {
             try verifyRecoveredEpochs(store, promised)
         } else {
-            committed = found.map(\.position)
+            commitPositions = found.map(\.position)
         }
-        try checkTables(store)
+        try checkStateStores(store)
     }
 
     private func verifyRecoveredEpochs(_ store: PartitionStore, _ promised: [Epoch]) throws {
         for partition in 0..<partitions {
             let log = store.recoveredLog(of: PartitionID(partition))
-            guard log.promisedEpoch >= durable.logs[partition].promised, log.promisedEpoch <= promised[partition] else {
+            guard log.promisedEpoch >= durableLogs.logs[partition].promisedEpoch, log.promisedEpoch <= promised[partition] else {
                 throw makeViolation(
-                    "the epoch \(durable.logs[partition].promised.rawValue) is forgotten (R18)")
+                    "the epoch \(durableLogs.logs[partition].promisedEpoch.rawValue) is forgotten (R18)")
             }
-            durable.logs[partition].promised = log.promisedEpoch
-            appended.logs[partition].promised = log.promisedEpoch
-            guard log.appliedPosition <= committed[partition] else {
+            durableLogs.logs[partition].promisedEpoch = log.promisedEpoch
+            appendedLogs.logs[partition].promisedEpoch = log.promisedEpoch
+            guard log.appliedPosition <= commitPositions[partition] else {
                 throw makeViolation("more is applied than committed")
             }
-            let records = durable.logs[partition].records
+            let records = durableLogs.logs[partition].records
             guard log.tail.end == (records.last?.sealed.logRecord.mark ?? .origin) else {
                 throw makeViolation("partition \(partition) has another tail")
             }
@@ -191,10 +191,10 @@ extension DiskHarness {
     ///
     /// The witness is up to date here. After a power failure it may lag, and then only other replicas can
     /// detect the loss of the last commits (R13).
-    func rot() throws {
+    func checkBitFlip() throws {
         disk.heal()
-        disk.setLying(false)
-        received = CallbackRecorder()
+        disk.setIgnoresSyncs(false)
+        callbacks = CallbackRecorder()
         let store: PartitionStore
         do throws(StoreError) {
             store = try PartitionStore.open(configuration)
@@ -204,13 +204,13 @@ extension DiskHarness {
         self.store = store
         try verifyRecovery(store)
         store.start(
-            onCommit: { [received] in received.commit($0) }, onFailure: { [received] in received.fail($0) })
+            onCommit: { [callbacks] in callbacks.commit($0) }, onFailure: { [callbacks] in callbacks.fail($0) })
         nextBatch = 0
         batches = []
         for _ in 0..<10 { try step() }
         while store.stepJournal() { try processEvents() }
-        abandon()
-        rots += 1
+        simulateCrash()
+        bitFlipCount += 1
         let files = ["lanes/0/journal.db", "lanes/0/journal.db-wal", "lanes/0/witness", "identity"]
         var file = files[Int.random(in: 0..<files.count, using: &random)]
         if erasesWitness {
@@ -218,16 +218,16 @@ extension DiskHarness {
             try StoreFile.replace(
                 configuration.directory + "/lanes/0/witness", with: Witness(sequence: 0, hash: 0).encoded())
         }
-        guard let place = disk.rot(configuration.directory + "/" + file, seed: random.next()) else { return }
-        note("byte \(place) of \(file) rots")
+        guard let place = disk.flipBit(configuration.directory + "/" + file, seed: random.next()) else { return }
+        recordEvent("byte \(place) of \(file) rots")
         let again: PartitionStore
         do throws(StoreError) {
             again = try PartitionStore.open(configuration)
         } catch {
-            damagesFound += 1
-            return note("\(error)".replacing(disk.root, with: ""))
+            detectedDamageCount += 1
+            return recordEvent("\(error)".replacing(disk.root, with: ""))
         }
-        received = CallbackRecorder()
+        callbacks = CallbackRecorder()
         defer { again.abandon() }
         try verifyRecovery(again)
     }

@@ -8,9 +8,9 @@ import Synchronization
 /// Snapshot imports and exports.
 extension DiskHarness {
     /// Imports a snapshot that contains the locally committed records and some more.
-    func importTables(into store: PartitionStore) throws {
+    func importSnapshot(into store: PartitionStore) throws {
         let partition = Int.random(in: 0..<partitions, using: &random)
-        guard !installing.contains(partition) else { return }
+        guard !installingPartitions.contains(partition) else { return }
         let log = try makeSnapshotLog(partition)
         let (header, chunks) = try exportFromDonorStore(log, partition)
         let writer: SnapshotWriter
@@ -27,33 +27,33 @@ extension DiskHarness {
         }
         while store.stepSnapshots() {}
         if let error = errors.withLock({ $0.first }) {
-            note("snapshot: \(error)".replacing(disk.root, with: ""))
+            recordEvent("snapshot: \(error)".replacing(disk.root, with: ""))
             guard disk.hasFailed else { throw makeViolation("a sound snapshot is refused: \(error)") }
             // A failed import deletes its file and affects nothing else, so the store keeps running.
             if !disk.isDead, !disk.isFull { disk.heal() }
             return
         }
         // Occasionally cancel the import.
-        if happens(1, of: 6) {
+        if randomBool(1, of: 6) {
             writer.cancel()
             while store.stepSnapshots() {}
             return
         }
-        note("install \(partition) through \(log.count)")
+        recordEvent("install \(partition) through \(log.count)")
         epochs[partition] += 1
         add(.reset(partition, log))
-        installing.insert(partition)
-        writer.install { [received] _ in received.installed(partition) }
+        installingPartitions.insert(partition)
+        writer.install { [callbacks] _ in callbacks.recordInstall(partition) }
     }
 
     private func makeSnapshotLog(_ partition: Int) throws -> [ModelRecord] {
-        let kept = Int(committed[partition].rawValue)
-        var logs = appended
+        let kept = Int(commitPositions[partition].rawValue)
+        var logs = appendedLogs
         let surplus = logs.logs[partition].records.count - kept
         logs.logs[partition].records.removeLast(surplus)
         // Make the new log longer than the local log has ever been, because commits are matched by position.
-        var highest = durable.logs[partition].records.count
-        for case .record(partition, let record) in pending {
+        var highest = durableLogs.logs[partition].records.count
+        for case .record(partition, let record) in pendingEntries {
             highest = max(highest, Int(record.end.position.rawValue))
         }
         let length = max(highest, kept) + Int.random(in: 1..<8, using: &random)
@@ -106,8 +106,8 @@ extension DiskHarness {
     }
 
     /// Starts or finishes an export, which pins the state store and the journal in between.
-    func exportTables(from store: PartitionStore) throws {
-        if let reader, happens(2, of: 3) {
+    func exportSnapshot(from store: PartitionStore) throws {
+        if let reader, randomBool(2, of: 3) {
             let answers = Mutex<[SnapshotError]>([])
             for index in 0..<reader.header.chunkCount {
                 reader.read(index) { result in
@@ -119,11 +119,11 @@ extension DiskHarness {
             if let error = answers.withLock({ $0.first }), !disk.hasFailed, error != .outgrown {
                 throw makeViolation("a snapshot cannot be read: \(error)")
             }
-            note("read a snapshot")
+            recordEvent("read a snapshot")
             self.reader = nil
         } else {
             reader = export(from: store, Int.random(in: 0..<partitions, using: &random))
-            note("export \(reader?.header.mark.position.rawValue ?? 0)")
+            recordEvent("export \(reader?.header.mark.position.rawValue ?? 0)")
         }
     }
 }

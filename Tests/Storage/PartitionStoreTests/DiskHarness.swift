@@ -22,23 +22,23 @@ final class DiskHarness {
             case installed(Int)
         }
         struct State {
-            var storeEvent: [StoreEvent] = []
+            var storeEvents: [StoreEvent] = []
             var failure: StoreError?
         }
         private let state = Mutex(State())
 
         func commit(_ commit: GroupCommit) {
-            state.withLock { $0.storeEvent.append(.commit(commit, isAfterFailure: $0.failure != nil)) }
+            state.withLock { $0.storeEvents.append(.commit(commit, isAfterFailure: $0.failure != nil)) }
         }
         func fail(_ error: StoreError) { state.withLock { $0.failure = error } }
         func read(_ partition: Int, after: LogPosition, _ records: [LogRecord]?) {
-            state.withLock { $0.storeEvent.append(.read(partition, after: after, records)) }
+            state.withLock { $0.storeEvents.append(.read(partition, after: after, records)) }
         }
-        func installed(_ partition: Int) { state.withLock { $0.storeEvent.append(.installed(partition)) } }
-        func take() -> [StoreEvent] {
+        func recordInstall(_ partition: Int) { state.withLock { $0.storeEvents.append(.installed(partition)) } }
+        func takeEvents() -> [StoreEvent] {
             state.withLock { state in
-                defer { state.storeEvent = [] }
-                return state.storeEvent
+                defer { state.storeEvents = [] }
+                return state.storeEvents
             }
         }
         var failure: StoreError? { state.withLock { $0.failure } }
@@ -59,39 +59,39 @@ final class DiskHarness {
     let partitions: Int
     var isReplicated: Bool { configuration.isReplicated }
     /// Whether the disk silently ignores syncs, from the second incarnation on.
-    var isLying = false
+    var ignoresSyncs = false
     /// Whether to erase the witness before flipping a bit, which leaves detection to the write-ahead log.
     var erasesWitness = false
 
     var store: PartitionStore?
-    var received = CallbackRecorder()
+    var callbacks = CallbackRecorder()
     /// The logs as acknowledged, or as recovered at the last start.
-    var durable: ModelLogs
-    /// The entries that are appended but not yet acknowledged. `appended` contains `durable` and these
+    var durableLogs: ModelLogs
+    /// The entries that are appended but not yet acknowledged. `appendedLogs` contains `durableLogs` and these
     /// entries.
-    var pending: [ModelEntry] = []
-    var appended: ModelLogs
-    /// The end index of each batch in `pending`.
+    var pendingEntries: [ModelEntry] = []
+    var appendedLogs: ModelLogs
+    /// The end index of each batch in `pendingEntries`.
     var batches: [(batch: UInt64, end: Int)] = []
     var nextBatch: UInt64 = 0
     var epochs: [UInt64]
     /// Partitions that are installing a snapshot and must not be appended to.
-    var installing: Set<Int> = []
+    var installingPartitions: Set<Int> = []
     var reader: SnapshotReader?
-    var committed: [LogPosition]
+    var commitPositions: [LogPosition]
     /// The expected state stores, at the last checked position.
-    var tables: [ModelState]
+    var expectedStates: [ModelState]
 
     // Statistics.
-    var steps = 0
-    var incarnations = 0
-    var crashes = 0
-    var faults = 0
-    var rots = 0
-    var damagesFound = 0
-    var trace: UInt64 = 0
+    var stepCount = 0
+    var incarnationCount = 0
+    var crashCount = 0
+    var faultCount = 0
+    var bitFlipCount = 0
+    var detectedDamageCount = 0
+    var traceHash: UInt64 = 0
     var events: [String] = []
-    var keptEvents = 60
+    var eventsMax = 60
 
     init(seed: UInt64) {
         self.seed = seed
@@ -99,11 +99,11 @@ final class DiskHarness {
         world = World(seed: seed &+ 1)
         partitions = [1, 2, 4][Int.random(in: 0..<3, using: &random)]
         configuration = StoreConfiguration(directory: disk.root + "/data")
-        durable = ModelLogs(partitions: partitions)
-        appended = durable
+        durableLogs = ModelLogs(partitions: partitions)
+        appendedLogs = durableLogs
         epochs = [UInt64](repeating: 1, count: partitions)
-        committed = [LogPosition](repeating: .zero, count: partitions)
-        tables = [ModelState](repeating: ModelState(), count: partitions)
+        commitPositions = [LogPosition](repeating: .zero, count: partitions)
+        expectedStates = [ModelState](repeating: ModelState(), count: partitions)
         configure()
     }
 
@@ -129,12 +129,12 @@ final class DiskHarness {
         configuration.random = { [world] in world.random.withLock { $0.next() } }
     }
 
-    func happens(_ one: Int, of all: Int) -> Bool { Int.random(in: 0..<all, using: &random) < one }
+    func randomBool(_ one: Int, of all: Int) -> Bool { Int.random(in: 0..<all, using: &random) < one }
 
-    func note(_ event: String) {
-        for byte in event.utf8 { trace = (trace ^ UInt64(byte)) &* 0x100_0000_01B3 }
+    func recordEvent(_ event: String) {
+        for byte in event.utf8 { traceHash = (traceHash ^ UInt64(byte)) &* 0x100_0000_01B3 }
         events.append(event)
-        if events.count > keptEvents { events.removeFirst(20) }
+        if events.count > eventsMax { events.removeFirst(20) }
     }
 
     func makeViolation(_ sentence: String) -> GuaranteeViolation {
@@ -146,11 +146,11 @@ final class DiskHarness {
     /// Runs this many incarnations, and then possibly flips a bit.
     func run(incarnations: Int) throws {
         for incarnation in 0..<incarnations {
-            if isLying { disk.setLying(incarnation > 0) }
+            if ignoresSyncs { disk.setIgnoresSyncs(incarnation > 0) }
             try runIncarnation()
         }
-        if happens(1, of: 2) { try rot() }
-        note("operations \(disk.trace)")
+        if randomBool(1, of: 2) { try checkBitFlip() }
+        recordEvent("operations \(disk.traceHash)")
     }
 
     /// How an incarnation ends.
@@ -167,32 +167,32 @@ final class DiskHarness {
     }
 
     private func runIncarnation() throws {
-        incarnations += 1
+        incarnationCount += 1
         let end = End.allCases[Int.random(in: 0..<End.allCases.count, using: &random)]
         let after = Int.random(in: 0..<[10, 60, 300][Int.random(in: 0..<3, using: &random)], using: &random)
-        note("life \(incarnations), to end by \(end)")
+        recordEvent("life \(incarnationCount), to end by \(end)")
         switch end {
-        case .middle: disk.die(after: after)
+        case .middle: disk.failAll(after: after)
         case .fault:
             let faults = FaultyDisk.Fault.allCases
             let fault = faults[Int.random(in: 0..<faults.count, using: &random)]
-            note("\(fault) after \(after)")
+            recordEvent("\(fault) after \(after)")
             disk.fail(fault, after: after / 2)
         case .process, .power, .close: break
         }
         if try open() {
-            for _ in 0..<Int.random(in: 5..<60, using: &random) where received.failure == nil { try step() }
+            for _ in 0..<Int.random(in: 5..<60, using: &random) where callbacks.failure == nil { try step() }
             if end == .close { return try close() }
         }
-        if disk.hasFailed, end == .fault { faults += 1 }
-        abandon()
-        received = CallbackRecorder()
+        if disk.hasFailed, end == .fault { faultCount += 1 }
+        simulateCrash()
+        callbacks = CallbackRecorder()
         guard disk.openFiles == 0 else { throw makeViolation("\(disk.openFiles) files were left open") }
-        crashes += 1
+        crashCount += 1
         let mayKeepPower = end == .fault || end == .middle
-        if end != .process, !mayKeepPower || happens(2, of: 3) {
+        if end != .process, !mayKeepPower || randomBool(2, of: 3) {
             let seed = random.next()
-            note("the power fails")
+            recordEvent("the power fails")
             disk.crash(seed: seed)
         }
         disk.heal()
@@ -204,7 +204,7 @@ final class DiskHarness {
         do throws(StoreError) {
             opened = try PartitionStore.open(configuration)
         } catch {
-            note("cannot open: \(error)".replacing(disk.root, with: ""))
+            recordEvent("cannot open: \(error)".replacing(disk.root, with: ""))
             guard disk.hasFailed else { throw makeViolation("a sound disk cannot be opened: \(error)") }
             if case .damaged = error {
                 throw makeViolation("a disk that fails is taken for damaged: \(error)")
@@ -212,28 +212,28 @@ final class DiskHarness {
             return false
         }
         store = opened
-        received = CallbackRecorder()
+        callbacks = CallbackRecorder()
         try verifyRecovery(opened)
         opened.start(
-            onCommit: { [received] in received.commit($0) }, onFailure: { [received] in received.fail($0) })
+            onCommit: { [callbacks] in callbacks.commit($0) }, onFailure: { [callbacks] in callbacks.fail($0) })
         nextBatch = 0
         batches = []
         return true
     }
 
     /// Simulates a process crash.
-    func abandon() {
+    func simulateCrash() {
         if Bool.random(using: &random) { reader = nil }
         store?.abandon()
         store = nil
         reader = nil
-        installing = []
+        installingPartitions = []
     }
 
     private func close() throws {
         guard let store else { return }
         reader = nil
-        defer { installing = [] }
+        defer { installingPartitions = [] }
         self.store = nil
         do throws(StoreError) {
             try store.close()
@@ -241,34 +241,34 @@ final class DiskHarness {
             throw makeViolation("cannot be closed: \(error)")
         }
         try processEvents()
-        guard pending.isEmpty else {
-            throw makeViolation("closed, and \(pending.count) entries are not durable")
+        guard pendingEntries.isEmpty else {
+            throw makeViolation("closed, and \(pendingEntries.count) entries are not durable")
         }
-        note("closed")
+        recordEvent("closed")
     }
 
     // MARK: Steps
 
     func step() throws {
         guard let store else { return }
-        steps += 1
+        stepCount += 1
         let hadFailed = disk.hasFailed
         switch Int.random(in: 0..<100, using: &random) {
         case ..<30: append(store)
         case ..<34: if isReplicated { truncate(store) }
         case ..<45: commit(store)
         case ..<75:
-            while store.stepJournal(), happens(3, of: 4), received.failure == nil { try processEvents() }
-        case ..<88: _ = store.stepApplier(isRound: happens(1, of: 2))
+            while store.stepJournal(), randomBool(3, of: 4), callbacks.failure == nil { try processEvents() }
+        case ..<88: _ = store.stepApplier(isRound: randomBool(1, of: 2))
         case ..<92: world.now.withLock { $0 += .milliseconds(Int.random(in: 0..<2_000, using: &random)) }
         case ..<95: if isReplicated { read(store) }
-        case ..<96: if isReplicated { try importTables(into: store) }
-        case ..<97: try exportTables(from: store)
-        default: try checkTables(store)
+        case ..<96: if isReplicated { try importSnapshot(into: store) }
+        case ..<97: try exportSnapshot(from: store)
+        default: try checkStateStores(store)
         }
         try processEvents()
-        if let failure = received.failure {
-            note("stopped: \(failure)".replacing(disk.root, with: ""))
+        if let failure = callbacks.failure {
+            recordEvent("stopped: \(failure)".replacing(disk.root, with: ""))
             guard disk.hasFailed else { throw makeViolation("stopped on a sound disk: \(failure)") }
             _ = (store.stepJournal(), store.stepApplier(isRound: true))
             try processEvents()
@@ -282,14 +282,14 @@ final class DiskHarness {
         var records: [SealedRecord] = []
         for _ in 0..<Int.random(in: 1...5, using: &random) {
             let partition = Int.random(in: 0..<partitions, using: &random)
-            guard !installing.contains(partition) else { continue }
-            let record = makeRecord(partition, in: appended, epoch: epochs[partition])
+            guard !installingPartitions.contains(partition) else { continue }
+            let record = makeRecord(partition, in: appendedLogs, epoch: epochs[partition])
             add(.record(partition, record))
             records.append(record.sealed)
             writes.append((PartitionID(partition), .append([record.sealed.logRecord])))
         }
         guard !records.isEmpty else { return }
-        note("append \(records.map { "\($0.partition.rawValue):\($0.position.rawValue)" })")
+        recordEvent("append \(records.map { "\($0.partition.rawValue):\($0.position.rawValue)" })")
         send(writes, records, to: store)
     }
 
@@ -299,13 +299,13 @@ final class DiskHarness {
     ) {
         guard isReplicated else { return store.append(records) }
         nextBatch += 1
-        batches.append((nextBatch, pending.count))
+        batches.append((nextBatch, pendingEntries.count))
         store.append(writes, batch: nextBatch)
     }
 
     func add(_ entry: ModelEntry) {
-        pending.append(entry)
-        appended.add(entry)
+        pendingEntries.append(entry)
+        appendedLogs.add(entry)
     }
 
     func makeRecord(_ partition: Int, in logs: ModelLogs, epoch: UInt64) -> ModelRecord {
@@ -319,17 +319,17 @@ final class DiskHarness {
             if case .create = record.operations.first { alive.append(record.end.position.rawValue) }
             if record.operations.contains(.destroy) { alive.removeAll { $0 == record.actor } }
         }
-        let actor = happens(2, of: 3) ? alive.randomElement(using: &random) : nil
+        let actor = randomBool(2, of: 3) ? alive.randomElement(using: &random) : nil
         let id: [UInt8] = [UInt8.random(in: 0..<3, using: &random)]
         let operations: [TurnOperation] =
             if actor == nil {
                 [.create(address("A", "\(log.end.position.next.rawValue)"), time: 1), .set(.state, bytes)]
-            } else if happens(1, of: 5) {
+            } else if randomBool(1, of: 5) {
                 [.destroy]
             } else {
                 [
                     .set(.state, bytes),
-                    happens(1, of: 3) ? .delete(.history, id: id) : .put(.history, id: id, bytes),
+                    randomBool(1, of: 3) ? .delete(.history, id: id) : .put(.history, id: id, bytes),
                 ]
             }
         let sealed = maker.turn(actor, operations)
@@ -339,13 +339,13 @@ final class DiskHarness {
     /// Simulates a new owner with a shorter log: adopts its epoch and truncates uncommitted records.
     private func truncate(_ store: PartitionStore) {
         let partition = Int.random(in: 0..<partitions, using: &random)
-        guard !installing.contains(partition) else { return }
-        let end = appended.logs[partition].end.position.rawValue
+        guard !installingPartitions.contains(partition) else { return }
+        let end = appendedLogs.logs[partition].end.position.rawValue
         let position = LogPosition(
-            rawValue: UInt64.random(in: committed[partition].rawValue...end, using: &random))
+            rawValue: UInt64.random(in: commitPositions[partition].rawValue...end, using: &random))
         epochs[partition] += 1
         let epoch = Epoch(rawValue: epochs[partition])
-        note("adopt \(epochs[partition]) and cut \(partition) after \(position.rawValue) of \(end)")
+        recordEvent("adopt \(epochs[partition]) and cut \(partition) after \(position.rawValue) of \(end)")
         add(.adopt(partition, epoch))
         add(.truncate(partition, position))
         let id = PartitionID(partition)
@@ -355,22 +355,22 @@ final class DiskHarness {
     /// Commits a random prefix of the durable records.
     private func commit(_ store: PartitionStore) {
         var marks: [DurableMark] = []
-        for partition in 0..<partitions where !installing.contains(partition) {
+        for partition in 0..<partitions where !installingPartitions.contains(partition) {
             // Do not commit records that a pending truncation removes.
-            let kept = min(durable.logs[partition].records.count, survivingDurableCount(partition))
-            guard kept > Int(committed[partition].rawValue), happens(2, of: 3) else { continue }
-            committed[partition].rawValue =
-                UInt64.random(in: committed[partition].rawValue...UInt64(kept), using: &random)
-            marks.append(DurableMark(partition: PartitionID(partition), position: committed[partition]))
+            let kept = min(durableLogs.logs[partition].records.count, survivingDurableCount(partition))
+            guard kept > Int(commitPositions[partition].rawValue), randomBool(2, of: 3) else { continue }
+            commitPositions[partition].rawValue =
+                UInt64.random(in: commitPositions[partition].rawValue...UInt64(kept), using: &random)
+            marks.append(DurableMark(partition: PartitionID(partition), position: commitPositions[partition]))
         }
-        note("commit \(marks.map { "\($0.partition.rawValue):\($0.position.rawValue)" })")
+        recordEvent("commit \(marks.map { "\($0.partition.rawValue):\($0.position.rawValue)" })")
         store.commit(marks)
-        if happens(1, of: 2) { store.requestApply(marks.map(\.partition)) }
+        if randomBool(1, of: 2) { store.requestApply(marks.map(\.partition)) }
     }
 
     private func survivingDurableCount(_ partition: Int) -> Int {
         var kept = Int.max
-        for case .truncate(partition, let position) in pending { kept = min(kept, Int(position.rawValue)) }
+        for case .truncate(partition, let position) in pendingEntries { kept = min(kept, Int(position.rawValue)) }
         return kept
     }
 }

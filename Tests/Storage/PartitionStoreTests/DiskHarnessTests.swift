@@ -6,19 +6,19 @@ import Testing
 @testable import ApusStorage
 
 @Suite struct DiskHarnessTests {
-    static let seeds = number("APUS_DISK_SEEDS") ?? 25
-    static let first = number("APUS_DISK_FROM") ?? 0
+    static let seedCount = environmentNumber("APUS_DISK_SEEDS") ?? 25
+    static let firstSeed = environmentNumber("APUS_DISK_FROM") ?? 0
 
-    static func number(_ name: String) -> Int? {
+    static func environmentNumber(_ name: String) -> Int? {
         ProcessInfo.processInfo.environment[name].flatMap { Int($0) }
     }
 
     @Test("R6, R7, R13, R14, R18: acknowledged data survives crashes, and faults are reported")
     func acknowledgedDataSurvivesCrashes() {
         var (steps, crashes, faults, rots, found) = (0, 0, 0, 0, 0)
-        for seed in Self.first..<Self.first + Self.seeds {
+        for seed in Self.firstSeed..<Self.firstSeed + Self.seedCount {
             let harness = DiskHarness(seed: UInt64(seed))
-            defer { harness.abandon() }
+            defer { harness.simulateCrash() }
             do {
                 try harness.run(incarnations: 12)
             } catch {
@@ -30,26 +30,26 @@ import Testing
                     """)
                 return
             }
-            steps += harness.steps
-            crashes += harness.crashes
-            faults += harness.faults
-            rots += harness.rots
-            found += harness.damagesFound
+            steps += harness.stepCount
+            crashes += harness.crashCount
+            faults += harness.faultCount
+            rots += harness.bitFlipCount
+            found += harness.detectedDamageCount
         }
         print(
-            "\(Self.seeds) seeds from \(Self.first): \(steps) steps, \(crashes) crashes, \(faults) faults, "
+            "\(Self.seedCount) seeds from \(Self.firstSeed): \(steps) steps, \(crashes) crashes, \(faults) faults, "
                 + "\(rots) flipped bits of which \(found) were reported")
-        #expect(crashes > Self.seeds * 5)
+        #expect(crashes > Self.seedCount * 5)
     }
 
     @Test("The same seed produces the same run")
     func sameSeedProducesSameRun() throws {
         for seed in UInt64(0)..<4 {
             let (one, other) = (DiskHarness(seed: seed), DiskHarness(seed: seed))
-            defer { for harness in [one, other] { harness.abandon() } }
+            defer { for harness in [one, other] { harness.simulateCrash() } }
             for harness in [one, other] { try harness.run(incarnations: 8) }
-            #expect(one.trace == other.trace)
-            #expect(one.steps == other.steps)
+            #expect(one.traceHash == other.traceHash)
+            #expect(one.stepCount == other.stepCount)
         }
     }
 
@@ -57,7 +57,7 @@ import Testing
     func withoutWitnessFlippedBitCanSilentlyLoseCommits() {
         let caught = (0..<60 as Range<UInt64>).filter { seed in
             let harness = DiskHarness(seed: seed)
-            defer { harness.abandon() }
+            defer { harness.simulateCrash() }
             harness.erasesWitness = true
             return (try? harness.run(incarnations: 1)) == nil
         }
@@ -69,8 +69,8 @@ import Testing
     func harnessDetectsDiskThatIgnoresSyncs() {
         let caught = (0..<20 as Range<UInt64>).filter { seed in
             let harness = DiskHarness(seed: seed)
-            defer { harness.abandon() }
-            harness.isLying = true
+            defer { harness.simulateCrash() }
+            harness.ignoresSyncs = true
             return (try? harness.run(incarnations: 8)) == nil
         }
         #expect(!caught.isEmpty)

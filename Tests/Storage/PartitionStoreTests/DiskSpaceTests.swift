@@ -10,21 +10,21 @@ private final class SteppedStore {
     final class FreeSpace: Sendable { let bytes = Atomic<Int>(1 << 40) }
 
     private let scratch = Scratch()
-    let free = FreeSpace()
+    let freeSpace = FreeSpace()
     private(set) var store: PartitionStore
     private var log = LogMaker(0)
     /// The largest size of the file and its write-ahead log together, since the last reset.
     var peakBytes = 0
 
-    var path: String { scratch.sub("data/parts/0000/state.db") }
+    var path: String { scratch.subpath("data/parts/0000/state.db") }
     var bytes: Int { size(path) + size(path + "-wal") }
 
-    init() throws { store = try Self.open(scratch, free) }
+    init() throws { store = try Self.open(scratch, freeSpace) }
 
-    func open() throws { store = try Self.open(scratch, free) }
+    func open() throws { store = try Self.open(scratch, freeSpace) }
 
     private static func open(_ scratch: Scratch, _ free: FreeSpace) throws -> PartitionStore {
-        var configuration = StoreConfiguration.test(scratch.sub("data"), partitions: 1)
+        var configuration = StoreConfiguration.test(scratch.subpath("data"), partitions: 1)
         configuration.isStepped = true
         configuration.clock = { .zero }
         configuration.diskSpace = { _ in
@@ -168,12 +168,12 @@ struct DiskSpaceTests {
             try connection.checkpoint(emptying: true)
             #expect(try connection.pragma("auto_vacuum") == "0")
         }
-        node.free.bytes.store(500_000, ordering: .relaxed)
+        node.freeSpace.bytes.store(500_000, ordering: .relaxed)
         try node.open()
         node.append(large, [.destroy])
         node.run(rounds: 10)
         #expect(node.bytes > 4_000_000)
-        node.free.bytes.store(1 << 40, ordering: .relaxed)
+        node.freeSpace.bytes.store(1 << 40, ordering: .relaxed)
         node.append(small, [.set(.state, [1])])
         node.run(rounds: 10)
         #expect(node.bytes < 1 << 20)
@@ -187,11 +187,11 @@ struct DiskSpaceTests {
         let before = node.bytes
         #expect(!node.store.isLowOnDisk)
         #expect(node.store.diskReserveBytes == 1 << 30)
-        node.free.bytes.store(1 << 29, ordering: .relaxed)
+        node.freeSpace.bytes.store(1 << 29, ordering: .relaxed)
         node.run(rounds: 2)
         #expect(node.store.isLowOnDisk)
         #expect(node.bytes < before * 2 / 3)
-        node.free.bytes.store(1 << 31, ordering: .relaxed)
+        node.freeSpace.bytes.store(1 << 31, ordering: .relaxed)
         node.run(rounds: 1)
         #expect(!node.store.isLowOnDisk)
     }

@@ -15,14 +15,14 @@ final class Scratch: Sendable {
 
     deinit { try? FileManager.default.removeItem(atPath: path) }
 
-    func sub(_ name: String) -> String { path + "/" + name }
+    func subpath(_ name: String) -> String { path + "/" + name }
 
     /// Copies a subdirectory, to capture the state that a crash would leave now.
     @discardableResult
     func copy(_ from: String, to: String) -> String {
-        try? FileManager.default.removeItem(atPath: sub(to))
-        try! FileManager.default.copyItem(atPath: sub(from), toPath: sub(to))
-        return sub(to)
+        try? FileManager.default.removeItem(atPath: subpath(to))
+        try! FileManager.default.copyItem(atPath: subpath(from), toPath: subpath(to))
+        return subpath(to)
     }
 }
 
@@ -76,11 +76,11 @@ extension StoreConfiguration {
 /// Records the store's callbacks, and lets a test wait for them.
 final class Listener: Sendable {
     private struct State {
-        var durable: [PartitionID: LogPosition] = [:]
-        var applied: [PartitionID: LogPosition] = [:]
+        var durablePositions: [PartitionID: LogPosition] = [:]
+        var appliedPositions: [PartitionID: LogPosition] = [:]
         var batch: UInt64 = 0
         var failures: [StoreError] = []
-        var waiting: [(isMet: @Sendable (State) -> Bool, semaphore: DispatchSemaphore)] = []
+        var waiters: [(isMet: @Sendable (State) -> Bool, semaphore: DispatchSemaphore)] = []
     }
     private let state = Mutex(State())
 
@@ -90,13 +90,13 @@ final class Listener: Sendable {
 
     func startReplica(_ store: PartitionStore, onCommit: @escaping @Sendable (GroupCommit) -> Void) {
         store.setOnApplied { [self] marks in
-            update { state in for mark in marks { state.applied[mark.partition] = mark.position } }
+            update { state in for mark in marks { state.appliedPositions[mark.partition] = mark.position } }
         }
         store.start(
             onCommit: { [self] commit in
                 onCommit(commit)
                 update { state in
-                    for mark in commit.marks { state.durable[mark.partition] = mark.position }
+                    for mark in commit.marks { state.durablePositions[mark.partition] = mark.position }
                     state.batch = commit.batch
                 }
             },
@@ -107,28 +107,28 @@ final class Listener: Sendable {
     func waitUntilDurable(batch: UInt64) { wait { $0.batch >= batch } }
 
     var failures: [StoreError] { state.withLock { $0.failures } }
-    func durable(_ partition: Int) -> LogPosition {
-        state.withLock { $0.durable[PartitionID(partition)] ?? .zero }
+    func durablePosition(_ partition: Int) -> LogPosition {
+        state.withLock { $0.durablePositions[PartitionID(partition)] ?? .zero }
     }
 
     func waitUntilDurable(_ partition: PartitionID, _ position: LogPosition) {
-        wait { $0.durable[partition] ?? .zero >= position }
+        wait { $0.durablePositions[partition] ?? .zero >= position }
     }
     func waitUntilDurable(_ record: SealedRecord) {
-        wait { $0.durable[record.partition] ?? .zero >= record.position }
+        wait { $0.durablePositions[record.partition] ?? .zero >= record.position }
     }
     func waitUntilApplied(_ record: SealedRecord) { waitUntilApplied(record.partition, record.position) }
     func waitUntilApplied(_ partition: PartitionID, _ position: LogPosition) {
-        wait { $0.applied[partition] ?? .zero >= position }
+        wait { $0.appliedPositions[partition] ?? .zero >= position }
     }
     func waitForFailure() { wait { !$0.failures.isEmpty } }
 
     private func update(_ change: (inout State) -> Void) {
         state.withLock { state in
             change(&state)
-            let isMet = state.waiting.map { $0.isMet(state) || !state.failures.isEmpty }
-            for (waiter, isMet) in zip(state.waiting, isMet) where isMet { waiter.semaphore.signal() }
-            state.waiting = zip(state.waiting, isMet).filter { !$0.1 }.map(\.0)
+            let isMet = state.waiters.map { $0.isMet(state) || !state.failures.isEmpty }
+            for (waiter, isMet) in zip(state.waiters, isMet) where isMet { waiter.semaphore.signal() }
+            state.waiters = zip(state.waiters, isMet).filter { !$0.1 }.map(\.0)
         }
     }
 
@@ -136,7 +136,7 @@ final class Listener: Sendable {
         let semaphore = DispatchSemaphore(value: 0)
         let mustWait = state.withLock { state in
             if isMet(state) || !state.failures.isEmpty { return false }
-            state.waiting.append((isMet, semaphore))
+            state.waiters.append((isMet, semaphore))
             return true
         }
         if mustWait { semaphore.wait() }

@@ -9,10 +9,10 @@ struct FormatVersionTests {
     private let scratch = Scratch()
     private let partition = PartitionID(0)
     private let actor = ActorID(rawValue: 1)
-    private var tables: String { scratch.sub("data/parts/0000/state.db") }
+    private var stateStorePath: String { scratch.subpath("data/parts/0000/state.db") }
 
     private func open(keeping version: FormatVersion = .current) throws(StoreError) -> PartitionStore {
-        var configuration = StoreConfiguration.test(scratch.sub("data"))
+        var configuration = StoreConfiguration.test(scratch.subpath("data"))
         configuration.formatVersion = version
         return try PartitionStore.open(configuration)
     }
@@ -29,7 +29,7 @@ struct FormatVersionTests {
         try store.close()
     }
 
-    private func creation(_ key: String, _ operations: [TurnOperation] = []) -> [UInt8] {
+    private func creationBody(_ key: String, _ operations: [TurnOperation] = []) -> [UInt8] {
         var body = TurnBody(actor: nil)
         body.append(.create(address("counter", key), time: 1))
         for operation in operations { body.append(operation) }
@@ -38,16 +38,16 @@ struct FormatVersionTests {
 
     private func firstLine() throws -> String {
         String(
-            try String(contentsOfFile: scratch.sub("data/identity"), encoding: .utf8).prefix { $0 != "\n" })
+            try String(contentsOfFile: scratch.subpath("data/identity"), encoding: .utf8).prefix { $0 != "\n" })
     }
 
     private func tableVersion() throws -> String? {
-        try Connection(path: tables, create: false).pragma("user_version")
+        try Connection(path: stateStorePath, create: false).pragma("user_version")
     }
 
     @Test("A kept version leaves the directory readable by older releases until it is raised")
     func keptVersionLeavesDirectoryReadableByOlderReleasesUntilItIsRaised() throws {
-        try append(keeping: .v2, creation("a"))
+        try append(keeping: .v2, creationBody("a"))
         try open(keeping: .v2).close()
         #expect(try firstLine() == "apus-store 1")
         #expect(try tableVersion() == "1")
@@ -55,7 +55,7 @@ struct FormatVersionTests {
         let raised = try open()
         #expect(try firstLine() == "apus-store 4", "marked before the store accepts a record")
         try raised.close()
-        try append(keeping: .v2, creation("b"))
+        try append(keeping: .v2, creationBody("b"))
         let store = try open(keeping: .v2)
         #expect(store.markedVersion == .v4, "a mark never decreases")
         #expect(try store.actors(in: partition, kind: nil, limit: 9, after: nil).count == 2)
@@ -96,7 +96,7 @@ struct FormatVersionTests {
     @Test("A record above 16 MiB opens with its data")
     func recordAbove16MiBOpensWithItsData() throws {
         let state = [UInt8](repeating: 7, count: 17 << 20)
-        try append(keeping: .v2, creation("a", [.set(.state, state)]))
+        try append(keeping: .v2, creationBody("a", [.set(.state, state)]))
         let store = try open()
         let isWhole = try store.actor(actor, in: partition)?.state == state
         #expect(isWhole)
@@ -115,7 +115,7 @@ struct FormatVersionTests {
 
     @Test("An unknown operation is reported as a newer format")
     func unknownOperationIsReportedAsNewerFormat() throws {
-        try append(creation("a") + [200])
+        try append(creationBody("a") + [200])
         let error = #expect(throws: StoreError.self) { try open() }
         guard case .unknownFormat(_, let detail) = error else { throw try #require(error) }
         #expect(detail.contains("200"))
@@ -138,23 +138,23 @@ struct FormatVersionTests {
 
     @Test("Tables with a newer schema are reported as a newer format")
     func tablesWithNewerSchemaAreReportedAsNewerFormat() throws {
-        try append(creation("a"))
+        try append(creationBody("a"))
         try open().close()
-        try Connection(path: tables, create: false).execute("DROP TABLE meta; PRAGMA user_version=5")
-        let what = "partition 0 (\(tables))"
+        try Connection(path: stateStorePath, create: false).execute("DROP TABLE meta; PRAGMA user_version=5")
+        let what = "partition 0 (\(stateStorePath))"
         let expected = StoreError.newerFormat(what: what, found: 5, newest: 4)
         #expect(throws: expected) { try open() }
-        #expect(try StoreExamination(of: scratch.sub("data")).faults == [expected.description])
-        #expect(throws: StoreError.newerFormat(what: tables, found: 5, newest: 4)) {
-            try StagedBackup.verifyStateStore(tables, position: LogPosition(rawValue: 1), hash: 0)
+        #expect(try StoreExamination(of: scratch.subpath("data")).faults == [expected.description])
+        #expect(throws: StoreError.newerFormat(what: stateStorePath, found: 5, newest: 4)) {
+            try StagedBackup.verifyStateStore(stateStorePath, position: LogPosition(rawValue: 1), hash: 0)
         }
     }
 
     @Test("An examination does not call a directory of a newer release damaged")
     func examinationDoesNotCallDirectoryOfNewerReleaseDamaged() throws {
-        try append(creation("a"))
-        try "apus-store 5\n".write(toFile: scratch.sub("data/identity"), atomically: true, encoding: .utf8)
-        let found = try StoreExamination(of: scratch.sub("data"))
+        try append(creationBody("a"))
+        try "apus-store 5\n".write(toFile: scratch.subpath("data/identity"), atomically: true, encoding: .utf8)
+        let found = try StoreExamination(of: scratch.subpath("data"))
         let expected = StoreError.newerFormat(what: "the identity file", found: 5, newest: 4)
         #expect(found.hasNewerFormat && found.faults == [expected.description])
     }
@@ -162,7 +162,7 @@ struct FormatVersionTests {
     @Test(
         "Schedules reveal that release 0.2 has used a directory", arguments: [ItemSpace.message, .schedule])
     func schedulesRevealThatRelease02HasUsedDirectory(space: ItemSpace) throws {
-        try append(creation("a", [.wake(at: 5), .put(space, id: [1], [2])]))
+        try append(creationBody("a", [.wake(at: 5), .put(space, id: [1], [2])]))
         let store = try open()
         #expect(try store.containsVersion2Data() == (space == .schedule))
         try store.close()

@@ -132,7 +132,7 @@ import Testing
     @Test("The journal trims checkpointed records without losing data")
     func journalTrimsCheckpointedRecordsWithoutLosingData() throws {
         let scratch = Scratch()
-        var configuration = StoreConfiguration.test(scratch.sub("data"))
+        var configuration = StoreConfiguration.test(scratch.subpath("data"))
         configuration.journalBytesMax = 4 << 20
         configuration.journalLogBytesMax = 1 << 20
         configuration.stateLogBytesMax = 256 << 10
@@ -164,7 +164,7 @@ import Testing
         scratch.copy("data", to: "copy")
         try store.close()
         for name in ["data", "copy"] {
-            configuration.directory = scratch.sub(name)
+            configuration.directory = scratch.subpath(name)
             let journal = configuration.directory + "/lanes/0/journal.db"
             let size = try #require(FileManager.default.attributesOfItem(atPath: journal)[.size] as? Int)
             #expect(size < 24 << 20, "36 MB went through")
@@ -189,7 +189,7 @@ import Testing
     @Test("A record larger than a batch is committed alone")
     func recordLargerThanBatchIsCommittedAlone() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         var log = LogMaker(0)
         let big = [UInt8](repeating: 5, count: 5 << 20)
         let records = [
@@ -199,7 +199,7 @@ import Testing
         store.append(records)
         store.commit([records[2].mark])
         try store.close()
-        let again = try PartitionStore.open(.test(scratch.sub("data")))
+        let again = try PartitionStore.open(.test(scratch.subpath("data")))
         #expect(again.logEnd(of: log.partition) == log.end)
         let actor = try again.actor(ActorID(rawValue: 1), in: log.partition)
         #expect(actor?.state == big)
@@ -210,7 +210,7 @@ import Testing
     @Test("A full disk stops the store once, and nothing acknowledged is lost (R14, D20)")
     func fullDiskStopsStoreOnceAndNothingAcknowledgedIsLost() throws {
         let scratch = Scratch()
-        var configuration = StoreConfiguration.test(scratch.sub("data"))
+        var configuration = StoreConfiguration.test(scratch.subpath("data"))
         configuration.journalPagesMax = 60
         let store = try PartitionStore.open(configuration)
         let listener = Listener()
@@ -226,13 +226,13 @@ import Testing
             number += 1
             try #require(number < 1_000)
         }
-        let acknowledged = listener.durable(0)
+        let acknowledged = listener.durablePosition(0)
         #expect(acknowledged.rawValue > 5)
         store.append([log.turn(nil, .create(address("A", "later"), time: 1))])
         let path = configuration.directory + "/lanes/0/journal.db"
         #expect(throws: StoreError.full(path: path)) { try store.close() }
         #expect(listener.failures == [.full(path: path)])
-        #expect(listener.durable(0) == acknowledged)
+        #expect(listener.durablePosition(0) == acknowledged)
         configuration.journalPagesMax = nil
         let again = try PartitionStore.open(configuration)
         #expect(again.logEnd(of: log.partition).position == acknowledged)
@@ -245,7 +245,7 @@ import Testing
     @Test("A record that cannot be applied stops the store and names the partition (R14)")
     func recordThatCannotBeAppliedStopsStoreAndNamesPartition() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         let listener = Listener()
         listener.start(store)
         var log = LogMaker(3)
@@ -271,7 +271,7 @@ import Testing
     @Test("A WAL scan distinguishes a torn tail from lost commits (D15)")
     func walScanDistinguishesTornTailFromLostCommits() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         let listener = Listener()
         listener.start(store)
         var log = LogMaker(0)
@@ -280,7 +280,7 @@ import Testing
             store.append([record])
             listener.waitUntilDurable(record)
         }
-        let file = URL(fileURLWithPath: scratch.sub("data") + "/lanes/0/journal.db-wal")
+        let file = URL(fileURLWithPath: scratch.subpath("data") + "/lanes/0/journal.db-wal")
         let bytes = Array(try Data(contentsOf: file))
         try store.close()
         let whole = WALScan(bytes)

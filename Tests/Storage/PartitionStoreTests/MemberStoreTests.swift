@@ -27,7 +27,7 @@ import Testing
     @Test("R15: an issued incarnation is durable before use and never decreases")
     func issuedIncarnationIsDurableBeforeUseAndNeverDecreases() throws {
         let scratch = Scratch()
-        let (path, member) = (scratch.sub("d"), try Self.member())
+        let (path, member) = (scratch.subpath("d"), try Self.member())
         try Self.format(path, as: member)
         var store = try Self.open(path, as: member)
         #expect(store.identity == member)
@@ -53,7 +53,7 @@ import Testing
     @Test("A single node assigns its own incarnations")
     func singleNodeAssignsItsOwnIncarnations() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(StoreConfiguration(directory: scratch.sub("d")))
+        let store = try PartitionStore.open(StoreConfiguration(directory: scratch.subpath("d")))
         #expect(store.identity.role == .alone && store.identity.incarnation.rawValue == 1)
         #expect(throws: StoreError.self) { try store.recordIncarnation(Incarnation(rawValue: 2)) }
         try store.close()
@@ -62,7 +62,7 @@ import Testing
     @Test("R12: a member's directory is never reformatted, even without its identity")
     func membersDirectoryIsNeverReformatted() throws {
         let scratch = Scratch()
-        let (path, member) = (scratch.sub("d"), try Self.member())
+        let (path, member) = (scratch.subpath("d"), try Self.member())
         try Self.format(path, as: member)
         try Self.format(path, as: member)
         #expect(throws: StoreError.self) { try Self.format(path, as: try Self.member(store: 9)) }
@@ -73,47 +73,47 @@ import Testing
         } catch { #expect("\(error)".contains("restore the node from a replica")) }
         // Opening does not format an empty directory either.
         try FileManager.default.createDirectory(
-            atPath: scratch.sub("empty"), withIntermediateDirectories: true)
-        #expect(throws: StoreError.self) { _ = try Self.open(scratch.sub("empty"), as: member) }
-        #expect(try PartitionStore.storedIdentity(in: scratch.sub("empty")) == nil)
+            atPath: scratch.subpath("empty"), withIntermediateDirectories: true)
+        #expect(throws: StoreError.self) { _ = try Self.open(scratch.subpath("empty"), as: member) }
+        #expect(try PartitionStore.storedIdentity(in: scratch.subpath("empty")) == nil)
     }
 
     @Test("Another node's directory is rejected with an explanation")
     func anotherNodesDirectoryIsRejectedWithExplanation() throws {
         let scratch = Scratch()
-        try PartitionStore.open(StoreConfiguration(directory: scratch.sub("alone"))).close()
+        try PartitionStore.open(StoreConfiguration(directory: scratch.subpath("alone"))).close()
         let member = try Self.member()
-        try Self.format(scratch.sub("member"), as: member)
+        try Self.format(scratch.subpath("member"), as: member)
         func errorMessage(_ open: () throws(StoreError) -> PartitionStore) -> String {
             do throws(StoreError) {
                 _ = try open()
                 return "opened"
             } catch { return "\(error)" }
         }
-        let alone = errorMessage { () throws(StoreError) in try Self.open(scratch.sub("alone"), as: member) }
+        let alone = errorMessage { () throws(StoreError) in try Self.open(scratch.subpath("alone"), as: member) }
         #expect(alone.contains("a single node") && alone.contains("empty directory"))
         let unasked = errorMessage { () throws(StoreError) in
-            try PartitionStore.open(StoreConfiguration(directory: scratch.sub("member")))
+            try PartitionStore.open(StoreConfiguration(directory: scratch.subpath("member")))
         }
         #expect(unasked.contains("belongs to node 2") && unasked.contains("--mesh"))
         for other in [try Self.member(8), try Self.member(node: 8), try Self.member(store: 8)] {
-            let text = errorMessage { () throws(StoreError) in try Self.open(scratch.sub("member"), as: other)
+            let text = errorMessage { () throws(StoreError) in try Self.open(scratch.subpath("member"), as: other)
             }
             #expect(text.contains("two data directories were mixed"))
         }
         var ring = member
         ring.ring = try #require(HashRing(partitionCount: 4, seed: (5, 7)))
-        let seed = errorMessage { () throws(StoreError) in try Self.open(scratch.sub("member"), as: ring) }
+        let seed = errorMessage { () throws(StoreError) in try Self.open(scratch.subpath("member"), as: ring) }
         #expect(seed.contains("hash seed"))
         // The failed attempts did not modify the directories.
-        #expect(try PartitionStore.storedIdentity(in: scratch.sub("alone"))?.incarnation.rawValue == 1)
-        try Self.open(scratch.sub("member"), as: member).close()
+        #expect(try PartitionStore.storedIdentity(in: scratch.subpath("alone"))?.incarnation.rawValue == 1)
+        try Self.open(scratch.subpath("member"), as: member).close()
     }
 
     @Test("D30: the store takes over a held lock and releases it on close")
     func storeTakesOverHeldLockAndReleasesItOnClose() throws {
         let scratch = Scratch()
-        let (path, member) = (scratch.sub("d"), try Self.member())
+        let (path, member) = (scratch.subpath("d"), try Self.member())
         try Self.format(path, as: member)
         let lock = try DirectoryLock(directory: path)
         let configuration = StoreConfiguration(directory: path, member: member)

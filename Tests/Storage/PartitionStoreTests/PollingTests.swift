@@ -3,7 +3,7 @@ import Testing
 
 @Suite struct PollingTests {
     /// Returns how many of 5,000 waits spin. Each check for work takes 50 microseconds.
-    private func polls(_ polling: inout SpinWaiter, arrivesInTime: (Int) -> Bool) -> Int {
+    private func countSpins(_ polling: inout SpinWaiter, arrivesInTime: (Int) -> Bool) -> Int {
         var now = ContinuousClock.now
         return (0..<5_000).count { index in
             let start = now
@@ -21,9 +21,9 @@ import Testing
     @Test("Polling backs off after misses and resumes after hits")
     func pollingBacksOffAfterMissesAndResumesAfterHits() {
         var polling = SpinWaiter(limit: .microseconds(100))
-        #expect(polls(&polling) { _ in true } == 5_000)
-        #expect(polls(&polling) { $0 % 50 != 0 } >= 4_800)
-        #expect(polls(&polling) { _ in false } < 20)
-        #expect(polls(&polling) { _ in true } > 3_900)
+        #expect(countSpins(&polling) { _ in true } == 5_000)
+        #expect(countSpins(&polling) { $0 % 50 != 0 } >= 4_800)
+        #expect(countSpins(&polling) { _ in false } < 20)
+        #expect(countSpins(&polling) { _ in true } > 3_900)
     }
 }

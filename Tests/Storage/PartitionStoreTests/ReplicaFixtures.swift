@@ -32,7 +32,7 @@ extension LogMaker {
 final class ReplicaListener: Sendable {
     let listener = Listener()
     private let store: PartitionStore
-    private let next = Mutex<UInt64>(0)
+    private let lastBatch = Mutex<UInt64>(0)
 
     init(_ store: PartitionStore, onCommit: @escaping @Sendable (GroupCommit) -> Void = { _ in }) {
         self.store = store
@@ -42,7 +42,7 @@ final class ReplicaListener: Sendable {
     var durableBatch: UInt64 { listener.durableBatch }
 
     func append(_ writes: [(partition: PartitionID, write: LogWrite)]) {
-        let batch = next.withLock { next in
+        let batch = lastBatch.withLock { next in
             next += 1
             return next
         }
@@ -50,5 +50,5 @@ final class ReplicaListener: Sendable {
     }
 
     /// Waits until all appended entries are durable, or until the store fails.
-    func waitUntilDurable() { listener.waitUntilDurable(batch: next.withLock { $0 }) }
+    func waitUntilDurable() { listener.waitUntilDurable(batch: lastBatch.withLock { $0 }) }
 }

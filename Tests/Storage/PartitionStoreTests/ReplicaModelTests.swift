@@ -9,7 +9,7 @@ import Testing
 /// The expected log of one partition.
 private struct ModelLog: Equatable {
     var records: [LogEnd] = []
-    var promised: UInt64 = 0
+    var promisedEpoch: UInt64 = 0
 
     var end: LogEnd { records.last ?? .empty }
 
@@ -18,10 +18,10 @@ private struct ModelLog: Equatable {
         case .record(let record):
             records.append(
                 LogEnd(epoch: record.epoch, position: record.position, hash: record.hash, time: time))
-            promised = max(promised, record.epoch.rawValue)
+            promisedEpoch = max(promisedEpoch, record.epoch.rawValue)
         case .control(let control):
             switch control.kind {
-            case .adopt(let epoch): promised = max(promised, epoch.rawValue)
+            case .adopt(let epoch): promisedEpoch = max(promisedEpoch, epoch.rawValue)
             case .truncate(let position): records.removeLast(records.count - Int(position.rawValue))
             case .epochStart, .reset: break
             }
@@ -38,7 +38,7 @@ private struct ModelLog: Equatable {
 
     /// Returns whether a recovered log matches the model.
     func matches(_ found: RecoveredLog) -> Bool {
-        guard found.promisedEpoch.rawValue == promised, found.tail.end.position == end.position else {
+        guard found.promisedEpoch.rawValue == promisedEpoch, found.tail.end.position == end.position else {
             return false
         }
         guard found.tail.epochs == epochs else { return false }
@@ -51,25 +51,25 @@ private struct ModelLog: Equatable {
 }
 
 /// Makes random writes to several partitions, crashes at random commits, and checks recovery against a model.
-private final class ReplicaWalk {
+private final class ReplicaCrashHarness {
     static let partitions = 3
     let scratch = Scratch()
     var random: SplitMix64
     var directory = "life-0"
     /// The logs when the store was opened. `entries` lists the writes since then.
-    var base = [ModelLog](repeating: ModelLog(), count: partitions)
+    var initialLogs = [ModelLog](repeating: ModelLog(), count: partitions)
     var entries: [(partition: Int, entry: JournalEntry, time: UInt64)] = []
-    var now = [ModelLog](repeating: ModelLog(), count: partitions)
-    var committed = [UInt64](repeating: 0, count: partitions)
+    var currentLogs = [ModelLog](repeating: ModelLog(), count: partitions)
+    var commitPositions = [UInt64](repeating: 0, count: partitions)
     /// The end index of each batch in `entries`.
     var batchEnds: [Int] = []
-    var names = 0
+    var nameCounter = 0
 
     init(seed: UInt64) { random = SplitMix64(seed: seed) }
 
     var configuration: StoreConfiguration {
         var configuration = StoreConfiguration.replica(
-            scratch.sub(directory), partitions: Self.partitions + 1)
+            scratch.subpath(directory), partitions: Self.partitions + 1)
         configuration.partitionCount = 4
         configuration.batchRecordsMax = 3
         configuration.journalBytesMax = 48 << 10
@@ -94,7 +94,7 @@ private final class ReplicaWalk {
         }
         var reads = 0
         while copied.withLock({ $0.batch }) == nil {
-            replica.append(batch())
+            replica.append(randomBatch())
             guard random.next() % 3 == 0 else { continue }
             replica.waitUntilDurable()
             try #require(replica.listener.failures.isEmpty)
@@ -119,13 +119,13 @@ private final class ReplicaWalk {
 
     /// Corrupts the last commit, like a power failure before its sync.
     private func tearLastCommit() throws {
-        let log = URL(fileURLWithPath: scratch.sub(directory) + "/lanes/0/journal.db-wal")
+        let log = URL(fileURLWithPath: scratch.subpath(directory) + "/lanes/0/journal.db-wal")
         var bytes = Array(try Data(contentsOf: log))
         let frames = WALScan(bytes).validFrameCount
         try #require(frames > 0)
         bytes[32 + (frames - 1) * 4_120 + 500] ^= 1
         try Data(bytes).write(to: log)
-        let path = URL(fileURLWithPath: scratch.sub(directory) + "/lanes/0/witness")
+        let path = URL(fileURLWithPath: scratch.subpath(directory) + "/lanes/0/witness")
         let sequence = try #require(Witness(Array(try Data(contentsOf: path)))?.sequence)
         let lagging = Witness(sequence: sequence > 2 ? sequence - 2 : 0, hash: 0)
         try Data(lagging.encoded()).write(to: path)
@@ -134,15 +134,15 @@ private final class ReplicaWalk {
     /// Finds the prefix of the writes that the store recovered.
     private func recover(_ store: PartitionStore, least: Int) throws {
         let found = (0..<Self.partitions).map { store.recoveredLog(of: PartitionID($0)) }
-        var model = base
+        var model = initialLogs
         for reached in 0...entries.count {
             if reached > 0 {
                 let (partition, entry, time) = entries[reached - 1]
                 model[partition].add(entry, time: time)
             }
             if reached >= least, zip(model, found).allSatisfy({ $0.matches($1) }) {
-                base = model
-                now = model
+                initialLogs = model
+                currentLogs = model
                 return
             }
         }
@@ -153,66 +153,66 @@ private final class ReplicaWalk {
     private func check(_ store: PartitionStore) throws {
         for partition in 0..<Self.partitions {
             let id = PartitionID(partition)
-            #expect(store.logEnd(of: id) == now[partition].end)
+            #expect(store.logEnd(of: id) == currentLogs[partition].end)
             let applied = store.appliedPosition(of: id).rawValue
-            #expect(applied <= committed[partition])
+            #expect(applied <= commitPositions[partition])
             for position in 0..<applied {
                 let actor = try store.actor(ActorID(rawValue: position + 1), in: id)
-                #expect(actor?.createdAt == now[partition].records[Int(position)].time, "what was committed")
+                #expect(actor?.createdAt == currentLogs[partition].records[Int(position)].time, "what was committed")
             }
         }
     }
 
-    private func batch() -> [(partition: PartitionID, write: LogWrite)] {
-        let writes = (0..<Int.random(in: 1...3, using: &random)).map { _ in write() }
+    private func randomBatch() -> [(partition: PartitionID, write: LogWrite)] {
+        let writes = (0..<Int.random(in: 1...3, using: &random)).map { _ in randomWrite() }
         batchEnds.append(entries.count)
         return writes
     }
 
-    private func write() -> (partition: PartitionID, write: LogWrite) {
+    private func randomWrite() -> (partition: PartitionID, write: LogWrite) {
         let partition = Int.random(in: 0..<Self.partitions, using: &random)
         let id = PartitionID(partition)
-        let end = now[partition].end
+        let end = currentLogs[partition].end
         switch random.next() % 8 {
         case 0:
-            let epoch = Epoch(rawValue: now[partition].promised + random.next() % 3)
-            note(partition, .control(ControlEntry(partition: id, kind: .adopt(epoch))), time: 0)
+            let epoch = Epoch(rawValue: currentLogs[partition].promisedEpoch + random.next() % 3)
+            addToModel(partition, .control(ControlEntry(partition: id, kind: .adopt(epoch))), time: 0)
             return (id, .adopt(epoch))
         case 1:
-            let last = UInt64.random(in: committed[partition]...end.position.rawValue, using: &random)
+            let last = UInt64.random(in: commitPositions[partition]...end.position.rawValue, using: &random)
             let position = LogPosition(rawValue: last)
-            note(partition, .control(ControlEntry(partition: id, kind: .truncate(after: position))), time: 0)
+            addToModel(partition, .control(ControlEntry(partition: id, kind: .truncate(after: position))), time: 0)
             return (id, .truncate(after: position))
         default:
             var log = LogMaker(partition, end: end)
-            log.epoch = max(1, now[partition].promised)
+            log.epoch = max(1, currentLogs[partition].promisedEpoch)
             let records = (0..<Int.random(in: 1...4, using: &random)).map { _ in
-                names += 1
+                nameCounter += 1
                 let size = Int.random(in: 1...2_000, using: &random)
-                let value = [UInt8](repeating: UInt8(names & 255), count: size)
-                log.end.time = UInt64(names)
+                let value = [UInt8](repeating: UInt8(nameCounter & 255), count: size)
+                log.end.time = UInt64(nameCounter)
                 let record = log.turn(
-                    nil, .create(address("A", "\(names)"), time: UInt64(names + 1)), .set(.state, value))
-                note(partition, .record(record), time: log.end.time)
+                    nil, .create(address("A", "\(nameCounter)"), time: UInt64(nameCounter + 1)), .set(.state, value))
+                addToModel(partition, .record(record), time: log.end.time)
                 return record
             }
             return (id, .append(records.map(\.logRecord)))
         }
     }
 
-    private func note(_ partition: Int, _ entry: JournalEntry, time: UInt64) {
-        now[partition].add(entry, time: time)
+    private func addToModel(_ partition: Int, _ entry: JournalEntry, time: UInt64) {
+        currentLogs[partition].add(entry, time: time)
         entries.append((partition, entry, time))
     }
 
     /// Commits a random prefix of the durable records.
     private func commit(_ store: PartitionStore, _ listener: Listener) throws {
         for partition in 0..<Self.partitions where random.next() % 2 == 0 {
-            let end = now[partition].end.position.rawValue
-            committed[partition] = UInt64.random(in: committed[partition]...end, using: &random)
-            let position = LogPosition(rawValue: committed[partition])
+            let end = currentLogs[partition].end.position.rawValue
+            commitPositions[partition] = UInt64.random(in: commitPositions[partition]...end, using: &random)
+            let position = LogPosition(rawValue: commitPositions[partition])
             guard store.appliedPosition(of: PartitionID(partition)) < position else { continue }
-            let durable = listener.durable(partition)
+            let durable = listener.durablePosition(partition)
             let found = durable == .zero ? store.logEnd(of: PartitionID(partition)).position : durable
             try #require(found >= position, "what was reported as durable is (R6)")
             store.commit([DurableMark(partition: PartitionID(partition), position: position)])
@@ -225,7 +225,7 @@ private final class ReplicaWalk {
     /// Reads the journal, as an owner does for a lagging follower.
     private func read(_ store: PartitionStore) throws -> Int {
         let partition = Int.random(in: 0..<Self.partitions, using: &random)
-        let log = now[partition].records
+        let log = currentLogs[partition].records
         let after = Int.random(in: 0...log.count, using: &random)
         let answer = Mutex<[LogRecord]?>(nil)
         let semaphore = DispatchSemaphore(value: 0)
@@ -236,7 +236,7 @@ private final class ReplicaWalk {
         }
         semaphore.wait()
         guard let records = answer.withLock({ $0 }) else {
-            #expect(after < committed[partition], "only what was applied is deleted")
+            #expect(after < commitPositions[partition], "only what was applied is deleted")
             return 0
         }
         #expect(records.isEmpty == (after == log.count))
@@ -254,7 +254,7 @@ private final class ReplicaWalk {
         "After any crash, the logs match a prefix of the writes (R6, R7, R18)",
         arguments: 0..<6 as Range<UInt64>)
     func logsMatchAPrefixAfterACrash(seed: UInt64) throws {
-        let walk = ReplicaWalk(seed: seed)
+        let walk = ReplicaCrashHarness(seed: seed)
         for incarnation in 0..<5 { try walk.runIncarnation(incarnation) }
     }
 }

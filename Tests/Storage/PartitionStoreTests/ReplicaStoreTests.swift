@@ -11,7 +11,7 @@ import Testing
     private let scratch = Scratch()
 
     private func open(_ name: String = "data") throws -> PartitionStore {
-        try PartitionStore.open(.replica(scratch.sub(name)))
+        try PartitionStore.open(.replica(scratch.subpath(name)))
     }
 
     @Test("A truncation survives a crash, and the log continues from it (R7)")
@@ -94,7 +94,7 @@ import Testing
 
     @Test("A batch is reported when its last row is durable, not before (R6)")
     func batchIsReportedWhenItsLastRowIsDurableNotBefore() throws {
-        var configuration = StoreConfiguration.replica(scratch.sub("data"))
+        var configuration = StoreConfiguration.replica(scratch.subpath("data"))
         configuration.batchRecordsMax = 2
         let store = try PartitionStore.open(configuration)
         let seen = Mutex<[GroupCommit]>([])
@@ -179,7 +179,7 @@ import Testing
 
     @Test("An adopted epoch survives the deletion of its row (R18)")
     func adoptedEpochSurvivesDeletionOfItsRow() throws {
-        var configuration = StoreConfiguration.replica(scratch.sub("data"))
+        var configuration = StoreConfiguration.replica(scratch.subpath("data"))
         configuration.journalBytesMax = 256 << 10
         configuration.journalLogBytesMax = 128 << 10
         configuration.stateLogBytesMax = 64 << 10
@@ -212,7 +212,7 @@ import Testing
             scratch.copy("data", to: "crash")
             try store.close()
             for name in ["data", "crash"] {
-                configuration.directory = scratch.sub(name)
+                configuration.directory = scratch.subpath(name)
                 let again = try PartitionStore.open(configuration)
                 #expect(again.recoveredLog(of: silent).promisedEpoch == Epoch(rawValue: 9))
                 let found = again.recoveredLog(of: quiet.partition)
@@ -225,14 +225,14 @@ import Testing
                 #expect(busy.tail.end.position == log.end.position)
                 try again.close()
             }
-            configuration.directory = scratch.sub("data")
+            configuration.directory = scratch.subpath("data")
         }
     }
 
     @Test("Records that are never committed stay in the log and let the journal shrink", arguments: [0, 2])
     func recordsThatAreNeverCommittedStayInLogAndLetJournalShrink(committed: Int) throws {
         let time = Mutex(Duration.zero)
-        var configuration = StoreConfiguration.replica(scratch.sub("data"))
+        var configuration = StoreConfiguration.replica(scratch.subpath("data"))
         configuration.journalBytesMax = 128 << 10
         configuration.isStepped = true
         configuration.clock = { time.withLock { $0 } }
@@ -286,7 +286,7 @@ import Testing
 
     @Test("A full disk reports no batch that is not durable (R14)")
     func fullDiskReportsNoBatchThatIsNotDurable() throws {
-        var configuration = StoreConfiguration.replica(scratch.sub("data"))
+        var configuration = StoreConfiguration.replica(scratch.subpath("data"))
         configuration.journalPagesMax = 40
         let store = try PartitionStore.open(configuration)
         let replica = ReplicaListener(store)

@@ -14,24 +14,24 @@ import Testing
     private let reader: SnapshotReader
     private let partition: PartitionID
     /// The number of records that the replica has before the snapshot. The last few are not checkpointed.
-    private static let known = 9
+    private static let initialRecordCount = 9
 
     init() throws {
-        owner = try TestReplica(.snapshots(scratch.sub("owner")))
+        owner = try TestReplica(.snapshots(scratch.subpath("owner")))
         owner.fill(60)
         reader = try owner.export()
         partition = owner.partition
     }
 
     /// Runs an import, and returns copies of the data directory from each of its stages.
-    private func crashes() throws -> (half: String, whole: String, decided: String, done: String) {
+    private func makeCrashImages() throws -> (half: String, whole: String, decided: String, done: String) {
         let isDecided = DispatchSemaphore(value: 0)
         let mark = reader.header.mark.position
-        let replica = try TestReplica(.snapshots(scratch.sub("data"))) { commit in
+        let replica = try TestReplica(.snapshots(scratch.subpath("data"))) { commit in
             if commit.marks.contains(where: { $0.position == mark }) { isDecided.signal() }
         }
         // Use different records from the owner's, so that a mix would be detected.
-        replica.fill(Self.known, bytes: 3_000)
+        replica.fill(Self.initialRecordCount, bytes: 3_000)
         let writer = try replica.store.importSnapshot(reader.header)
         let chunks = try reader.chunks()
         try writer.write(Array(chunks.prefix(3)))
@@ -65,11 +65,11 @@ import Testing
     private func expectOld(_ path: String, _ comment: Comment) throws {
         let store = try PartitionStore.open(.snapshots(path))
         let found = store.recoveredLog(of: partition)
-        #expect(found.tail.end.position.rawValue == UInt64(Self.known), comment)
+        #expect(found.tail.end.position.rawValue == UInt64(Self.initialRecordCount), comment)
         // Not every record is known to be committed.
         let applied = found.appliedPosition.rawValue
-        #expect(applied <= UInt64(Self.known), comment)
-        for id in 1...UInt64(Self.known) where id <= applied {
+        #expect(applied <= UInt64(Self.initialRecordCount), comment)
+        for id in 1...UInt64(Self.initialRecordCount) where id <= applied {
             let actor = try store.actor(ActorID(rawValue: id), in: partition)
             #expect(actor?.state?.count == 3_000, comment)
         }
@@ -84,7 +84,7 @@ import Testing
             let found = store.recoveredLog(of: partition)
             #expect(found.tail.base == header.mark, comment)
             #expect(found.tail.end == header.mark, comment)
-            #expect(try store.hasTables(owner.states, in: partition, through: header.mark.position), comment)
+            #expect(try store.matchesState(owner.states, in: partition, through: header.mark.position), comment)
             #expect(try StoreFile.fileNames(in: path + "/incoming").isEmpty, comment)
             try store.close()
         }
@@ -106,7 +106,7 @@ import Testing
 
     @Test("A crash at any step leaves the old replica or the new one")
     func crashAtAnyStepLeavesOldReplicaOrNewOne() throws {
-        let crashes = try crashes()
+        let crashes = try makeCrashImages()
         try expectOld(crashes.half, "half of the chunks")
         try expectOld(crashes.whole, "all of the chunks, and nothing decided")
         try expectNew(scratch.copy("decided", to: "a"), "decided, and nothing in place")
@@ -119,12 +119,12 @@ import Testing
 
     @Test("The log continues after recovery installs a snapshot")
     func logContinuesAfterRecoveryInstallsSnapshot() throws {
-        let crashes = try crashes()
+        let crashes = try makeCrashImages()
         owner.fill(2)
         let replica = try TestReplica(.snapshots(crashes.decided))
         replica.follow(owner)
         replica.append(try owner.log(after: reader.header.mark.position))
-        #expect(try replica.hasTables(of: owner, through: owner.mark.position))
+        #expect(try replica.matchesState(of: owner, through: owner.mark.position))
         try replica.store.close()
         let again = try PartitionStore.open(.snapshots(crashes.decided))
         #expect(again.recoveredLog(of: partition).tail.end == owner.mark)
@@ -134,7 +134,7 @@ import Testing
 
     @Test("A snapshot without its reset, or a reset without its snapshot, is damage (R13)")
     func snapshotWithoutItsResetOrResetWithoutItsSnapshotIsDamage() throws {
-        let crashes = try crashes()
+        let crashes = try makeCrashImages()
         let renamed = scratch.copy("whole", to: "renamed")
         try move("/parts", from: crashes.done, to: renamed)
         expectDamage(renamed, "in place, and nothing decided")
@@ -150,7 +150,7 @@ import Testing
 
     @Test("An uncommitted second snapshot does not replace the first")
     func uncommittedSecondSnapshotDoesNotReplaceFirst() throws {
-        let crashes = try crashes()
+        let crashes = try makeCrashImages()
         let replica = try TestReplica(.snapshots(crashes.done))
         let writer = try replica.store.importSnapshot(reader.header, replacingDamaged: true)
         // The second import has the same bytes as the first.
@@ -171,17 +171,17 @@ import Testing
     @Test("A snapshot is on disk when its installation is reported (R6)")
     func snapshotIsOnDiskWhenItsInstallationIsReported() throws {
         let header = reader.header
-        let path = scratch.sub("empty")
+        let path = scratch.subpath("empty")
         let replica = try TestReplica(.snapshots(path))
         let writer = try replica.store.importSnapshot(header)
         try writer.write(try reader.chunks())
-        try outcome { (reply: @escaping @Sendable (Result<Void, SnapshotError>) -> Void) in
+        try awaitResult { (reply: @escaping @Sendable (Result<Void, SnapshotError>) -> Void) in
             writer.install { [scratch] result in
                 scratch.copy("empty", to: "reported")
                 reply(result)
             }
         }
-        try expectNew(scratch.sub("reported"), "as reported")
+        try expectNew(scratch.subpath("reported"), "as reported")
         try replica.store.close()
         try owner.store.close()
     }
@@ -192,8 +192,8 @@ import Testing
     fileprivate func invalidChunkCancelsImportAndDeletesItsFile(
         damage: Damage
     ) throws {
-        let replica = try TestReplica(.snapshots(scratch.sub("data")))
-        replica.fill(Self.known, bytes: 3_000)
+        let replica = try TestReplica(.snapshots(scratch.subpath("data")))
+        replica.fill(Self.initialRecordCount, bytes: 3_000)
         let writer = try replica.store.importSnapshot(reader.header)
         var chunks = try reader.chunks()
         let last = chunks.count - 1
@@ -205,7 +205,7 @@ import Testing
         case .repeated: chunks.insert(chunks[1], at: 2)
         case .missing: chunks.remove(at: 2)
         case .foreign:
-            let other = try TestReplica(.snapshots(scratch.sub("other")))
+            let other = try TestReplica(.snapshots(scratch.subpath("other")))
             other.fill(60, bytes: 300)
             chunks[3] = try other.export().chunks()[3]
             try other.store.close()
@@ -213,11 +213,11 @@ import Testing
         #expect(throws: SnapshotError.self) { try writer.write(chunks) }
         #expect(throws: SnapshotError.ended) { try writer.write(chunks[0]) }
         #expect(throws: SnapshotError.ended) { try writer.install() }
-        #expect(try StoreFile.fileNames(in: scratch.sub("data/incoming")).isEmpty)
+        #expect(try StoreFile.fileNames(in: scratch.subpath("data/incoming")).isEmpty)
         let again = try replica.store.importSnapshot(reader.header)
         try again.write(try reader.chunks())
         try again.install()
-        #expect(try replica.hasTables(of: owner, through: reader.header.mark.position))
+        #expect(try replica.matchesState(of: owner, through: reader.header.mark.position))
         try replica.store.close()
         try owner.store.close()
     }
@@ -228,7 +228,7 @@ import Testing
 
     @Test("An invalid snapshot is rejected even if its chunk hashes are valid")
     func invalidSnapshotIsRejectedEvenIfItsChunkHashesAreValid() throws {
-        let replica = try TestReplica(.snapshots(scratch.sub("data")))
+        let replica = try TestReplica(.snapshots(scratch.subpath("data")))
         let honest = try reader.chunks()
         func forge(_ header: SnapshotHeader, _ change: (inout [UInt8]) -> Void) -> [SnapshotChunk] {
             var bytes = honest.flatMap(\.bytes)
@@ -262,7 +262,7 @@ import Testing
                 return true
             }
             #expect(throws: SnapshotError.ended) { try writer.write(chunks[0]) }
-            #expect(try StoreFile.fileNames(in: scratch.sub("data/incoming")).isEmpty)
+            #expect(try StoreFile.fileNames(in: scratch.subpath("data/incoming")).isEmpty)
         }
         #expect(replica.replica.listener.failures.isEmpty, "the store continues")
         replica.fill(1)

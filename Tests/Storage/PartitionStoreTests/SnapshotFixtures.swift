@@ -8,7 +8,7 @@ import Testing
 @testable import ApusStorage
 
 /// Waits for a callback and returns its result.
-func outcome<Value: Sendable, Failure: Error>(
+func awaitResult<Value: Sendable, Failure: Error>(
     _ ask: (@escaping @Sendable (Result<Value, Failure>) -> Void) -> Void
 ) throws -> Value {
     let answer = Mutex<Result<Value, Failure>?>(nil)
@@ -28,7 +28,7 @@ final class TestReplica {
     var log: LogMaker
     /// The state of each actor, by the position of the record that created it.
     private(set) var states: [UInt64: [UInt8]] = [:]
-    private var starts: [EpochStart] = []
+    private var epochStarts: [EpochStart] = []
 
     init(
         _ configuration: StoreConfiguration, onCommit: @escaping @Sendable (GroupCommit) -> Void = { _ in }
@@ -51,8 +51,8 @@ final class TestReplica {
                 nil, .create(address("A", "\(number)"), time: number), .set(.state, state),
                 .put(.history, id: [1], state))
             states[number] = state
-            if starts.last?.epoch != record.epoch {
-                starts.append(EpochStart(epoch: record.epoch, first: record.position))
+            if epochStarts.last?.epoch != record.epoch {
+                epochStarts.append(EpochStart(epoch: record.epoch, first: record.position))
             }
             records.append(record.logRecord)
         }
@@ -69,15 +69,15 @@ final class TestReplica {
     }
 
     func export() throws -> SnapshotReader {
-        try outcome { reply in
+        try awaitResult { reply in
             store.exportSnapshot(
-                of: partition, epoch: Epoch(rawValue: log.epoch), epochs: starts, reply: reply)
+                of: partition, epoch: Epoch(rawValue: log.epoch), epochs: epochStarts, reply: reply)
         }
     }
 
     func log(after position: LogPosition) throws -> [LogRecord] {
         typealias Reply = @Sendable (Result<[LogRecord]?, Never>) -> Void
-        let records: [LogRecord]? = try outcome { (reply: @escaping Reply) in
+        let records: [LogRecord]? = try awaitResult { (reply: @escaping Reply) in
             store.readLog(of: partition, after: position, bytesMax: 1 << 30) { reply(.success($0)) }
         }
         return records ?? []
@@ -85,17 +85,17 @@ final class TestReplica {
 
     /// Adopts the owner's model, to continue as its follower.
     func follow(_ owner: TestReplica) {
-        (log, states, starts) = (owner.log, owner.states, owner.starts)
+        (log, states, epochStarts) = (owner.log, owner.states, owner.epochStarts)
     }
 
     /// Returns whether the state store matches the owner's log up to `position`.
-    func hasTables(of owner: TestReplica, through position: LogPosition) throws -> Bool {
-        try store.hasTables(owner.states, in: partition, through: position)
+    func matchesState(of owner: TestReplica, through position: LogPosition) throws -> Bool {
+        try store.matchesState(owner.states, in: partition, through: position)
     }
 }
 
 extension PartitionStore {
-    func hasTables(
+    func matchesState(
         _ states: [UInt64: [UInt8]], in partition: PartitionID, through position: LogPosition
     ) throws -> Bool {
         guard appliedPosition(of: partition) == position else { return false }
@@ -113,17 +113,17 @@ extension PartitionStore {
 }
 
 extension SnapshotReader {
-    func chunk(_ index: Int) throws -> SnapshotChunk { try outcome { read(index, reply: $0) } }
+    func chunk(_ index: Int) throws -> SnapshotChunk { try awaitResult { read(index, reply: $0) } }
 
     func chunks() throws -> [SnapshotChunk] { try (0..<header.chunkCount).map { try chunk($0) } }
 }
 
 extension SnapshotWriter {
-    func write(_ chunk: SnapshotChunk) throws -> Int { try outcome { write(chunk, reply: $0) } }
+    func write(_ chunk: SnapshotChunk) throws -> Int { try awaitResult { write(chunk, reply: $0) } }
 
     func write(_ chunks: [SnapshotChunk]) throws { for chunk in chunks { _ = try write(chunk) } }
 
-    func install() throws { try outcome { install(reply: $0) } }
+    func install() throws { try awaitResult { install(reply: $0) } }
 }
 
 extension StoreConfiguration {

@@ -12,7 +12,7 @@ import Testing
     private let scratch = Scratch()
 
     private func open(_ name: String) throws -> TestReplica {
-        try TestReplica(.snapshots(scratch.sub(name)))
+        try TestReplica(.snapshots(scratch.subpath(name)))
     }
 
     /// Exports a snapshot from the owner and installs it on the replica.
@@ -49,7 +49,7 @@ import Testing
         try writer.write(chunks)
         #expect(replica.store.appliedPosition(of: replica.partition) == .zero)
         try writer.install()
-        #expect(try replica.hasTables(of: owner, through: mark.position))
+        #expect(try replica.matchesState(of: owner, through: mark.position))
         reader.end()
         #expect(throws: SnapshotError.ended) { try reader.chunk(0) }
         try owner.store.close()
@@ -81,10 +81,10 @@ import Testing
         #expect(gone.isEmpty, "the old log is dead")
         owner.fill(3)
         replica.append(try owner.log(after: header.mark.position))
-        #expect(try replica.hasTables(of: owner, through: owner.mark.position))
+        #expect(try replica.matchesState(of: owner, through: owner.mark.position))
         #expect(try replica.log(after: header.mark.position).last?.mark == owner.mark)
         try replica.store.close()
-        let again = try PartitionStore.open(.snapshots(scratch.sub("replica")))
+        let again = try PartitionStore.open(.snapshots(scratch.subpath("replica")))
         let found = again.recoveredLog(of: replica.partition)
         #expect(found.tail.base.position >= header.mark.position)
         #expect(found.tail.end == owner.mark)
@@ -108,7 +108,7 @@ import Testing
         let header = try transfer(owner, replica)
         #expect(header.epochs.map(\.firstPosition.rawValue) == [1, 5, 9])
         try replica.store.close()
-        let again = try PartitionStore.open(.snapshots(scratch.sub("replica")))
+        let again = try PartitionStore.open(.snapshots(scratch.subpath("replica")))
         let found = again.recoveredLog(of: replica.partition)
         #expect(found.tail.base == header.mark)
         #expect(found.tail.end == header.mark)
@@ -134,7 +134,7 @@ import Testing
         let writer = try damaged.store.importSnapshot(reader.header, replacingDamaged: true)
         try writer.write(try reader.chunks())
         try writer.install()
-        #expect(try damaged.hasTables(of: owner, through: LogPosition(rawValue: 10)))
+        #expect(try damaged.matchesState(of: owner, through: LogPosition(rawValue: 10)))
         damaged.follow(owner)
         owner.fill(2)
         // The old commit position must not apply to the new log.
@@ -144,13 +144,13 @@ import Testing
         damaged.replica.waitUntilDurable()
         damaged.store.requestApply([damaged.partition])
         try damaged.store.close()
-        let again = try PartitionStore.open(.snapshots(scratch.sub("damaged")))
+        let again = try PartitionStore.open(.snapshots(scratch.subpath("damaged")))
         #expect(again.appliedPosition(of: damaged.partition).rawValue == 10)
         #expect(again.recoveredLog(of: damaged.partition).tail.end == owner.mark)
         again.commit([DurableMark(partition: damaged.partition, position: owner.mark.position)])
         try again.close()
-        let last = try PartitionStore.open(.snapshots(scratch.sub("damaged")))
-        #expect(try last.hasTables(owner.states, in: owner.partition, through: owner.mark.position))
+        let last = try PartitionStore.open(.snapshots(scratch.subpath("damaged")))
+        #expect(try last.matchesState(owner.states, in: owner.partition, through: owner.mark.position))
         try last.close()
         try owner.store.close()
     }
@@ -165,9 +165,9 @@ import Testing
         damaged.follow(owner)
         owner.fill(2)
         damaged.append(try owner.log(after: .zero))
-        #expect(try damaged.hasTables(of: owner, through: LogPosition(rawValue: 2)))
+        #expect(try damaged.matchesState(of: owner, through: LogPosition(rawValue: 2)))
         try damaged.store.close()
-        let again = try PartitionStore.open(.snapshots(scratch.sub("damaged")))
+        let again = try PartitionStore.open(.snapshots(scratch.subpath("damaged")))
         #expect(again.logEnd(of: damaged.partition) == owner.log.end)
         try again.close()
         try owner.store.close()
@@ -189,10 +189,10 @@ import Testing
         // The queue is serial, so the cancellation has finished when this write returns.
         let answer = Result { try first.write(try reader.chunk(1)) }
         #expect(throws: SnapshotError.ended) { try answer.get() }
-        #expect(try StoreFile.fileNames(in: scratch.sub("replica/incoming")).isEmpty)
+        #expect(try StoreFile.fileNames(in: scratch.subpath("replica/incoming")).isEmpty)
         let header = try transfer(owner, replica)
         #expect(header.id != reader.header.id)
-        #expect(try replica.hasTables(of: owner, through: header.mark.position))
+        #expect(try replica.matchesState(of: owner, through: header.mark.position))
         var newer = reader.header
         newer.tableFormat = UInt32(FormatVersion.current.rawValue) + 1
         #expect(throws: SnapshotError.newerFormat(found: newer.tableFormat, newest: newer.tableFormat - 1)) {
@@ -227,7 +227,7 @@ import Testing
     private let scratch = Scratch()
 
     private var configuration: StoreConfiguration {
-        var configuration = StoreConfiguration.snapshots(scratch.sub("owner"))
+        var configuration = StoreConfiguration.snapshots(scratch.subpath("owner"))
         configuration.journalBytesMax = 256 << 10
         configuration.journalLogBytesMax = 128 << 10
         configuration.stateLogBytesMax = 64 << 10
@@ -337,7 +337,7 @@ import Testing
         let owner = try TestReplica(configuration)
         owner.fill(20)
         let reader = try owner.export()
-        configuration.directory = scratch.sub("replica")
+        configuration.directory = scratch.subpath("replica")
         let replica = try TestReplica(configuration)
         // These records are never committed, so they pin the journal until the snapshot replaces them.
         var fork = replica.log
@@ -352,7 +352,7 @@ import Testing
         replica.follow(owner)
         write(replica)
         scratch.copy("replica", to: "crash")
-        configuration.directory = scratch.sub("crash")
+        configuration.directory = scratch.subpath("crash")
         let again = try PartitionStore.open(configuration)
         let found = again.recoveredLog(of: replica.partition)
         #expect(found.tail.end == replica.mark)

@@ -24,7 +24,7 @@ struct ModelLogs {
     struct Log {
         /// All records, starting at position 1.
         var records: [ModelRecord] = []
-        var promised = Epoch(rawValue: 0)
+        var promisedEpoch = Epoch(rawValue: 0)
 
         var end: LogEnd { records.last?.end ?? .empty }
     }
@@ -36,15 +36,15 @@ struct ModelLogs {
         switch entry {
         case .record(let partition, let record):
             logs[partition].records.append(record)
-            logs[partition].promised = max(logs[partition].promised, record.end.epoch)
+            logs[partition].promisedEpoch = max(logs[partition].promisedEpoch, record.end.epoch)
         case .truncate(let partition, let position):
             let surplus = logs[partition].records.count - Int(position.rawValue)
             logs[partition].records.removeLast(surplus)
         case .reset(let partition, let records):
             logs[partition].records = records
-            logs[partition].promised = max(logs[partition].promised, logs[partition].end.epoch)
+            logs[partition].promisedEpoch = max(logs[partition].promisedEpoch, logs[partition].end.epoch)
         case .adopt(let partition, let epoch):
-            logs[partition].promised = max(logs[partition].promised, epoch)
+            logs[partition].promisedEpoch = max(logs[partition].promisedEpoch, epoch)
         }
     }
 
@@ -58,17 +58,17 @@ struct ModelState: Equatable {
         var state: [UInt8]?
         var items: [[UInt8]: [UInt8]] = [:]
     }
-    private(set) var applied = LogPosition.zero
+    private(set) var appliedPosition = LogPosition.zero
     private(set) var actors: [UInt64: Actor] = [:]
 
     mutating func apply(_ record: ModelRecord) {
         var actor = record.actor
-        applied = record.end.position
+        appliedPosition = record.end.position
         for operation in record.operations {
             switch operation {
             case .create(let address, _):
-                actor = applied.rawValue
-                actors[applied.rawValue] = Actor(address: address)
+                actor = appliedPosition.rawValue
+                actors[appliedPosition.rawValue] = Actor(address: address)
             case .set(_, let value):
                 if let actor { actors[actor]?.state = value }
             case .put(_, let id, let body):

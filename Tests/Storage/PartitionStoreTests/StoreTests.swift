@@ -9,7 +9,7 @@ import Testing
     @Test("A turn is durable, then committed, then readable")
     func turnIsDurableThenCommittedThenReadable() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         let listener = Listener()
         listener.start(store)
         var log = LogMaker(1)
@@ -43,7 +43,7 @@ import Testing
     @Test("A large state is read with its edits applied")
     func largeStateIsReadWithItsEditsApplied() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         let listener = Listener()
         listener.start(store)
         var log = LogMaker(1)
@@ -74,7 +74,7 @@ import Testing
     @Test("The wake time for the next start round-trips (W7)")
     func wakeTimeForNextStartRoundTrips() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(StoreConfiguration.test(scratch.sub("data")))
+        let store = try PartitionStore.open(StoreConfiguration.test(scratch.subpath("data")))
         let listener = Listener()
         listener.start(store)
         var log = LogMaker(1)
@@ -95,7 +95,7 @@ import Testing
     @Test("Reopening shows the log ends, the tables and the next incarnation (R15)")
     func reopeningShowsLogEndsTablesAndNextIncarnation() throws {
         let scratch = Scratch()
-        var configuration = StoreConfiguration.test(scratch.sub("data"))
+        var configuration = StoreConfiguration.test(scratch.subpath("data"))
         let first = try PartitionStore.open(configuration)
         #expect(first.identity.incarnation.rawValue == 1)
         #expect(first.logEnd(of: PartitionID(3)) == .empty)
@@ -126,24 +126,24 @@ import Testing
     @Test("A second store cannot open a locked directory (D30)")
     func secondStoreCannotOpenLockedDirectory() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
-        #expect(throws: StoreError.locked(directory: scratch.sub("data"))) {
-            try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
+        #expect(throws: StoreError.locked(directory: scratch.subpath("data"))) {
+            try PartitionStore.open(.test(scratch.subpath("data")))
         }
         try store.close()
-        try PartitionStore.open(.test(scratch.sub("data"))).close()
+        try PartitionStore.open(.test(scratch.subpath("data"))).close()
     }
 
     @Test("Records appended before the start are written on close")
     func recordsAppendedBeforeStartAreWrittenOnClose() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         var log = LogMaker(0)
         let record = log.turn(nil, .create(address("A", ""), time: 1))
         store.append([record])
         store.commit([record.mark])
         try store.close()
-        let again = try PartitionStore.open(.test(scratch.sub("data")))
+        let again = try PartitionStore.open(.test(scratch.subpath("data")))
         #expect(try again.actor(ActorID(rawValue: 1), in: PartitionID(0)) != nil)
         try again.close()
     }
@@ -151,7 +151,7 @@ import Testing
     @Test("A committed record is not applied until it is durable")
     func committedRecordIsNotAppliedUntilItIsDurable() throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         let listener = Listener()
         var log = LogMaker(0)
         let record = log.turn(nil, .create(address("A", "k"), time: 1))
@@ -170,7 +170,7 @@ import Testing
     @Test("All state stores are readable while only a few are open")
     func allStateStoresAreReadableWhileOnlyFewAreOpen() throws {
         let scratch = Scratch()
-        var configuration = StoreConfiguration.test(scratch.sub("data"), partitions: 64)
+        var configuration = StoreConfiguration.test(scratch.subpath("data"), partitions: 64)
         configuration.openStateStoresMax = 5
         configuration.stateLogBytesMax = 1
         for round in 0..<2 {
@@ -195,7 +195,7 @@ import Testing
     @Test("A locked state store does not block other partitions", .timeLimit(.minutes(10)))
     func lockedStateStoreDoesNotBlockOtherPartitions() throws {
         let scratch = Scratch()
-        var configuration = StoreConfiguration.test(scratch.sub("data"))
+        var configuration = StoreConfiguration.test(scratch.subpath("data"))
         (configuration.openStateStoresMax, configuration.applyInterval) = (1, .milliseconds(5))
         let (store, listener) = (try PartitionStore.open(configuration), Listener())
         listener.start(store) { store.commit($0) }
@@ -207,7 +207,7 @@ import Testing
             return record
         }
         for index in [0, 1] { listener.waitUntilApplied(write(index, "a")) }
-        var shell: Connection? = try Connection(path: scratch.sub("data/parts/0000/state.db"), create: false)
+        var shell: Connection? = try Connection(path: scratch.subpath("data/parts/0000/state.db"), create: false)
         try shell?.execute("SELECT * FROM actor")
         let refused = DispatchSemaphore(value: 0)
         store.exportSnapshot(of: PartitionID(0), epoch: Epoch(rawValue: 1), epochs: []) { result in
@@ -228,7 +228,7 @@ import Testing
     @Test("Idle state stores are closed, and reopened on use", .timeLimit(.minutes(10)))
     func idleStateStoresAreClosedAndReopenedOnUse() async throws {
         let scratch = Scratch()
-        var configuration = StoreConfiguration.test(scratch.sub("data"))
+        var configuration = StoreConfiguration.test(scratch.subpath("data"))
         configuration.applyInterval = .milliseconds(5)
         let store = try PartitionStore.open(configuration)
         let listener = Listener()
@@ -243,10 +243,10 @@ import Testing
             listener.waitUntilApplied(record)
             #expect(try store.actor(at: home, in: PartitionID(0)) != nil)
             while store.openTablesCount > 0 { await Task.yield() }
-            #expect(isLocked(scratch.sub("data/parts/0000/state.db")))
+            #expect(isLocked(scratch.subpath("data/parts/0000/state.db")))
         }
         try store.close()
-        #expect(!isLocked(scratch.sub("data/parts/0000/state.db")))
+        #expect(!isLocked(scratch.subpath("data/parts/0000/state.db")))
     }
 
     @Test(
@@ -280,7 +280,7 @@ import Testing
     @Test("Every partition is applied without a request", .timeLimit(.minutes(10)))
     func everyPartitionIsAppliedWithoutRequest() throws {
         let scratch = Scratch()
-        var configuration = StoreConfiguration.test(scratch.sub("data"), partitions: 8)
+        var configuration = StoreConfiguration.test(scratch.subpath("data"), partitions: 8)
         configuration.applyInterval = .milliseconds(5)
         let (store, listener) = (try PartitionStore.open(configuration), Listener())
         listener.start(store) { store.commit($0) }
@@ -301,10 +301,10 @@ import Testing
         arguments: [(busy: 3, closed: 0), (busy: 2, closed: 2), (busy: 0, closed: 4)])
     func idleStateStoresStayOpenWhileTheyAreMinority(busy: Int, closed: Int) throws {
         let scratch = Scratch()
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         defer { try? store.close() }
-        try FileManager.default.createDirectory(atPath: scratch.sub("own"), withIntermediateDirectories: true)
-        let tables = StateStoreSet(partitionCount: 4, parts: scratch.sub("own"), openMax: 16)
+        try FileManager.default.createDirectory(atPath: scratch.subpath("own"), withIntermediateDirectories: true)
+        let tables = StateStoreSet(partitionCount: 4, parts: scratch.subpath("own"), openMax: 16)
         defer { tables.shutDown() }
         for index in 0..<4 {
             var log = LogMaker(numericCast(index))
@@ -331,8 +331,8 @@ import Testing
     @Test("The error for an unusable directory names its path")
     func errorForUnusableDirectoryNamesItsPath() throws {
         let scratch = Scratch()
-        try Data([1]).write(to: URL(fileURLWithPath: scratch.sub("file")))
-        for path in [scratch.sub("file"), "/proc/apus-store", scratch.sub("missing/data")] {
+        try Data([1]).write(to: URL(fileURLWithPath: scratch.subpath("file")))
+        for path in [scratch.subpath("file"), "/proc/apus-store", scratch.subpath("missing/data")] {
             do {
                 _ = try PartitionStore.open(.test(path))
                 Issue.record("\(path) was accepted")

@@ -10,10 +10,10 @@ import Testing
 
     @Test("Preallocated space does not affect recovery")
     func preallocatedSpaceDoesNotAffectRecovery() throws {
-        var configuration = StoreConfiguration.test(scratch.sub("data"))
+        var configuration = StoreConfiguration.test(scratch.subpath("data"))
         configuration.walPreallocationBytes = 64 << 10
         configuration.journalLogBytesMax = 200 << 10
-        let path = scratch.sub("data") + "/lanes/0/journal.db-wal"
+        let path = scratch.subpath("data") + "/lanes/0/journal.db-wal"
         var log = LogMaker(0)
         for round in 0..<4 {
             let store = try PartitionStore.open(configuration)
@@ -30,18 +30,18 @@ import Testing
             let bytes = Array(try Data(contentsOf: URL(fileURLWithPath: path)))
             #expect(bytes.count < 1 << 20)
             #expect(!WALScan(bytes).losesCommits)
-            configuration.directory = scratch.sub("crash\(round)")
+            configuration.directory = scratch.subpath("crash\(round)")
             let crashed = try PartitionStore.open(configuration)
             #expect(crashed.logEnd(of: PartitionID(0)).position.rawValue == UInt64(round * 50 + 26))
             try crashed.close()
-            configuration.directory = scratch.sub("data")
+            configuration.directory = scratch.subpath("data")
         }
     }
 
     @Test("Trailing zeros are valid, but a zeroed header is damage (D15)")
     func trailingZerosAreValidButZeroedHeaderIsDamage() throws {
         #expect(!WALScan([UInt8](repeating: 0, count: 10_000)).losesCommits)
-        let store = try PartitionStore.open(.test(scratch.sub("data")))
+        let store = try PartitionStore.open(.test(scratch.subpath("data")))
         let listener = Listener()
         listener.start(store)
         var log = LogMaker(0)
@@ -49,7 +49,7 @@ import Testing
         store.append([record])
         listener.waitUntilDurable(record)
         var bytes = Array(
-            try Data(contentsOf: URL(fileURLWithPath: scratch.sub("data") + "/lanes/0/journal.db-wal")))
+            try Data(contentsOf: URL(fileURLWithPath: scratch.subpath("data") + "/lanes/0/journal.db-wal")))
         try store.close()
         bytes += [UInt8](repeating: 0, count: 20_000)
         #expect(!WALScan(bytes).losesCommits)

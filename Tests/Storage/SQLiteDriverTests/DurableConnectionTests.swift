@@ -32,13 +32,13 @@ struct DurableConnectionTests {
     @Test("A commit of 256 pages takes fewer than 32 calls")
     func commitUsesFewSystemCalls() throws {
         let connection = try Connection(durable: path)
-        let before = disk.operations
+        let before = disk.operationCount
         try insert(Self.row(1 << 20), connection)
-        #expect(disk.operations - before < 32)
+        #expect(disk.operationCount - before < 32)
     }
 
     @Test("R6: every commit survives a power failure, with or without checkpoints", arguments: [false, true])
-    func durable(checkpoints: Bool) throws {
+    func commitsSurvivePowerFailure(checkpoints: Bool) throws {
         let written = [1, 4_000, 61_000, 65_536, 300_000, 7].map(Self.row)
         do {
             let connection = try Connection(durable: path)
@@ -46,7 +46,7 @@ struct DurableConnectionTests {
                 if checkpoints { try connection.checkpoint() }
                 try insert(row, connection)
             }
-            disk.die()
+            disk.failAll()
         }
         disk.crash(seed: 1)
         disk.heal()

@@ -3,14 +3,14 @@ import Linearizability
 /// The verdict of a load test with fault injection, rendered as Markdown.
 package struct ChaosReport: Sendable {
     /// The header rows of the report, such as the seed, duration and environment.
-    package let facts: [(name: String, value: String)]
+    package let headerRows: [(name: String, value: String)]
     package let loads: [LoadResults]
     /// The names of the loads that exited without results.
     package let loadsWithoutResults: [String]
     package let faults: [FaultLine]
     package let outages: [Outages]
-    package let probes: Int
-    package let probesUnanswered: Int
+    package let probeCount: Int
+    package let unansweredProbeCount: Int
     package let linearizability: Verdict
 
     /// Faults that kill a node immediately and cause a failover.
@@ -20,30 +20,30 @@ package struct ChaosReport: Sendable {
         facts: [(name: String, value: String)], loads: [LoadResults], loadsWithoutResults: [String] = [],
         faults: [FaultLine], calls: [ProbeCall]
     ) {
-        self.facts = facts
+        self.headerRows = facts
         self.loads = loads
         self.loadsWithoutResults = loadsWithoutResults
         self.faults = faults
         outages = Outages.all(faults, calls)
-        probes = calls.count
-        probesUnanswered = calls.count { $0.total == nil }
-        linearizability = CounterModel.verdict(calls)
+        probeCount = calls.count
+        unansweredProbeCount = calls.count { $0.total == nil }
+        linearizability = CounterModel.checkLinearizability(calls)
     }
 
     private func sum(_ metric: KeyPath<LoadResults, Int>) -> Int {
         loads.reduce(0) { $0 + $1[keyPath: metric] }
     }
 
-    package var lost: Int { sum(\.lost) }
-    package var doubled: Int { sum(\.doubled) }
-    package var early: Int { sum(\.early) }
+    package var lostCount: Int { sum(\.lost) }
+    package var duplicateCount: Int { sum(\.doubled) }
+    package var earlyCount: Int { sum(\.early) }
     package var contradictions: Int { sum(\.contradictions) }
 
     /// The reasons why the run is inconclusive, including failures to recover.
     package var caveats: [String] {
         var caveats = loadsWithoutResults.map { "the load \($0) ended without figures" }
         if sum(\.acknowledged) == 0 { caveats.append("no load was acknowledged anything") }
-        if probes == 0 { caveats.append("no probe was answered") }
+        if probeCount == 0 { caveats.append("no probe was answered") }
         if sum(\.undecided) > 0 { caveats.append("\(sum(\.undecided)) runs did not come to their end") }
         if case .undecided = linearizability {
             caveats.append("linearizability is undecided: too many orders")
@@ -51,7 +51,7 @@ package struct ChaosReport: Sendable {
         caveats += faults.filter { $0.act == "not-whole" }.map {
             "the cluster was not whole again after \($0.fault)\($0.detail.map { ": \($0)" } ?? "")"
         }
-        let unserved = outages.reduce(0) { $0 + $1.unserved }
+        let unserved = outages.reduce(0) { $0 + $1.unrecoveredCount }
         if unserved > 0 { caveats.append("\(unserved) times an actor was not served again after a fault") }
         return caveats
     }
@@ -59,7 +59,7 @@ package struct ChaosReport: Sendable {
     /// The probe's exit code. It is 1 if operations were lost, duplicated or early, or if responses were
     /// inconsistent. It is 75 if the run is inconclusive or the cluster did not recover, and otherwise 0.
     package var exitCode: Int32 {
-        if lost + doubled + early + contradictions > 0 || linearizability.explanation != nil { return 1 }
+        if lostCount + duplicateCount + earlyCount + contradictions > 0 || linearizability.explanation != nil { return 1 }
         return caveats.isEmpty ? 0 : 75
     }
 
@@ -75,7 +75,7 @@ package struct ChaosReport: Sendable {
 
     package var markdown: String {
         var lines = ["# Chaos report", "", "**\(conclusion)**", "", "| | |", "|---|---|"]
-        lines += facts.map { "| \($0.name) | \($0.value) |" }
+        lines += headerRows.map { "| \($0.name) | \($0.value) |" }
         lines += ["", "## Verdict", "", "| | |", "|---|---:|"]
         lines += results.map { "| \($0.0) | \($0.1) |" }
         lines += ["", "## Faults", ""]
@@ -95,7 +95,7 @@ package struct ChaosReport: Sendable {
 
     private var results: [(String, String)] {
         let failovers = outages.filter { Self.killFaults.contains($0.fault) }
-        let waits = failovers.flatMap(\.waits).sorted()
+        let waits = failovers.flatMap(\.recoveryMicros).sorted()
         func wait(_ percent: Int) -> String {
             waits.isEmpty ? "–" : Self.seconds(waits[max(1, (waits.count * percent + 99) / 100) - 1])
         }
@@ -109,14 +109,14 @@ package struct ChaosReport: Sendable {
             ("calls", "\(sum(\.calls))"), ("acknowledged", "\(sum(\.acknowledged))"),
             ("errors", "\(sum(\.errors))"), ("outcome unknown", "\(sum(\.unknown))"),
             ("refused by parked actors", "\(loads.reduce(0) { $0 + ($1.halted ?? 0) })"),
-            ("lost", "\(lost)"), ("doubled", "\(doubled)"), ("undecided", "\(sum(\.undecided))"),
+            ("lost", "\(lostCount)"), ("doubled", "\(duplicateCount)"), ("undecided", "\(sum(\.undecided))"),
             ("counters read back", "\(sum(\.countersRead))"),
             (
                 "sum of their acknowledged changes, and what they hold",
                 "\(sum(\.totalAcknowledged)), \(sum(\.totalFound))"
             ),
         ] + transferResults + timerResults + [
-            ("calls of the probe", "\(probes)"), ("of these never answered", "\(probesUnanswered)"),
+            ("calls of the probe", "\(probeCount)"), ("of these never answered", "\(unansweredProbeCount)"),
             ("linearizable", judgement), ("faults", "\(outages.reduce(0) { $0 + $1.occurrences })"),
             ("failover after a killed node, p50", wait(50)), ("p99", wait(99)), ("max", wait(100)),
         ]
@@ -158,9 +158,9 @@ package struct ChaosReport: Sendable {
             "|---|---:|---:|---:|---:|---:|---:|",
         ]
         for outage in outages {
-            let waits = [50, 99, 100].map { outage.wait(percent: $0).map(Self.seconds) ?? "–" }
+            let waits = [50, 99, 100].map { outage.recoveryTime(percentile: $0).map(Self.seconds) ?? "–" }
             lines.append(
-                "| \(outage.fault) | \(outage.occurrences) | \(outage.waits.count) | "
+                "| \(outage.fault) | \(outage.occurrences) | \(outage.recoveryMicros.count) | "
                     + waits.joined(separator: " | ") + " | \(Self.seconds(outage.longestCall)) |")
         }
         return lines

@@ -16,7 +16,7 @@ enum CounterModel: SequentialModel {
 
     /// Checks whether some total order of the calls explains every response, with each call taking effect
     /// between its start and its end.
-    static func verdict(_ calls: [ProbeCall]) -> Verdict {
+    static func checkLinearizability(_ calls: [ProbeCall]) -> Verdict {
         let operations = calls.compactMap { call -> Operation<CounterModel>? in
             let input = call.delta.map { Call.add($0) } ?? .read
             let outcome: Operation<CounterModel>.Outcome

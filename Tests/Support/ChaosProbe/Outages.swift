@@ -9,25 +9,25 @@ package struct Outages: Hashable, Sendable {
     package private(set) var occurrences = 0
     /// The recovery time of each interrupted actor in microseconds, in ascending order. It lasts from the
     /// fault to the end of the first successful call that started after the fault.
-    package private(set) var waits: [Int64] = []
+    package private(set) var recoveryMicros: [Int64] = []
     /// The longest duration, including retries, of any call that overlapped such a fault.
     package private(set) var longestCall: Int64 = 0
     /// The number of times that an actor never responded again after the fault.
-    package private(set) var unserved = 0
+    package private(set) var unrecoveredCount = 0
 
     package init(fault: String) { self.fault = fault }
 
     /// Returns a percentile of the waits, or nil if no actor was interrupted.
-    package func wait(percent: Int) -> Int64? {
-        waits.isEmpty ? nil : waits[max(1, (waits.count * percent + 99) / 100) - 1]
+    package func recoveryTime(percentile percent: Int) -> Int64? {
+        recoveryMicros.isEmpty ? nil : recoveryMicros[max(1, (recoveryMicros.count * percent + 99) / 100) - 1]
     }
 
     /// One occurrence of a fault, with its start and heal times.
     struct FaultOccurrence: Hashable {
         var fault: String
         var node: String
-        var at: Int64
-        var healed: Int64
+        var injectedAt: Int64
+        var healedAt: Int64
     }
 
     /// Extracts the occurrences. A fault starts at its `struck` line if it has one, or else at `inject`.
@@ -40,10 +40,10 @@ package struct Outages: Hashable, Sendable {
             case "inject":
                 open[name] = occurrences.count
                 occurrences.append(
-                    FaultOccurrence(fault: line.fault, node: line.node, at: line.at * 1_000, healed: .max))
-            case "struck": if let index = open[name] { occurrences[index].at = line.at * 1_000 }
+                    FaultOccurrence(fault: line.fault, node: line.node, injectedAt: line.at * 1_000, healedAt: .max))
+            case "struck": if let index = open[name] { occurrences[index].injectedAt = line.at * 1_000 }
             case "heal":
-                if let index = open.removeValue(forKey: name) { occurrences[index].healed = line.at * 1_000 }
+                if let index = open.removeValue(forKey: name) { occurrences[index].healedAt = line.at * 1_000 }
             default: break
             }
         }
@@ -59,7 +59,7 @@ package struct Outages: Hashable, Sendable {
         }
         return all.values.map { outages in
             var outages = outages
-            outages.waits.sort()
+            outages.recoveryMicros.sort()
             return outages
         }.sorted { $0.fault < $1.fault }
     }
@@ -68,20 +68,20 @@ package struct Outages: Hashable, Sendable {
     {
         occurrences += 1
         for (_, calls) in answered {
-            guard let index = Self.first(calls, triedFrom: strike.at) else {
-                unserved += 1
+            guard let index = Self.firstIndex(calls, triedFrom: strike.injectedAt) else {
+                unrecoveredCount += 1
                 continue
             }
-            let wait = calls[index...].prefix(64).map { $0.ended - strike.at }.min() ?? 0
-            if wait >= Self.interruptionMicrosMin { waits.append(wait) }
+            let wait = calls[index...].prefix(64).map { $0.ended - strike.injectedAt }.min() ?? 0
+            if wait >= Self.interruptionMicrosMin { recoveryMicros.append(wait) }
         }
-        for call in calls where call.ended >= strike.at && call.began <= strike.healed {
+        for call in calls where call.ended >= strike.injectedAt && call.began <= strike.healedAt {
             longestCall = max(longestCall, call.ended - call.began)
         }
     }
 
     /// Returns the index of the first call attempted at or after `time`. `calls` must be sorted by `tried`.
-    private static func first(_ calls: [ProbeCall], triedFrom time: Int64) -> Int? {
+    private static func firstIndex(_ calls: [ProbeCall], triedFrom time: Int64) -> Int? {
         var low = 0
         var high = calls.count
         while low < high {

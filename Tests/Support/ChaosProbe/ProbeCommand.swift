@@ -46,7 +46,7 @@ package struct ProbeCommand: AsyncParsableCommand {
             guard 0.1...86_400 ~= seconds else { throw ValidationError("--seconds must be 0.1 to 86400") }
         }
 
-        private func file() throws -> FileHandle {
+        private func openOutput() throws -> FileHandle {
             if calls == "-" { return .standardOutput }
             guard FileManager.default.createFile(atPath: calls, contents: nil),
                 let file = FileHandle(forWritingAtPath: calls)
@@ -55,10 +55,10 @@ package struct ProbeCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            let file = try file()
+            let file = try openOutput()
             var settings = ProbeSettings(nodes: node)
             settings.seed = seed
-            settings.actors = actors
+            settings.actorCount = actors
             let probe = ProbeRun(settings)
             let sources = [SIGTERM, SIGINT].map { number in
                 signal(number, SIG_IGN)

@@ -10,17 +10,17 @@ import Synchronization
 package struct ProbeSettings: Sendable {
     package var seed: UInt64 = 1
     package var nodes: [NodeLocation]
-    package var actors = 16
+    package var actorCount = 16
     /// The maximum number of concurrent calls per actor.
-    package var clientsEach = 2
+    package var clientsPerActor = 2
     package var pause: Duration = .milliseconds(100)
     /// The timeout of one attempt, after which the probe tries another node.
-    package var attempt: Duration = .seconds(1)
+    package var attemptTimeout: Duration = .seconds(1)
     /// How long a call is retried before its outcome counts as unknown.
     package var timeout: Duration = .seconds(120)
     /// How long the probe uses one set of counters. This limits the linearizability checker's memory, which
     /// grows with the number of calls to a counter.
-    package var round: Duration = .seconds(120)
+    package var roundDuration: Duration = .seconds(120)
 
     package init(nodes: [NodeLocation]) { self.nodes = nodes }
 }
@@ -30,9 +30,9 @@ package final class ProbeRun: Sendable {
     private let settings: ProbeSettings
     private let callers: [HTTPCaller]
     private let name: String
-    private let stopping = Atomic<Bool>(false)
-    private let recording = Mutex(())
-    private let choice: Mutex<NodeChoice>
+    private let isStopping = Atomic<Bool>(false)
+    private let recordLock = Mutex(())
+    private let selector: Mutex<NodeSelector>
     private let clock = ContinuousClock()
     private let start: ContinuousClock.Instant
     /// The wall-clock time at `start`. It is read once, so clock changes cannot distort the history.
@@ -46,28 +46,28 @@ package final class ProbeRun: Sendable {
                 caFile: NodeConnection.caFileFromEnvironment,
                 bodyBytesMax: 1 << 20)
         }
-        choice = Mutex(NodeChoice(nodes: settings.nodes.count))
+        selector = Mutex(NodeSelector(nodes: settings.nodes.count))
         start = clock.now
         startMicros = Int64(Date().timeIntervalSince1970 * 1_000_000)
         name = "probe-\(settings.seed)-\(startMicros)"
     }
 
     /// Stops starting calls. Calls in flight run to completion.
-    package func stop() { stopping.store(true, ordering: .relaxed) }
+    package func stop() { isStopping.store(true, ordering: .relaxed) }
 
     /// Runs until `limit` elapses or `stop` is called. Invokes `record` serially, once for each call.
     package func run(
         for limit: Duration, record: @escaping @Sendable (ProbeCall) -> Void
     ) async {
         await withDiscardingTaskGroup { group in
-            for actor in 0..<settings.actors {
-                for client in 0..<settings.clientsEach {
+            for actor in 0..<settings.actorCount {
+                for client in 0..<settings.clientsPerActor {
                     group.addTask { [self] in
                         var random = SplitMix64(
-                            seed: settings.seed &+ UInt64(actor * settings.clientsEach + client))
-                        while !stopping.load(ordering: .relaxed), clock.now - start < limit {
+                            seed: settings.seed &+ UInt64(actor * settings.clientsPerActor + client))
+                        while !isStopping.load(ordering: .relaxed), clock.now - start < limit {
                             let call = await perform(actor, client, &random)
-                            recording.withLock { _ in record(call) }
+                            recordLock.withLock { _ in record(call) }
                             try? await Task.sleep(for: settings.pause)
                         }
                     }
@@ -83,7 +83,7 @@ package final class ProbeRun: Sendable {
 
     private func perform(_ actor: Int, _ client: Int, _ random: inout SplitMix64) async -> ProbeCall {
         let began = clock.now
-        let round = Int((began - start) / settings.round)
+        let round = Int((began - start) / settings.roundDuration)
         let delta = Int.random(in: 0..<100, using: &random) < 30 ? nil : Int.random(in: 1...9, using: &random)
         let path =
             "/actors/counter/\(name)-\(round)-\(actor)/actions/"
@@ -92,7 +92,7 @@ package final class ProbeRun: Sendable {
         var call = ProbeCall(
             actor: actor, round: round, client: client, delta: delta, began: micros(began), tried: 0,
             ended: 0, attempts: 0, total: nil)
-        var node = choice.withLock { $0.first() }
+        var node = selector.withLock { $0.nextNode() }
         while true {
             let caller = callers[node]
             call.attempts += 1
@@ -100,14 +100,14 @@ package final class ProbeRun: Sendable {
             do throws(HTTPFailure) {
                 let reply = try await caller.send(
                     .POST, path, headers: delta == nil ? [] : [("Idempotency-Key", identity)],
-                    body: delta.map { Array("\($0)".utf8) } ?? [], timeout: settings.attempt)
+                    body: delta.map { Array("\($0)".utf8) } ?? [], timeout: settings.attemptTimeout)
                 call.total = reply.isSuccess ? Self.total(reply.body) : nil
                 call.failure = call.total == nil ? "\(reply.status)" : nil
             } catch { call.failure = "\(error)" }
             call.ended = micros(clock.now)
-            if call.total != nil { choice.withLock { $0.succeeded(at: node) } }
+            if call.total != nil { selector.withLock { $0.recordSuccess(at: node) } }
             if call.total != nil || clock.now - began >= settings.timeout { return call }
-            node = choice.withLock { $0.retry(after: node) }
+            node = selector.withLock { $0.retryNode(after: node) }
             // Back off to avoid a tight retry loop against a dead node.
             try? await Task.sleep(for: .milliseconds(20))
         }

@@ -126,8 +126,8 @@ struct ChaosReportTests {
         ]
         let faults = [fault(10, "kill", "inject"), fault(20, "kill", "heal")]
         let outage = report(faults: faults, calls: calls).outages[0]
-        #expect(outage.occurrences == 1 && outage.waits == [2_000_000, 3_000_000] && outage.unserved == 0)
-        #expect(outage.wait(percent: 50) == 2_000_000 && outage.wait(percent: 99) == 3_000_000)
+        #expect(outage.occurrences == 1 && outage.recoveryMicros == [2_000_000, 3_000_000] && outage.unrecoveredCount == 0)
+        #expect(outage.recoveryTime(percentile: 50) == 2_000_000 && outage.recoveryTime(percentile: 99) == 3_000_000)
         #expect(outage.longestCall == 3_010_000)
     }
 
@@ -139,7 +139,7 @@ struct ChaosReportTests {
             fault(13, "kill-in-fsync", "heal"),
         ]
         let report = report(faults: faults, calls: calls)
-        #expect(report.outages[0].waits == [2_000_000])
+        #expect(report.outages[0].recoveryMicros == [2_000_000])
         #expect(report.markdown.contains("| failover after a killed node, p50 | 2.00 s |"))
     }
 
@@ -178,8 +178,8 @@ struct ChaosReportTests {
         let arguments = ["--faults", faults, "--calls", calls, "--load", silent, "--fact", "seed=7=8"]
         let report = try ProbeCommand.Report.parse(arguments).report()
         #expect(
-            report.faults.count == 1 && report.probes == 1 && report.loadsWithoutResults == ["load1.json"])
-        #expect(report.facts.map(\.value) == ["7=8"])
+            report.faults.count == 1 && report.probeCount == 1 && report.loadsWithoutResults == ["load1.json"])
+        #expect(report.headerRows.map(\.value) == ["7=8"])
         _ = try write("calls", line + "\n{\n")
         #expect(throws: JSONLines.Unreadable(file: calls, line: 2)) {
             try ProbeCommand.Report.parse(arguments).report()

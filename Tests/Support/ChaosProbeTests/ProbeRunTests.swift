@@ -49,7 +49,7 @@ struct ProbeRunTests {
             try #require(NodeLocation(argument: "127.0.0.1:\(node.port)")),
             try #require(NodeLocation(argument: "127.0.0.1:1")),
         ])
-        settings.actors = 3
+        settings.actorCount = 3
         settings.pause = .milliseconds(1)
         let probe = ProbeRun(settings)
         let calls = Mutex<[ProbeCall]>([])
@@ -65,7 +65,7 @@ struct ProbeRunTests {
         #expect(seen.count >= 60 && seen.allSatisfy { $0.total != nil })
         #expect(seen.contains { $0.attempts > 1 } && seen.contains { $0.delta == nil })
         #expect(seen.allSatisfy { $0.began <= $0.tried && $0.tried <= $0.ended })
-        #expect(CounterModel.verdict(seen).isLinearizable)
+        #expect(CounterModel.checkLinearizability(seen).isLinearizable)
         for actor in 0..<3 {
             let mine = seen.filter { $0.actor == actor }
             #expect(mine.compactMap(\.delta).reduce(0, +) == mine.compactMap(\.total).max())

@@ -7,9 +7,9 @@ import Synchronization
 package final class CuttingProxy: Sendable {
     private struct State {
         var channels: [any Channel] = []
-        /// Each connection belongs to the generation in which it was opened. `cut` starts a new generation.
+        /// Each connection belongs to the generation in which it was opened. `closeConnections` starts a new generation.
         var generation = 0
-        var swallowedGeneration = -1
+        var mutedGeneration = -1
     }
 
     private let state = Mutex(State())
@@ -30,7 +30,7 @@ package final class CuttingProxy: Sendable {
                     .channelInitializer { upstream in
                         upstream.eventLoop.makeCompletedFuture {
                             try upstream.pipeline.syncOperations.addHandler(
-                                Pipe(to: client) { proxy.swallows(generation) })
+                                Pipe(to: client) { proxy.dropsReplies(generation) })
                         }
                     }
                     .connect(host: "127.0.0.1", port: port)
@@ -44,15 +44,15 @@ package final class CuttingProxy: Sendable {
         return proxy
     }
 
-    private func swallows(_ generation: Int) -> Bool {
-        state.withLock { $0.swallowedGeneration >= generation }
+    private func dropsReplies(_ generation: Int) -> Bool {
+        state.withLock { $0.mutedGeneration >= generation }
     }
 
-    /// Drops all replies until the next `cut`.
-    package func swallowReplies() { state.withLock { $0.swallowedGeneration = $0.generation } }
+    /// Drops all replies until the next `closeConnections`.
+    package func dropReplies() { state.withLock { $0.mutedGeneration = $0.generation } }
 
     /// Closes all connections. New connections work normally.
-    package func cut() {
+    package func closeConnections() {
         let channels = state.withLock { state in
             defer { state.channels = [] }
             state.generation += 1
@@ -62,29 +62,29 @@ package final class CuttingProxy: Sendable {
     }
 
     package func stop() async throws {
-        cut()
+        closeConnections()
         try await server.withLock { $0 }?.close()
     }
 
     private final class Pipe: ChannelInboundHandler {
         typealias InboundIn = ByteBuffer
-        private let other: any Channel
-        private let swallows: @Sendable () -> Bool
+        private let peer: any Channel
+        private let dropsData: @Sendable () -> Bool
 
         init(to other: any Channel, swallows: @escaping @Sendable () -> Bool) {
-            self.other = other
-            self.swallows = swallows
+            self.peer = other
+            self.dropsData = swallows
         }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-            guard !swallows() else { return }
+            guard !dropsData() else { return }
             var bytes = unwrapInboundIn(data)
             let (good, bad) = (Array(#""spoilt""#.utf8), Array("NaN     ".utf8))
             for start in bytes.readerIndex..<max(bytes.readerIndex, bytes.writerIndex - good.count)
             where bytes.getBytes(at: start, length: good.count) == good { bytes.setBytes(bad, at: start) }
-            other.writeAndFlush(bytes, promise: nil)
+            peer.writeAndFlush(bytes, promise: nil)
         }
-        func channelInactive(context: ChannelHandlerContext) { other.close(promise: nil) }
+        func channelInactive(context: ChannelHandlerContext) { peer.close(promise: nil) }
         func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
     }
 }

@@ -6,11 +6,11 @@ import Synchronization
 /// does.
 ///
 /// The `counter` kind has the actions `increment`, `count`, `echo`, `large`, `fail`, `crash` and `hold`, the
-/// queue `requests`, and the events `changed` and `@changesEvent`. `hold` and queued requests remain pending until
-/// the test calls `release`.
+/// queue `requests`, and the events `changed` and `@changes`. `hold` and queued requests remain pending until
+/// the test calls `completePending`.
 package final class FakeActorService: ActorService {
     /// A recorded call to the service.
-    package enum Happening: Sendable {
+    package enum RecordedCall: Sendable {
         case submitted(ActorRequest, RequestToken)
         case abandoned(RequestToken)
         case subscribed(SubscriptionID)
@@ -22,13 +22,13 @@ package final class FakeActorService: ActorService {
     private struct State {
         var nextToken: UInt64 = 1
         var counters: [ActorAddress: Int] = [:]
-        var remembered: [RequestIdentity: Result<ActorReply, ActorError>] = [:]
-        var held: [RequestToken: Reply] = [:]
+        var cachedReplies: [RequestIdentity: Result<ActorReply, ActorError>] = [:]
+        var pendingReplies: [RequestToken: Reply] = [:]
         var subscriptions: [SubscriptionID: (ActorAddress, String, @Sendable (EventDelivery) -> Void)] = [:]
-        var executions = 0
-        var starts: [String?] = []
-        var happenings: [Happening] = []
-        var waiters: [(@Sendable ([Happening]) -> Bool, CheckedContinuation<Void, Never>)] = []
+        var executionCount = 0
+        var startPositions: [String?] = []
+        var recordedCalls: [RecordedCall] = []
+        var waiters: [(@Sendable ([RecordedCall]) -> Bool, CheckedContinuation<Void, Never>)] = []
     }
 
     private let state = Mutex(State())
@@ -39,21 +39,21 @@ package final class FakeActorService: ActorService {
     // MARK: Test inspection
 
     /// The number of requests executed, excluding duplicates.
-    package var executions: Int { state.withLock { $0.executions } }
-    package var happenings: [Happening] { state.withLock { $0.happenings } }
+    package var executionCount: Int { state.withLock { $0.executionCount } }
+    package var recordedCalls: [RecordedCall] { state.withLock { $0.recordedCalls } }
     package var subscriptionCount: Int { state.withLock { $0.subscriptions.count } }
     /// The start position of each subscription request.
-    package var starts: [String?] { state.withLock { $0.starts } }
+    package var startPositions: [String?] { state.withLock { $0.startPositions } }
 
     package var requests: [ActorRequest] {
-        happenings.compactMap { if case .submitted(let request, _) = $0 { request } else { nil } }
+        recordedCalls.compactMap { if case .submitted(let request, _) = $0 { request } else { nil } }
     }
 
     /// Waits until the recorded calls satisfy the condition.
-    package func waitUntil(_ condition: @escaping @Sendable ([Happening]) -> Bool) async {
+    package func waitUntil(_ condition: @escaping @Sendable ([RecordedCall]) -> Bool) async {
         await withCheckedContinuation { continuation in
             let isMet = state.withLock { state in
-                guard !condition(state.happenings) else { return true }
+                guard !condition(state.recordedCalls) else { return true }
                 state.waiters.append((condition, continuation))
                 return false
             }
@@ -74,10 +74,10 @@ package final class FakeActorService: ActorService {
     }
 
     /// Completes all pending requests with `result`.
-    package func release(_ result: Result<ActorReply, ActorError>) {
+    package func completePending(_ result: Result<ActorReply, ActorError>) {
         let held = state.withLock { state in
-            defer { state.held = [:] }
-            return state.held.values.map { $0 }
+            defer { state.pendingReplies = [:] }
+            return state.pendingReplies.values.map { $0 }
         }
         for reply in held { reply(result) }
     }
@@ -96,17 +96,17 @@ package final class FakeActorService: ActorService {
     }
 
     /// Ends every subscription of an event.
-    package func end(_ event: String, of actor: ActorAddress, _ error: ActorError) {
+    package func endSubscriptions(_ event: String, of actor: ActorAddress, _ error: ActorError) {
         let receivers = state.withLock { state in
             state.subscriptions.values.filter { $0.0 == actor && $0.1 == event }.map { $0.2 }
         }
         for deliver in receivers { deliver(EventDelivery(ending: error, event: event, of: actor)) }
     }
 
-    private func note(_ happening: Happening) {
+    private func record(_ happening: RecordedCall) {
         let ready = state.withLock { state in
-            state.happenings.append(happening)
-            let now = state.happenings
+            state.recordedCalls.append(happening)
+            let now = state.recordedCalls
             let ready = state.waiters.filter { $0.0(now) }
             state.waiters.removeAll { $0.0(now) }
             return ready.map { $0.1 }
@@ -121,22 +121,22 @@ package final class FakeActorService: ActorService {
         let (token, result) = state.withLock { state in
             let token = RequestToken(rawValue: state.nextToken)
             state.nextToken += 1
-            if let identity = request.identity?.withoutAcknowledgement, let known = state.remembered[identity]
+            if let identity = request.identity?.withoutAcknowledgement, let known = state.cachedReplies[identity]
             {
                 return (token, Optional(known))
             }
             let result = Self.perform(request, &state)
             if let result {
-                state.executions += 1
+                state.executionCount += 1
                 if let identity = request.identity?.withoutAcknowledgement {
-                    state.remembered[identity] = result
+                    state.cachedReplies[identity] = result
                 }
             } else {
-                state.held[token] = reply
+                state.pendingReplies[token] = reply
             }
             return (token, result)
         }
-        note(.submitted(request, token))
+        record(.submitted(request, token))
         if let result { reply(result) }
         return token
     }
@@ -185,12 +185,12 @@ package final class FakeActorService: ActorService {
             guard state.counters[address] != nil else { return .failure(.notFound(address)) }
             let (name, document) = (request.command.rawValue, request.document.text)
             return .success(.output(Payload(#"{"asked":"\#(name)","with":\#(document)}"#)))
-        case .action(let name, let input): return action(name, input, address, &state)
+        case .action(let name, let input): return runAction(name, input, address, &state)
         case .send(let queue, _, _):
             guard queue == "requests" else {
                 return .failure(.queueUnknown(queue, kind: address.kind, known: ["requests"]))
             }
-            return .success(.accepted(UInt64(state.executions + 1)))
+            return .success(.accepted(UInt64(state.executionCount + 1)))
         case .request(let queue, let body, let timeoutMillis, _):
             guard queue == "requests" else {
                 return .failure(.queueUnknown(queue, kind: address.kind, known: ["requests"]))
@@ -201,7 +201,7 @@ package final class FakeActorService: ActorService {
         }
     }
 
-    private static func action(
+    private static func runAction(
         _ name: String, _ input: Payload, _ address: ActorAddress, _ state: inout State
     ) -> Result<ActorReply, ActorError> {
         switch name {
@@ -226,9 +226,9 @@ package final class FakeActorService: ActorService {
     private static let largeOutput = Payload("\"" + String(repeating: "x", count: 64 << 10) + "\"")
 
     package func abandon(_ token: RequestToken) {
-        let held = state.withLock { $0.held.removeValue(forKey: token) }
+        let held = state.withLock { $0.pendingReplies.removeValue(forKey: token) }
         held?(.success(.timedOut))
-        note(.abandoned(token))
+        record(.abandoned(token))
     }
 
     package func subscribe(
@@ -242,17 +242,17 @@ package final class FakeActorService: ActorService {
         let id = state.withLock { state in
             let id = SubscriptionID(rawValue: state.nextToken)
             state.nextToken += 1
-            state.starts.append(position)
+            state.startPositions.append(position)
             state.subscriptions[id] = (actor, event, deliver)
             return id
         }
-        note(.subscribed(id))
+        record(.subscribed(id))
         return id
     }
 
     package func unsubscribe(_ subscription: SubscriptionID) {
         state.withLock { $0.subscriptions[subscription] = nil }
-        note(.unsubscribed(subscription))
+        record(.unsubscribed(subscription))
     }
 
     package func status() async -> Payload { Payload(#"{"status":"ok","kinds":["counter"]}"#) }

@@ -12,7 +12,7 @@ struct FaultTableTests {
         ])
     }
 
-    private static func faulty(_ table: FaultTable) -> Set<String> {
+    private static func faultyLinks(_ table: FaultTable) -> Set<String> {
         let names = ["a", "b", "c", FaultTable.outside]
         return Set(
             names.flatMap { from in
@@ -24,22 +24,22 @@ struct FaultTableTests {
     @Test("A client is identified by its source address")
     func identifiesClientBySource() throws {
         let table = try Self.table()
-        #expect(table.dialler(at: "127.0.0.12") == "b")
-        #expect(table.dialler(at: "127.0.0.1") == "outside")
+        #expect(table.nodeName(at: "127.0.0.12") == "b")
+        #expect(table.nodeName(at: "127.0.0.1") == "outside")
     }
 
     @Test("set affects one direction, cut affects both, heal clears faults, and * and lists match nodes")
-    func commands() throws {
+    func commandsSetAndClearFaults() throws {
         var table = try Self.table()
         #expect(try table.handle("set a b delay=1.5s rate=1000") == [.faultsChanged])
-        #expect(Self.faulty(table) == ["ab"])
+        #expect(Self.faultyLinks(table) == ["ab"])
         #expect(table[FaultTable.Direction(from: "a", to: "b")].delay == .milliseconds(1_500))
         _ = try table.handle("cut a b,c")
-        #expect(Self.faulty(table) == ["ab", "ac", "ba", "ca"])
+        #expect(Self.faultyLinks(table) == ["ab", "ac", "ba", "ca"])
         _ = try table.handle("set a *")
-        #expect(Self.faulty(table) == ["ba", "ca"])
+        #expect(Self.faultyLinks(table) == ["ba", "ca"])
         _ = try table.handle("heal b a")
-        #expect(Self.faulty(table) == ["ca"])
+        #expect(Self.faultyLinks(table) == ["ca"])
         #expect(
             try table.handle("status").first
                 == .answer([
@@ -47,9 +47,9 @@ struct FaultTableTests {
                     "fault c > a: cut",
                 ]))
         _ = try table.handle("set * * loss=0.1")
-        #expect(Self.faulty(table).count == 12)
+        #expect(Self.faultyLinks(table).count == 12)
         _ = try table.handle("heal")
-        #expect(Self.faulty(table).isEmpty)
+        #expect(Self.faultyLinks(table).isEmpty)
         guard case .reset(let directions) = try table.handle("reset a b").first else {
             Issue.record("no reset")
             return
@@ -65,7 +65,7 @@ struct FaultTableTests {
         arguments: [
             "none", "cut", "swallow delay=5.0ms", "delay=50.0ms jitter=2.5ms loss=0.25 reset=0.5 rate=9",
         ])
-    func text(fault: String) throws {
+    func faultRoundTripsThroughText(fault: String) throws {
         let words = fault == "none" ? [] : fault.split(separator: " ")
         #expect(try LinkFault(words: words).description == fault)
     }
@@ -84,11 +84,11 @@ struct FaultTableTests {
         var table = try Self.table()
         let error = #expect(throws: ControlError.self) { try table.handle(command) }
         #expect(error?.description.contains(words) == true, "\(error?.description ?? "")")
-        #expect(Self.faulty(table).isEmpty)
+        #expect(Self.faultyLinks(table).isEmpty)
     }
 
     @Test("Invalid or ambiguous node lists are rejected")
-    func nodes() {
+    func rejectsInvalidNodeLists() {
         #expect(throws: ControlError.self) { try FaultTable([]) }
         for (first, second) in [("a", "a"), ("a", "outside"), ("a", "b,c"), ("a", "")] {
             #expect(throws: ControlError.self) {

@@ -36,7 +36,7 @@ struct ProxyServerTests {
         /// Polls until a status line starts with `words`.
         func wait(for words: String) async throws {
             try await waitUntil("the status \(words)", every: nil) {
-                try await proxy.follow("status").contains { $0.hasPrefix(words) }
+                try await proxy.execute("status").contains { $0.hasPrefix(words) }
             }
         }
 
@@ -74,12 +74,12 @@ struct ProxyServerTests {
     }
 
     @Test("A cut delays data until the link heals", arguments: ["outside t", "t outside"])
-    func cut(direction: String) async throws {
+    func cutDelaysDataUntilHealed(direction: String) async throws {
         let fixture = try await ProxyFixture(["set \(direction) cut"])
         let answer = fixture.sendInBackground(["status"])
         let held = direction == "outside t" ? "held 7 bytes there, 0 back" : "held 0 bytes there, 24 back"
         try await fixture.wait(for: "connections outside > t: 1, \(held)")
-        try await fixture.proxy.follow("heal")
+        try await fixture.proxy.execute("heal")
         #expect(try await answer.value == ["node x from anywhere"])
         await fixture.close()
     }
@@ -94,29 +94,29 @@ struct ProxyServerTests {
         try await fixture.wait(for: "connections outside > t: 1, held 0 bytes there, 24 back")
         #expect(!isAnswered.withLock { $0 })
         // Data that the target sent before closing is delivered first.
-        try await fixture.proxy.follow("heal")
+        try await fixture.proxy.execute("heal")
         #expect(try await answer.value == ["node x from anywhere"])
         await fixture.close()
     }
 
     @Test("A connection that lost data is reset when the link heals")
-    func swallow() async throws {
+    func dataLossResetsConnection() async throws {
         let fixture = try await ProxyFixture(["set outside t swallow"])
         let answer = fixture.sendInBackground(["status"])
         try await fixture.wait(for: "connections outside > t: 1, held 0 bytes there")
-        try await fixture.proxy.follow("heal")
+        try await fixture.proxy.execute("heal")
         await #expect(throws: ControlError.self) { try await answer.value }
         await fixture.close()
     }
 
     @Test("The reset command and an unreachable target both reset the client's connection")
-    func reset() async throws {
+    func resetReachesClient() async throws {
         let fixture = try await ProxyFixture(["set t outside cut"])
         let answer = fixture.sendInBackground(["status"])
         try await fixture.wait(for: "connections outside > t: 1")
-        try await fixture.proxy.follow("reset outside t")
+        try await fixture.proxy.execute("reset outside t")
         await #expect(throws: ControlError.self) { try await answer.value }
-        try await fixture.proxy.follow("heal")
+        try await fixture.proxy.execute("heal")
         await fixture.target.close()
         await #expect(throws: ControlError.self) { try await ControlCall.send(["help"], to: fixture.address) }
         await fixture.close()

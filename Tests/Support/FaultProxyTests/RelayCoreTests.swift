@@ -88,7 +88,7 @@ struct RelayCoreTests {
     }
 
     @Test("Jitter stays within its bounds, and reorders data only across connections")
-    func delay() throws {
+    func jitterStaysWithinBounds() throws {
         let fault = try Self.fault("delay=50ms jitter=20ms")
         var arrivals: [[Duration]] = []
         for seed in 1...20 {
@@ -109,7 +109,7 @@ struct RelayCoreTests {
     }
 
     @Test("A rate-limited link delivers small chunks at the configured rate")
-    func rate() throws {
+    func rateLimitPacesChunks() throws {
         var harness = RelayHarness.open(try Self.fault("rate=1000"))
         harness.handle(.received(.forward, Array(repeating: 7, count: 500)))
         let seen = harness.run(until: .seconds(2))
@@ -121,7 +121,7 @@ struct RelayCoreTests {
     }
 
     @Test("A lost chunk is retransmitted and delays the data behind it")
-    func loss() throws {
+    func lostChunkIsRetransmitted() throws {
         var harness = RelayHarness.open(try Self.fault("loss=0.5"), seed: 3)
         for byte in 0..<100 { harness.handle(.received(.forward, [UInt8(byte)])) }
         let seen = harness.run(until: .seconds(60))
@@ -135,7 +135,7 @@ struct RelayCoreTests {
     }
 
     @Test("A one-way cut blocks only that direction, and loses no data")
-    func cut() throws {
+    func cutBlocksOneDirection() throws {
         var harness = RelayHarness.open(try Self.fault("cut"))
         harness.handle(.received(.forward, [1, 2]))
         harness.handle(.received(.back, [9]))
@@ -179,7 +179,7 @@ struct RelayCoreTests {
     }
 
     @Test("The swallow fault discards data and the end of the stream, and healing resets the connection")
-    func swallow() throws {
+    func swallowFaultDiscardsData() throws {
         var harness = RelayHarness.open(try Self.fault("swallow"))
         harness.handle(.received(.forward, [1, 2, 3]))
         harness.handle(.received(.back, [4]))
@@ -198,8 +198,8 @@ struct RelayCoreTests {
     func buffersApplyBackpressure(fault: String) throws {
         var harness = RelayHarness.open(try Self.fault(fault))
         var sent = 0
-        while harness.core.room(.forward) > 0 {
-            let piece = min(1_000, harness.core.room(.forward))
+        while harness.core.freeBytes(.forward) > 0 {
+            let piece = min(1_000, harness.core.freeBytes(.forward))
             harness.handle(.received(.forward, Array(repeating: 1, count: piece)))
             sent += piece
         }
@@ -212,7 +212,7 @@ struct RelayCoreTests {
         #expect(seen.contains { $0.effect == .read(.forward, true) })
         // The number of chunks is also bounded.
         var small = RelayHarness.open(try Self.fault("cut"))
-        for _ in 0..<RelayCore.heldPiecesMax { small.handle(.received(.forward, [1])) }
+        for _ in 0..<RelayCore.heldChunksMax { small.handle(.received(.forward, [1])) }
         #expect(small.effects == [.read(.forward, false)])
     }
 
@@ -237,7 +237,7 @@ struct RelayCoreTests {
     }
 
     @Test("The seed determines which chunk triggers a reset")
-    func resets() throws {
+    func seedDeterminesResets() throws {
         let fault = try Self.fault("reset=0.1")
         let chunkCounts = [1, 1, 2, 3].map { seed in
             var harness = RelayHarness.open(fault, seed: UInt64(seed))

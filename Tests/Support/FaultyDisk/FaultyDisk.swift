@@ -72,7 +72,7 @@ package final class FaultyDisk {
     }
 
     /// Fails every operation after the next `count`, as if the process had been killed at that point.
-    package func die(after count: Int = 0) { apus_disk_die(handle, UInt64(count)) }
+    package func failAll(after count: Int = 0) { apus_disk_die(handle, UInt64(count)) }
 
     /// Clears all faults.
     package func heal() { apus_disk_heal(handle) }
@@ -86,19 +86,19 @@ package final class FaultyDisk {
     package var isFull: Bool { apus_disk_is_full(handle) != 0 }
 
     /// Sets whether syncs report success without making data durable.
-    package func setLying(_ isLying: Bool) { apus_disk_set_lying(handle, isLying ? 1 : 0) }
+    package func setIgnoresSyncs(_ isLying: Bool) { apus_disk_set_lying(handle, isLying ? 1 : 0) }
 
     /// Flips a bit in a file. Returns the byte's offset, or nil if the file is empty or missing.
-    package func rot(_ path: String, seed: UInt64) -> Int? {
+    package func flipBit(_ path: String, seed: UInt64) -> Int? {
         let place = apus_disk_rot(handle, path, seed)
         return place < 0 ? nil : Int(place)
     }
 
     package var openFiles: Int { Int(apus_disk_open_files(handle)) }
     /// The number of writes, truncations, syncs and directory changes so far.
-    package var operations: UInt64 { apus_disk_operations(handle) }
+    package var operationCount: UInt64 { apus_disk_operations(handle) }
     /// A hash of the sequence of operations, excluding their data.
-    package var trace: UInt64 { apus_disk_trace(handle) }
+    package var traceHash: UInt64 { apus_disk_trace(handle) }
 
     /// Seeds SQLite's random number generator. It is process-wide, so use this only in a single-threaded
     /// process.

@@ -27,47 +27,47 @@ package enum LinearizabilityChecker {
 /// The search for an order of one actor's operations.
 private struct LinearizationSearch<Model: SequentialModel> {
     private struct Visit: Hashable {
-        let placed: BitSet
+        let linearizedSet: BitSet
         let state: Model.State
     }
 
     private let operations: [Operation<Model>]
     private var timeline: Timeline
     private var state = Model.initial
-    private var placed: BitSet
+    private var linearizedSet: BitSet
     /// The operations linearized so far, each paired with the state that preceded it.
     private var order: [(operation: Int, before: Model.State)] = []
     private var visits: Set<Visit> = []
     /// The number of completed operations that are not linearized yet.
-    private var missing: Int
+    private var remainingCount: Int
     /// The timeline index of the latest return that blocked the search. `furthestOrder` is the longest order
     /// that reached that return.
-    private var furthest = Timeline.head
+    private var furthestReturn = Timeline.head
     private var furthestOrder: [Int] = []
 
     init(_ operations: [Operation<Model>]) {
         self.operations = operations
         timeline = Timeline(operations)
-        placed = BitSet(count: operations.count)
-        missing = operations.count { $0.end != .max }
+        linearizedSet = BitSet(count: operations.count)
+        remainingCount = operations.count { $0.end != .max }
     }
 
     mutating func run(_ stepsLeft: inout Int) -> Verdict {
-        var place = timeline.place(after: Timeline.head)
+        var place = timeline.index(after: Timeline.head)
         // Operations with unknown outcomes need not be linearized: they may never have happened.
-        while missing > 0 {
+        while remainingCount > 0 {
             // The list contains every missing return, so the scan reaches one before the end.
             let event = timeline.events[place]
             if event.isReturn {
-                noteBlocked(at: place)
+                recordBlockingReturn(at: place)
                 guard let last = backtrack() else { return .violation(explanation()) }
-                place = timeline.place(after: timeline.place(ofCall: last))
+                place = timeline.index(after: timeline.index(ofCall: last))
                 continue
             }
             guard stepsLeft > 0 else { return .undecided }
             stepsLeft -= 1
             let isPlaced = tryLinearizing(event.operation)
-            place = timeline.place(after: isPlaced ? Timeline.head : place)
+            place = timeline.index(after: isPlaced ? Timeline.head : place)
         }
         return .linearizable
     }
@@ -83,32 +83,32 @@ private struct LinearizationSearch<Model: SequentialModel> {
             // Skip an operation that has neither an observed output nor an effect.
             return false
         }
-        placed.insert(number)
-        guard visits.insert(Visit(placed: placed, state: next)).inserted else {
-            placed.remove(number)
+        linearizedSet.insert(number)
+        guard visits.insert(Visit(linearizedSet: linearizedSet, state: next)).inserted else {
+            linearizedSet.remove(number)
             return false
         }
         order.append((number, state))
         state = next
-        timeline.take(number)
-        if operations[number].end != .max { missing -= 1 }
+        timeline.remove(number)
+        if operations[number].end != .max { remainingCount -= 1 }
         return true
     }
 
     private mutating func backtrack() -> Int? {
         guard let (number, before) = order.popLast() else { return nil }
-        placed.remove(number)
+        linearizedSet.remove(number)
         state = before
-        timeline.putBack(number)
-        if operations[number].end != .max { missing += 1 }
+        timeline.restore(number)
+        if operations[number].end != .max { remainingCount += 1 }
         return number
     }
 
     /// Records the furthest return that blocked the search. The history stops being linearizable there, so
     /// the explanation ignores later events.
-    private mutating func noteBlocked(at place: Int) {
-        guard place > furthest || place == furthest && order.count > furthestOrder.count else { return }
-        furthest = place
+    private mutating func recordBlockingReturn(at place: Int) {
+        guard place > furthestReturn || place == furthestReturn && order.count > furthestOrder.count else { return }
+        furthestReturn = place
         furthestOrder = order.map(\.operation)
     }
 
@@ -120,14 +120,14 @@ private struct LinearizationSearch<Model: SequentialModel> {
             let operation = operations[number]
             prefix.append(operation.output == nil ? "\(operation), if it was \(answer)" : "\(operation)")
         }
-        let blocked = timeline.events[furthest].operation
+        let blocked = timeline.events[furthestReturn].operation
         let isPlaced = Set(furthestOrder)
         let candidates = operations.indices.filter {
-            timeline.place(ofCall: $0) < furthest && !isPlaced.contains($0)
+            timeline.index(ofCall: $0) < furthestReturn && !isPlaced.contains($0)
         }
         return Explanation(
             actor: operations[blocked].actor, prefix: prefix, state: "\(state)",
-            blocked: "\(operations[blocked])",
+            blockedOperation: "\(operations[blocked])",
             candidates: candidates.map {
                 var next = state
                 return "\(operations[$0]); the object says \(Model.apply(operations[$0].input, to: &next))"

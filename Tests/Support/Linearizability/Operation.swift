@@ -13,7 +13,7 @@ package struct Operation<Model: SequentialModel> {
     package let actor: String
     package let client: Int
     package let input: Model.Input
-    package let call: UInt64
+    package let callTime: UInt64
     package let outcome: Outcome
 
     package init(actor: String, client: Int, _ input: Model.Input, call: UInt64, _ outcome: Outcome) {
@@ -23,7 +23,7 @@ package struct Operation<Model: SequentialModel> {
         self.actor = actor
         self.client = client
         self.input = input
-        self.call = call
+        self.callTime = call
         self.outcome = outcome
     }
 
@@ -44,6 +44,6 @@ extension Operation: CustomStringConvertible {
     package var description: String {
         let observed = output.map { "\($0)" } ?? "unknown"
         let end = self.end == .max ? "..." : "\(self.end)"
-        return "client \(client): \(input) -> \(observed) [\(call), \(end)]"
+        return "client \(client): \(input) -> \(observed) [\(callTime), \(end)]"
     }
 }

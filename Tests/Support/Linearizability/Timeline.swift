@@ -18,7 +18,7 @@ struct Timeline {
     init<Model>(_ operations: [Operation<Model>]) {
         var all: [(time: UInt64, event: Event)] = []
         for (number, operation) in operations.enumerated() {
-            all.append((operation.call, Event(operation: number, isReturn: false)))
+            all.append((operation.callTime, Event(operation: number, isReturn: false)))
             if operation.end != .max { all.append((operation.end, Event(operation: number, isReturn: true))) }
         }
         // Calls sort before returns at the same time, so adjacent operations count as concurrent.
@@ -38,16 +38,16 @@ struct Timeline {
         previous = (0..<count).map { ($0 + count - 1) % count }
     }
 
-    func place(after place: Int) -> Int { next[place] }
-    func place(ofCall operation: Int) -> Int { calls[operation] }
+    func index(after place: Int) -> Int { next[place] }
+    func index(ofCall operation: Int) -> Int { calls[operation] }
 
-    mutating func take(_ operation: Int) {
+    mutating func remove(_ operation: Int) {
         unlink(calls[operation])
         if let place = returns[operation] { unlink(place) }
     }
 
-    /// Reverts a `take`. Operations must be restored in the reverse order of their removal.
-    mutating func putBack(_ operation: Int) {
+    /// Reverts a `remove`. Operations must be restored in the reverse order of their removal.
+    mutating func restore(_ operation: Int) {
         if let place = returns[operation] { link(place) }
         link(calls[operation])
     }

@@ -15,8 +15,8 @@ package enum Verdict: Sendable {
     }
 }
 
-/// The first linearizability violation in an actor's history. All operations that returned before `blocked`
-/// can be ordered, but not together with `blocked`.
+/// The first linearizability violation in an actor's history. All operations that returned before `blockedOperation`
+/// can be ordered, but not together with `blockedOperation`.
 package struct Explanation: Sendable {
     package let actor: String
     /// The longest valid order found, with each operation's output.
@@ -24,20 +24,20 @@ package struct Explanation: Sendable {
     /// The state of the object after that order.
     package let state: String
     /// The operation that could not be linearized before its return.
-    package let blocked: String
+    package let blockedOperation: String
     /// The operations that could come next, with the model's output for each.
     package let candidates: [String]
 }
 
 extension Explanation: CustomStringConvertible {
-    static let shown = 12
+    static let printedOperationsMax = 12
 
     package var description: String {
         var lines = ["\(actor) is not linearizable. In order:"]
-        if prefix.count > Self.shown { lines.append("  (\(prefix.count - Self.shown) operations)") }
-        lines += prefix.suffix(Self.shown).map { "  \($0)" }
+        if prefix.count > Self.printedOperationsMax { lines.append("  (\(prefix.count - Self.printedOperationsMax) operations)") }
+        lines += prefix.suffix(Self.printedOperationsMax).map { "  \($0)" }
         lines.append("Then the state is \(state), and there is no place for")
-        lines.append("  \(blocked)")
+        lines.append("  \(blockedOperation)")
         if !candidates.isEmpty {
             lines.append("Next could come:")
             lines += candidates.map { "  \($0)" }

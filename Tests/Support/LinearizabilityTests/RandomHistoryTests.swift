@@ -3,16 +3,16 @@ import Linearizability
 import Testing
 
 /// A model that generates inputs and outputs for random histories.
-protocol Sampled: SequentialModel, SendableMetatype where Input: Sendable, Output: Sendable {
+protocol RandomizableModel: SequentialModel, SendableMetatype where Input: Sendable, Output: Sendable {
     static func input(using random: inout SplitMix64) -> Input
     /// Returns an output that is valid in some history.
-    static func plausible(for input: Input, using random: inout SplitMix64) -> Output
+    static func plausibleOutput(for input: Input, using random: inout SplitMix64) -> Output
     /// Returns an output that is invalid in every history, or nil if there is none.
-    static func impossible(for input: Input) -> Output?
+    static func impossibleOutput(for input: Input) -> Output?
 }
 
 /// Generates linearizable histories with overlapping operations.
-enum RandomHistory<Model: Sampled> {
+enum RandomHistory<Model: RandomizableModel> {
     /// Returns a history in which each operation takes effect at a distinct instant between its call and
     /// return.
     static func make(
@@ -46,7 +46,7 @@ enum RandomHistory<Model: Sampled> {
             else { continue }
             var copy = history
             copy[place] = Operation(
-                actor: operation.actor, client: operation.client, operation.input, call: operation.call,
+                actor: operation.actor, client: operation.client, operation.input, call: operation.callTime,
                 .returned(other, at: time))
             return copy
         }
@@ -60,7 +60,7 @@ enum RandomHistory<Model: Sampled> {
         let earliestEnd = left.map(end).min() ?? .max
         if earliestEnd == .max { return true }
         return left.indices.contains { place in
-            guard left[place].call <= earliestEnd else { return false }
+            guard left[place].callTime <= earliestEnd else { return false }
             var next = state
             let answer = Model.apply(left[place].input, to: &next)
             if case .returned(let observed, _) = left[place].outcome, observed != answer { return false }
@@ -78,15 +78,15 @@ enum RandomHistory<Model: Sampled> {
 @Suite("Random histories")
 struct RandomHistoryTests {
     @Test("Random register histories are classified correctly")
-    func registers() throws { try check(Register.self) }
+    func classifiesRegisterHistories() throws { try check(Register.self) }
     @Test("Random counter histories are classified correctly")
-    func counters() throws { try check(DedupCounter.self) }
+    func classifiesCounterHistories() throws { try check(DedupCounter.self) }
     @Test("Random list histories are classified correctly")
-    func lists() throws { try check(AppendList.self) }
+    func classifiesListHistories() throws { try check(AppendList.self) }
     @Test("Random queue histories are classified correctly")
-    func queues() throws { try check(FirstInFirstOut.self) }
+    func classifiesQueueHistories() throws { try check(FirstInFirstOut.self) }
 
-    private func check<Model: Sampled>(_: Model.Type) throws {
+    private func check<Model: RandomizableModel>(_: Model.Type) throws {
         for seed in 0..<60 as Range<UInt64> { try realHistoriesAreAccepted(Model.self, seed) }
         var accepted = 0
         var rejected = 0
@@ -94,7 +94,7 @@ struct RandomHistoryTests {
             var random = SplitMix64(seed: seed)
             let history = RandomHistory<Model>.make(6, overlap: 3, unknownPercent: 15, using: &random)
             let other = RandomHistory.corrupted(history, using: &random) {
-                Model.plausible(for: $0, using: &$1)
+                Model.plausibleOutput(for: $0, using: &$1)
             }
             for candidate in [history, other ?? history] {
                 let expected = RandomHistory.isLinearizable(candidate)
@@ -109,13 +109,13 @@ struct RandomHistoryTests {
     }
 
     /// For histories too long for brute force, checks that a valid one passes and a corrupted one fails.
-    private func realHistoriesAreAccepted<Model: Sampled>(_: Model.Type, _ seed: UInt64) throws {
+    private func realHistoriesAreAccepted<Model: RandomizableModel>(_: Model.Type, _ seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let history = RandomHistory<Model>.make(40, overlap: 2, unknownPercent: 5, using: &random)
         let verdict = LinearizabilityChecker.check(history)
         #expect(verdict.isLinearizable, "seed \(seed): \(verdict)")
         let wrong = try #require(
-            RandomHistory.corrupted(history, using: &random) { input, _ in Model.impossible(for: input) })
+            RandomHistory.corrupted(history, using: &random) { input, _ in Model.impossibleOutput(for: input) })
         #expect(LinearizabilityChecker.check(wrong).explanation != nil, "seed \(seed)")
     }
 
@@ -131,7 +131,7 @@ struct RandomHistoryTests {
     }
 }
 
-extension Register: Sampled {
+extension Register: RandomizableModel {
     static func input(using random: inout SplitMix64) -> Input {
         switch random.next() % 4 {
         case 0: .write(Int(random.next() % 4))
@@ -140,7 +140,7 @@ extension Register: Sampled {
         }
     }
 
-    static func plausible(for input: Input, using random: inout SplitMix64) -> Output {
+    static func plausibleOutput(for input: Input, using random: inout SplitMix64) -> Output {
         switch input {
         case .read: .value(Int(random.next() % 4))
         case .write: .written
@@ -148,42 +148,42 @@ extension Register: Sampled {
         }
     }
 
-    static func impossible(for input: Input) -> Output? { input == .read ? .value(99) : nil }
+    static func impossibleOutput(for input: Input) -> Output? { input == .read ? .value(99) : nil }
 }
 
-extension DedupCounter: Sampled {
+extension DedupCounter: RandomizableModel {
     static func input(using random: inout SplitMix64) -> Input {
         random.next() % 3 == 0 ? .read : .increment(request: Int(random.next() % 20))
     }
 
-    static func plausible(for input: Input, using random: inout SplitMix64) -> Int { Int(random.next() % 6) }
-    static func impossible(for input: Input) -> Int? { 99 }
+    static func plausibleOutput(for input: Input, using random: inout SplitMix64) -> Int { Int(random.next() % 6) }
+    static func impossibleOutput(for input: Input) -> Int? { 99 }
 }
 
-extension AppendList: Sampled {
+extension AppendList: RandomizableModel {
     static func input(using random: inout SplitMix64) -> Input {
         random.next() % 2 == 0 ? .read : .append(Int(random.next() % 3))
     }
 
-    static func plausible(for input: Input, using random: inout SplitMix64) -> Output {
+    static func plausibleOutput(for input: Input, using random: inout SplitMix64) -> Output {
         let count = Int(random.next() % 4)
         if input != .read { return .count(count) }
         return .elements((0..<count).map { _ in Int(random.next() % 3) })
     }
 
-    static func impossible(for input: Input) -> Output? { input == .read ? .elements([99]) : .count(99) }
+    static func impossibleOutput(for input: Input) -> Output? { input == .read ? .elements([99]) : .count(99) }
 }
 
-extension FirstInFirstOut: Sampled {
+extension FirstInFirstOut: RandomizableModel {
     static func input(using random: inout SplitMix64) -> Input {
         random.next() % 2 == 0 ? .dequeue : .enqueue(Int(random.next() % 3))
     }
 
-    static func plausible(for input: Input, using random: inout SplitMix64) -> Output {
+    static func plausibleOutput(for input: Input, using random: inout SplitMix64) -> Output {
         if input != .dequeue { return .enqueued }
         let element = Int(random.next() % 4)
         return element == 3 ? .empty : .dequeued(element)
     }
 
-    static func impossible(for input: Input) -> Output? { input == .dequeue ? .dequeued(99) : nil }
+    static func impossibleOutput(for input: Input) -> Output? { input == .dequeue ? .dequeued(99) : nil }
 }

@@ -18,7 +18,7 @@ private func unansweredOperation<Model: SequentialModel>(
 }
 
 @Suite("Linearizable histories")
-struct RightHistoryTests {
+struct ValidHistoryTests {
     @Test("An empty history is linearizable")
     func emptyHistoryIsLinearizable() {
         #expect(LinearizabilityChecker.check([Operation<Register>]()).isLinearizable)
@@ -95,7 +95,7 @@ struct RightHistoryTests {
 }
 
 @Suite("Non-linearizable histories")
-struct WrongHistoryTests {
+struct InvalidHistoryTests {
     private func isViolation<Model>(_ history: [Operation<Model>]) -> Bool {
         LinearizabilityChecker.check(history).explanation != nil
     }
@@ -152,7 +152,7 @@ struct WrongHistoryTests {
     }
 
     @Test("A queue that is empty too early is detected")
-    func aQueueThatIsEmptyTooEarly() {
+    func prematurelyEmptyQueueIsDetected() {
         let history: [Operation<FirstInFirstOut>] = [
             op(.enqueue(1), .enqueued, 1...2), op(.dequeue, .empty, 3...4),
         ]
@@ -160,7 +160,7 @@ struct WrongHistoryTests {
     }
 
     @Test("A write that is seen before its call is detected")
-    func aWriteThatIsSeenBeforeItsCall() {
+    func readOfFutureWriteIsDetected() {
         let history: [Operation<Register>] = [
             op(.read, .value(5), 1...2), op(.write(5), .written, 3...4),
         ]
@@ -172,7 +172,7 @@ struct WrongHistoryTests {
     }
 
     @Test("An unknown outcome that took effect twice is detected")
-    func anUnknownOutcomeThatTookEffectTwice() {
+    func doubledUnknownOutcomeIsDetected() {
         let list: [Operation<AppendList>] = [
             unansweredOperation(.append(7), from: 1), op(.read, .elements([7]), 10...20),
             op(.read, .elements([7, 7]), 30...40),

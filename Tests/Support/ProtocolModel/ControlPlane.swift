@@ -6,7 +6,7 @@ struct ControlPlane {
     var owner: NodeIndex = 0
     var isr = NodeSet()
     /// In-sync members whose disk has since been replaced.
-    var replaced = NodeSet()
+    var replacedMembers = NodeSet()
     /// Incremented when the owner or the in-sync set (ISR) changes. Requests carry the expected revision.
     var revision: UInt8 = 1
     var stores = PerNode()
@@ -15,7 +15,7 @@ struct ControlPlane {
     var addition = Addition()
     mutating func change(isr: NodeSet) {
         self.isr = isr
-        replaced = replaced.intersection(isr)
+        replacedMembers = replacedMembers.intersection(isr)
         revision += 1
     }
 

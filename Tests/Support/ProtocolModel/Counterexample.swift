@@ -26,7 +26,7 @@ extension Counterexample: CustomStringConvertible {
         var world = model.initial
         var lines: [String] = []
         for (number, step) in steps.enumerated() {
-            lines.append("\(number + 1). \(step.sentence(in: world))")
+            lines.append("\(number + 1). \(step.traceLine(in: world))")
             world = model.apply(step, to: world)
         }
         lines.append("Then \(violation).")
@@ -39,7 +39,7 @@ extension Counterexample: CustomStringConvertible {
         let control = world.control
         let owner = control.owner == ControlPlane.noNode ? "none" : "n\(control.owner)"
         lines.append("control plane: epoch \(control.epoch), owner \(owner), ISR \(control.isr)")
-        lines.append("acknowledged: \(world.acknowledged)")
+        lines.append("acknowledged: \(world.acknowledgedLog)")
         return lines.joined(separator: "\n")
     }
 }
@@ -51,7 +51,7 @@ extension Model {
         var world = initial
         var possible: [Step] = []
         for step in steps {
-            self.steps(in: world, into: &possible)
+            self.collectSteps(in: world, into: &possible)
             guard possible.contains(step) else { return nil }
             world = apply(step, to: world)
             if let violation = violation(in: world) { return violation }

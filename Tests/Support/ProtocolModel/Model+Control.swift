@@ -17,18 +17,18 @@ extension Model {
     /// member's disk still exists.
     func mayPromote(_ node: NodeIndex, in world: World) -> Bool {
         guard rules.contains(.promoteFromISR) else { return world.hasRegisteredStore(node) }
-        return world.control.isr.contains(node) && !world.control.replaced.contains(node)
+        return world.control.isr.contains(node) && !world.control.replacedMembers.contains(node)
     }
 
     /// Returns whether the node may be removed from the ISR. Only the owner can request a removal (R19).
     ///
     /// The request can take effect only while the owner's disk is intact, because that disk may become the
-    /// only replica. `faultSteps` relies on this. An owner whose disk was rolled back removes no member,
+    /// only replica. `addFaultSteps` relies on this. An owner whose disk was rolled back removes no member,
     /// because the other members respond before the owner times out.
     func mayDrop(_ node: NodeIndex, in world: World) -> Bool {
         let control = world.control
         guard control.isr.contains(node), control.owner != node else { return false }
-        guard rules.contains(.ownerShrinks) else { return !control.isr.removing(node).isEmpty }
+        guard rules.contains(.onlyOwnerShrinksISR) else { return !control.isr.removing(node).isEmpty }
         return control.owner != ControlPlane.noNode && world.hasMember(control.owner)
     }
 
@@ -40,23 +40,23 @@ extension Model {
 
     /// Returns whether the node's disk is damaged (R13) or outdated (R15). Such a node starts with an empty
     /// disk.
-    private func isRefused(_ node: NodeIndex, in world: World) -> Bool {
-        if rules.contains(.logEndIsNoProof), world.damaged.contains(node) { return true }
+    private func isDiskRejected(_ node: NodeIndex, in world: World) -> Bool {
+        if rules.contains(.distrustTruncatedLog), world.damagedNodes.contains(node) { return true }
         let disk = world[node].disk
         let isOlder =
             disk.store < world.control.stores[node]
             || disk.store == world.control.stores[node]
                 && disk.incarnation < world.control.incarnations[node]
-        return isOlder && rules.contains(.noGoingBack)
+        return isOlder && rules.contains(.rejectOlderIncarnation)
     }
 
     func start(_ node: NodeIndex, in world: inout World) {
         var replica = world[node]
-        if isRefused(node, in: world) {
+        if isDiskRejected(node, in: world) {
             replica.disk = Disk(store: world.control.stores[node] + 1)
             if world.rolledBackNode == node { world.clearRollback() }
         }
-        world.damaged = world.damaged.removing(node)
+        world.damagedNodes = world.damagedNodes.removing(node)
         if scope.restoresSameIncarnation {
             replica.isRecoveredFromDisk = true
             endConnections(of: node, in: &world)
@@ -82,8 +82,8 @@ extension Model {
             world.control.stores[node] = disk.store
             if world.control.isr.contains(node) {
                 let others = world.control.isr.removing(node)
-                if rules.contains(.ownerShrinks) || others.isEmpty {
-                    world.control.replaced = world.control.replaced.inserting(node)
+                if rules.contains(.onlyOwnerShrinksISR) || others.isEmpty {
+                    world.control.replacedMembers = world.control.replacedMembers.inserting(node)
                 } else {
                     world.control.change(isr: others)
                 }
@@ -94,14 +94,14 @@ extension Model {
             if rules.contains(.membersNameStore) { disk.epoch = max(disk.epoch, world.control.epoch) }
         }
         // Incarnations matter only with disk images. Counting them otherwise would multiply the states.
-        if scope.images > 0 { world.control.incarnations[node] += 1 }
+        if scope.imagesMax > 0 { world.control.incarnations[node] += 1 }
         disk.incarnation = world.control.incarnations[node]
     }
 
     func wipe(_ node: NodeIndex, in world: inout World) {
         world[node].disk = Disk(store: world.control.stores[node] + 1)
-        world.damaged = world.damaged.removing(node)
+        world.damagedNodes = world.damagedNodes.removing(node)
         if world.rolledBackNode == node { world.clearRollback() }
-        world.used.wipes += 1
+        world.usage.wipes += 1
     }
 }

@@ -18,7 +18,7 @@ extension Model {
         var replica = world[message.receiver]
         guard message.epoch >= replica.epoch else { return }
         if message.epoch > replica.epoch {
-            replica.follow()
+            replica.becomeFollower()
             adopt(message.epoch, &replica)
         }
         let isAppended = replica.role == .follower && append(message, &replica)
@@ -28,7 +28,7 @@ extension Model {
             .acknowledge, from: message.receiver, to: message.sender, epoch: message.epoch,
             index: message.index)
         answer.store = replica.disk.store
-        world.messages.insert(answer, limit: scope.messages)
+        world.messages.insert(answer, limit: scope.messagesMax)
     }
 
     /// Appends the entry. Returns whether the log now contains it at the owner's index.
@@ -37,7 +37,7 @@ extension Model {
         // A missing entry has epoch 0, as does the position before the first entry.
         guard replica.log[previous].epoch == message.previousEpoch else { return false }
         if replica.log[message.index].epoch == message.entry.epoch {
-            if rules.contains(.flushBeforeVouching) { replica.flush() }
+            if rules.contains(.flushBeforeDuplicateAck) { replica.flush() }
         } else {
             replica.log.truncate(to: previous)
             replica.log.append(message.entry)
@@ -52,7 +52,7 @@ extension Model {
         var (store, acknowledged) = replica.progress[message.sender]
         if message.store != store, rules.contains(.identitiesInChanges) {
             // R12: membership belongs to the disk, not the node. A learner may restart with another disk.
-            let counts = replica.isr.union(replica.pending).contains(message.sender)
+            let counts = replica.isr.union(replica.pendingAdditions).contains(message.sender)
             if counts, rules.contains(.membersNameStore) { return }
             (store, acknowledged) = (message.store, 0)
         }

@@ -4,24 +4,24 @@ extension Model {
     func becomeOwner(_ node: NodeIndex, in world: inout World) {
         if needsLogCheck(node, in: world) { requestLogEnds(of: node, in: &world) }
         var replica = world[node]
-        replica.follow()
+        replica.becomeFollower()
         adopt(world.control.epoch, &replica)
-        if rules.contains(.flushBeforeVouching) { replica.flush() }
+        if rules.contains(.flushBeforeDuplicateAck) { replica.flush() }
         replica.role = .owner
         replica.isr = world.control.isr
         replica.revision = world.control.revision
         replica.epochStart = replica.log.count
         for peer in nodes {
             // No store has ID 0, so no acknowledgement counts for a replaced disk (R12).
-            let isGone = world.control.replaced.contains(peer) && rules.contains(.membersNameStore)
+            let isGone = world.control.replacedMembers.contains(peer) && rules.contains(.membersNameStore)
             replica.progress[peer] = (isGone ? 0 : world.control.stores[peer], 0)
         }
         world[node] = replica
     }
 
     func write(_ node: NodeIndex, in world: inout World) {
-        world.used.values += 1
-        let entry = Entry(epoch: world[node].epoch, value: world.used.values)
+        world.usage.values += 1
+        let entry = Entry(epoch: world[node].epoch, value: world.usage.values)
         world[node].log.append(entry)
         if !rules.contains(.outputGate) { acknowledge(entry, at: world[node].log.count, in: &world) }
     }
@@ -33,15 +33,15 @@ extension Model {
         message.previousEpoch = replica.log[index - 1].epoch
         message.entry = replica.log[index]
         if !rules.contains(.truncateByMatch) { message.commit = replica.commit }
-        world.messages.insert(message, limit: scope.messages)
+        world.messages.insert(message, limit: scope.messagesMax)
     }
 
     /// R1 and R3: returns the highest index that is durable on every required replica.
-    func committable(_ node: NodeIndex, in world: World) -> UInt8 {
+    func committableIndex(_ node: NodeIndex, in world: World) -> UInt8 {
         let replica = world[node]
         var end = replica.disk.log.count
         guard rules.contains(.commitNeedsEveryMember) else { return end }
-        let needed = rules.contains(.maximalISR) ? replica.isr.union(replica.pending) : replica.isr
+        let needed = rules.contains(.maximalISR) ? replica.isr.union(replica.pendingAdditions) : replica.isr
         for peer in nodes where peer != node && needed.contains(peer) {
             end = min(end, replica.progress[peer].acknowledged)
         }
@@ -49,7 +49,7 @@ extension Model {
     }
 
     func commit(_ node: NodeIndex, in world: inout World) {
-        let end = committable(node, in: world)
+        let end = committableIndex(node, in: world)
         for index in world[node].commit + 1...end {
             acknowledge(world[node].log[index], at: index, in: &world)
         }
@@ -61,11 +61,11 @@ extension Model {
 
     /// Acknowledges a write to its client as durable.
     private func acknowledge(_ entry: Entry, at index: UInt8, in world: inout World) {
-        let acknowledgedEntry = world.acknowledged[index]
+        let acknowledgedEntry = world.acknowledgedLog[index]
         if acknowledgedEntry.exists {
-            if acknowledgedEntry.value != entry.value { world.conflict = index }
-        } else if index == world.acknowledged.count + 1 {
-            world.acknowledged.append(entry)
+            if acknowledgedEntry.value != entry.value { world.conflictIndex = index }
+        } else if index == world.acknowledgedLog.count + 1 {
+            world.acknowledgedLog.append(entry)
         }
     }
 
@@ -78,20 +78,20 @@ extension Model {
 
     func requestAddition(of node: NodeIndex, by owner: NodeIndex, in world: inout World) {
         let replica = world[owner]
-        world.used.additions += 1
-        world[owner].pending = replica.pending.inserting(node)
+        world.usage.additions += 1
+        world[owner].pendingAdditions = replica.pendingAdditions.inserting(node)
         world.control.addition = Addition(
             isInProgress: true, node: node, store: replica.progress[node].store, epoch: replica.epoch,
             revision: replica.revision)
     }
 
-    func learn(_ node: NodeIndex, in world: inout World) {
+    func learnConfiguration(_ node: NodeIndex, in world: inout World) {
         if world.control.owner == node {
             world[node].isr = world.control.isr
-            world[node].pending = NodeSet()
+            world[node].pendingAdditions = NodeSet()
             world[node].revision = world.control.revision
         } else {
-            world[node].follow()
+            world[node].becomeFollower()
             adopt(world.control.epoch, &world[node])
         }
     }

@@ -1,9 +1,9 @@
 /// The result of a breadth-first search.
 package struct SearchReport: Sendable {
     /// The number of distinct states found.
-    package var states = 0
+    package var stateCount = 0
     /// The number of transitions explored.
-    package var transitions = 0
+    package var transitionCount = 0
     /// The length of the longest path explored.
     package var depth = 0
     /// Whether all reachable states were visited.
@@ -27,14 +27,14 @@ extension Model {
         while !level.isEmpty {
             report.depth += 1
             for (place, world) in level.enumerated() {
-                self.steps(in: world, into: &steps)
+                self.collectSteps(in: world, into: &steps)
                 for step in steps {
-                    report.transitions += 1
+                    report.transitionCount += 1
                     let successor = apply(step, to: world)
                     guard seen.insert(successor.fingerprint) else { continue }
                     links.append((Int32(first + place), step))
                     if let violation = violation(in: successor) {
-                        report.states = links.count
+                        report.stateCount = links.count
                         report.counterexample = Counterexample(
                             model: self, steps: path(to: links.count - 1, links), violation: violation)
                         return report
@@ -42,7 +42,7 @@ extension Model {
                     next.append(successor)
                 }
                 if links.count >= statesMax {
-                    report.states = links.count
+                    report.stateCount = links.count
                     return report
                 }
             }
@@ -50,7 +50,7 @@ extension Model {
             swap(&level, &next)
             next.removeAll(keepingCapacity: true)
         }
-        report.states = links.count
+        report.stateCount = links.count
         report.isExhausted = true
         return report
     }

@@ -1,7 +1,7 @@
 /// Rollback of a disk to an image from the same incarnation, and the defense against it (R20).
 extension Model {
     func mayRestore(_ node: NodeIndex, in world: World) -> Bool {
-        guard world.imageOf == node else { return false }
+        guard world.imageNode == node else { return false }
         if isSameIncarnation(world.image, world[node].disk) {
             return scope.restoresSameIncarnation && world.rolledBackNode == ControlPlane.noNode
         }
@@ -23,7 +23,7 @@ extension Model {
     /// Returns whether the node must check the other members' logs before it becomes the owner, which is
     /// required after a restart. A real process eventually trusts its log again, but the model always checks.
     func needsLogCheck(_ node: NodeIndex, in world: World) -> Bool {
-        rules.contains(.asksBeforeItBegins) && world[node].isRecoveredFromDisk
+        rules.contains(.checkLogsBeforeEpoch) && world[node].isRecoveredFromDisk
     }
 
     /// Returns whether every other member is up and has no newer log.
@@ -40,7 +40,7 @@ extension Model {
     func requestLogEnds(of node: NodeIndex, in world: inout World) {
         for other in nodes where other != node && isInLogCheck(other, in: world) {
             if world[other].epoch < world.control.epoch {
-                world[other].follow()
+                world[other].becomeFollower()
                 adopt(world.control.epoch, &world[other])
             }
             world[other].flush()
@@ -48,7 +48,7 @@ extension Model {
     }
 
     private func isInLogCheck(_ node: NodeIndex, in world: World) -> Bool {
-        world.control.isr.contains(node) && !world.control.replaced.contains(node)
+        world.control.isr.contains(node) && !world.control.replacedMembers.contains(node)
     }
 
     /// Discards acknowledgements from the node's previous incarnation, which prove nothing about its current

@@ -1,13 +1,13 @@
 /// Enumeration of the enabled steps.
 extension Model {
-    func steps(in world: World, into steps: inout [Step]) {
+    func collectSteps(in world: World, into steps: inout [Step]) {
         steps.removeAll(keepingCapacity: true)
         for node in nodes where world[node].isUp {
-            if world[node].role == .owner { ownerSteps(node, in: world, &steps) }
+            if world[node].role == .owner { addOwnerSteps(node, in: world, &steps) }
             if !world[node].isFlushed { steps.append(.flush(node)) }
             if mayActivate(node, in: world) { steps.append(.activate(node)) }
         }
-        controlSteps(in: world, &steps)
+        addControlSteps(in: world, &steps)
         for slot in 0..<UInt8(world.messages.count) {
             steps.append(.lose(slot: slot))
             if world[world.messages[slot].receiver].isUp {
@@ -15,19 +15,19 @@ extension Model {
                 steps.append(.deliverCopy(slot: slot))
             }
         }
-        for node in nodes { faultSteps(node, in: world, &steps) }
+        for node in nodes { addFaultSteps(node, in: world, &steps) }
     }
 
-    private func ownerSteps(_ owner: NodeIndex, in world: World, _ steps: inout [Step]) {
+    private func addOwnerSteps(_ owner: NodeIndex, in world: World, _ steps: inout [Step]) {
         let replica = world[owner]
         let control = world.control
-        if replica.log.count < scope.logLength, world.used.values < scope.values {
+        if replica.log.count < scope.logLength, world.usage.values < scope.valuesMax {
             steps.append(.write(owner))
         }
-        if committable(owner, in: world) > replica.commit { steps.append(.commit(owner)) }
+        if committableIndex(owner, in: world) > replica.commit { steps.append(.commit(owner)) }
         for node in nodes where node != owner {
             let first = max(1, replica.progress[node].acknowledged)
-            if first <= replica.log.count, world.messages.count < scope.messages {
+            if first <= replica.log.count, world.messages.count < scope.messagesMax {
                 for index in first...replica.log.count {
                     steps.append(.send(owner: owner, to: node, index: index))
                 }
@@ -46,17 +46,17 @@ extension Model {
             && control.revision != replica.revision
         if isDeposed || isBehind { steps.append(.learn(owner)) }
         if !rules.contains(.stopOnJournalError), !replica.isFlushed,
-            world.used.journalErrors < scope.journalErrors
+            world.usage.journalErrors < scope.journalErrorsMax
         {
             steps.append(.surviveJournalError(owner))
         }
     }
 
     private func mayRequestAddition(of node: NodeIndex, by owner: NodeIndex, in world: World) -> Bool {
-        guard world.used.additions < scope.additions, !world.control.addition.isInProgress else {
+        guard world.usage.additions < scope.additionsMax, !world.control.addition.isInProgress else {
             return false
         }
-        return !world[owner].pending.contains(node) && isCaughtUp(node, with: world[owner])
+        return !world[owner].pendingAdditions.contains(node) && isCaughtUp(node, with: world[owner])
     }
 
     private func mayActivate(_ node: NodeIndex, in world: World) -> Bool {
@@ -67,19 +67,19 @@ extension Model {
         return !needsLogCheck(node, in: world) || passesLogCheck(node, in: world)
     }
 
-    private func controlSteps(in world: World, _ steps: inout [Step]) {
+    private func addControlSteps(in world: World, _ steps: inout [Step]) {
         let control = world.control
         if control.addition.isInProgress { steps.append(.decideAddition) }
         for node in nodes where mayDrop(node, in: world) { steps.append(.drop(node)) }
-        guard control.epoch < scope.epochs else { return }
+        guard control.epoch < scope.epochsMax else { return }
         // Failure detection can be wrong, so any member may be promoted at any time.
         for node in nodes where mayPromote(node, in: world) {
             let candidates = control.isr.inserting(node)
-            guard !rules.contains(.ownerShrinks) else {
+            guard !rules.contains(.onlyOwnerShrinksISR) else {
                 steps.append(.promote(node, isr: candidates))
                 continue
             }
-            for bits in 1..<UInt8(1 << scope.nodes) {
+            for bits in 1..<UInt8(1 << scope.nodeCount) {
                 let isr = NodeSet(bits: bits)
                 if isr.contains(node), candidates.isSuperset(of: isr) {
                     steps.append(.promote(node, isr: isr))
@@ -88,19 +88,19 @@ extension Model {
         }
     }
 
-    private func faultSteps(_ node: NodeIndex, in world: World, _ steps: inout [Step]) {
-        if scope.images > world.used.images { steps.append(.takeImage(node)) }
+    private func addFaultSteps(_ node: NodeIndex, in world: World, _ steps: inout [Step]) {
+        if scope.imagesMax > world.usage.images { steps.append(.takeImage(node)) }
         if world[node].isUp {
-            if world.used.crashes < scope.crashes { steps.append(.crash(node)) }
+            if world.usage.crashes < scope.crashesMax { steps.append(.crash(node)) }
             return
         }
         steps.append(.start(node))
         // Lose a disk only while another member has an intact one. No protocol survives the loss of all
         // replicas, whether or not the first loss was detected.
         guard nodes.contains(where: { $0 != node && world.hasMember($0) }) else { return }
-        if world.used.wipes < scope.wipes { steps.append(.wipe(node)) }
+        if world.usage.wipes < scope.wipesMax { steps.append(.wipe(node)) }
         if mayRestore(node, in: world) { steps.append(.restoreImage(node)) }
-        if world.used.lostTails < scope.lostTails, world[node].disk.log.count > 0 {
+        if world.usage.lostTails < scope.lostTailsMax, world[node].disk.log.count > 0 {
             steps.append(.loseTail(node))
         }
     }

@@ -2,8 +2,8 @@ import ApusBase
 
 /// The result of a series of random walks.
 package struct WalkReport: Sendable {
-    package var walks = 0
-    package var steps = 0
+    package var walkCount = 0
+    package var totalSteps = 0
     /// The seed of the walk that found the counterexample.
     package var seed: UInt64?
     package var counterexample: Counterexample?
@@ -19,13 +19,13 @@ extension Model {
             var random = SplitMix64(seed: seed &+ number)
             var world = initial
             taken.removeAll(keepingCapacity: true)
-            report.walks += 1
+            report.walkCount += 1
             while taken.count < stepsMax {
-                steps(in: world, into: &possible)
+                collectSteps(in: world, into: &possible)
                 guard let step = possible.randomElement(using: &random) else { break }
                 world = apply(step, to: world)
                 taken.append(step)
-                report.steps += 1
+                report.totalSteps += 1
                 guard let violation = violation(in: world) else { continue }
                 report.seed = seed &+ number
                 let found = Counterexample(model: self, steps: taken, violation: violation)

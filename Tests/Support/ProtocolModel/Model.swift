@@ -9,7 +9,7 @@ package struct Model: Sendable {
         self.rules = rules
     }
 
-    var nodes: Range<NodeIndex> { 0..<scope.nodes }
+    var nodes: Range<NodeIndex> { 0..<scope.nodeCount }
 
     /// The initial state, in which all nodes know that node 0 owns epoch 1.
     var initial: World {
@@ -23,7 +23,7 @@ package struct Model: Sendable {
             world[node] = replica
             world.control.stores[node] = 1
         }
-        world.control.isr = NodeSet(bits: 1 << scope.members - 1)
+        world.control.isr = NodeSet(bits: 1 << scope.memberCount - 1)
         becomeOwner(0, in: &world)
         return world
     }
@@ -36,7 +36,7 @@ package struct Model: Sendable {
         case .send(let owner, let node, let index): send(index, from: owner, to: node, in: &next)
         case .commit(let node): commit(node, in: &next)
         case .requestAddition(let owner, let node): requestAddition(of: node, by: owner, in: &next)
-        case .learn(let node): learn(node, in: &next)
+        case .learn(let node): learnConfiguration(node, in: &next)
         case .activate(let node): becomeOwner(node, in: &next)
         case .decideAddition: decideAddition(in: &next)
         case .drop(let node): next.control.change(isr: world.control.isr.removing(node))
@@ -48,25 +48,25 @@ package struct Model: Sendable {
         case .lose(let slot): next.messages.remove(slot)
         case .crash(let node):
             next[node].crash()
-            next.used.crashes += 1
+            next.usage.crashes += 1
         case .start(let node): start(node, in: &next)
         case .wipe(let node): wipe(node, in: &next)
         case .takeImage(let node):
-            next.imageOf = node
+            next.imageNode = node
             next.image = world[node].disk
-            next.used.images += 1
+            next.usage.images += 1
         case .restoreImage(let node):
             restore(node, in: &next)
-            next.imageOf = ControlPlane.noNode
+            next.imageNode = ControlPlane.noNode
             next.image = Disk()
         case .loseTail(let node):
             next[node].disk.log.truncate(to: world[node].disk.log.count - 1)
-            next.damaged = world.damaged.inserting(node)
-            next.used.lostTails += 1
+            next.damagedNodes = world.damagedNodes.inserting(node)
+            next.usage.lostTails += 1
         case .dropUnilaterally(let owner, let node): next[owner].isr = world[owner].isr.removing(node)
         case .surviveJournalError(let node):
             next[node].log = world[node].disk.log
-            next.used.journalErrors += 1
+            next.usage.journalErrors += 1
         }
         if next.rolledBackNode != ControlPlane.noNode,
             LogEnd(next[next.rolledBackNode].disk.log) >= next.lostEnd

@@ -22,10 +22,10 @@ struct Replica {
     var progress = Progress()
     var role = Role.down
     var epoch: UInt8 = 0
-    /// The in-sync set that the owner knows as of `revision`. `pending` contains the additions that the owner
+    /// The in-sync set that the owner knows as of `revision`. `pendingAdditions` contains the additions that the owner
     /// has requested.
     var isr = NodeSet()
-    var pending = NodeSet()
+    var pendingAdditions = NodeSet()
     var revision: UInt8 = 0
     var commit: UInt8 = 0
     /// The length of the owner's log at the start of its epoch.
@@ -39,18 +39,18 @@ struct Replica {
     mutating func flush() { disk.log = log }
 
     /// Becomes a follower and clears the owner state.
-    mutating func follow() {
+    mutating func becomeFollower() {
         role = .follower
         progress = Progress()
         isr = NodeSet()
-        pending = NodeSet()
+        pendingAdditions = NodeSet()
         revision = 0
         commit = 0
         epochStart = 0
     }
 
     mutating func crash() {
-        follow()
+        becomeFollower()
         role = .down
         log = Log()
         epoch = 0

@@ -26,34 +26,34 @@ package struct Rules: OptionSet, Hashable, Sendable {
     /// R9: a learner may be added only after it has caught up to the start of the owner's epoch.
     package static let caughtUpPastEpochStart = Rules(number: 9)
     /// R10: a replica that already has an entry acknowledges it only once it is durable.
-    package static let flushBeforeVouching = Rules(number: 10)
+    package static let flushBeforeDuplicateAck = Rules(number: 10)
     /// R11: another store does not inherit a grant of ownership.
     package static let grantsNameStore = Rules(number: 11)
     /// R12: the owner identifies members by (node, store). A new store learns the epoch before it responds.
     package static let membersNameStore = Rules(number: 12)
     /// R13: a log that lost its tail is not trusted.
-    package static let logEndIsNoProof = Rules(number: 13)
+    package static let distrustTruncatedLog = Rules(number: 13)
     /// R14: a failed write of the journal ends the process.
     package static let stopOnJournalError = Rules(number: 14)
     /// R15: a disk with an older incarnation is rejected.
-    package static let noGoingBack = Rules(number: 15)
+    package static let rejectOlderIncarnation = Rules(number: 15)
     /// R17: a write is acknowledged only after it is committed.
     package static let outputGate = Rules(number: 17)
     /// R18: an epoch is durable before any message is sent in it.
     package static let epochIsDurable = Rules(number: 18)
     /// R19: only the epoch's owner can remove a member, and only while its own log is intact.
-    package static let ownerShrinks = Rules(number: 19)
+    package static let onlyOwnerShrinksISR = Rules(number: 19)
 
     /// R20: an owner that cannot prove its log complete starts only if no other member has a newer log.
-    package static let asksBeforeItBegins = Rules(number: 20)
+    package static let checkLogsBeforeEpoch = Rules(number: 20)
 
     package static let all: Rules = [
         .commitNeedsEveryMember, .isrThroughControlPlane, .maximalISR, .promoteFromISR,
         .oneIncarnationPerEpoch,
         .acknowledgeAfterSync, .truncateByMatch, .identitiesInChanges, .caughtUpPastEpochStart,
-        .flushBeforeVouching, .grantsNameStore, .membersNameStore, .logEndIsNoProof,
+        .flushBeforeDuplicateAck, .grantsNameStore, .membersNameStore, .distrustTruncatedLog,
         .stopOnJournalError,
-        .noGoingBack, .outputGate, .epochIsDurable, .ownerShrinks, .asksBeforeItBegins,
+        .rejectOlderIncarnation, .outputGate, .epochIsDurable, .onlyOwnerShrinksISR, .checkLogsBeforeEpoch,
     ]
 
     /// The invariant codes of the rules, such as "R4 R7".

@@ -1,34 +1,34 @@
 /// The bounds that keep the model's state space finite.
 package struct Scope: Hashable, Sendable {
     /// The number of nodes, either 2 or 3.
-    package var nodes: UInt8 = 3
+    package var nodeCount: UInt8 = 3
     /// How many of the nodes are members of the ISR at the beginning; node 0 owns epoch 1.
-    package var members: UInt8 = 2
+    package var memberCount: UInt8 = 2
     /// The highest epoch that the control plane grants.
-    package var epochs: UInt8 = 3
+    package var epochsMax: UInt8 = 3
     /// The maximum number of log entries, up to `Log.capacity`.
     package var logLength: UInt8 = 2
     /// How many different values clients write, up to 15.
-    package var values: UInt8 = 3
+    package var valuesMax: UInt8 = 3
     /// The maximum number of messages in flight, up to `MessageBag.capacity`.
-    package var messages: UInt8 = 2
+    package var messagesMax: UInt8 = 2
 
     /// The maximum number of requests to add a member. Without this limit, members could leave and rejoin
     /// forever.
-    package var additions: UInt8 = 1
+    package var additionsMax: UInt8 = 1
 
     // The maximum number of each fault, over all nodes.
-    package var crashes: UInt8 = 1
-    package var wipes: UInt8 = 0
+    package var crashesMax: UInt8 = 1
+    package var wipesMax: UInt8 = 0
     /// The number of disk images that may be taken and restored.
-    package var images: UInt8 = 0
+    package var imagesMax: UInt8 = 0
     /// Whether an image from the latest incarnation may be restored. The incarnation check (R15) cannot
     /// detect this; only the other members can. R20 is modeled only in this case, because all other cases
     /// must be safe without it.
     package var restoresSameIncarnation = false
     /// The number of times a disk may silently lose the tail of its log.
-    package var lostTails: UInt8 = 0
-    package var journalErrors: UInt8 = 0
+    package var lostTailsMax: UInt8 = 0
+    package var journalErrorsMax: UInt8 = 0
 
     package init() {}
 

@@ -38,7 +38,7 @@ package enum Step: Hashable, Sendable {
 
 extension Step {
     /// Describes the step for a trace. `world` is the state before the step.
-    func sentence(in world: World) -> String {
+    func traceLine(in world: World) -> String {
         switch self {
         case .write(let node): "n\(node) takes a write, #\(world[node].log.count + 1)"
         case .flush(let node): "n\(node) flushes its log \(world[node].log)"

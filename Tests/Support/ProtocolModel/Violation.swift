@@ -22,11 +22,11 @@ extension Violation: CustomStringConvertible {
 
 extension Model {
     func violation(in world: World) -> Violation? {
-        if world.conflict > 0 { return .twoValues(index: world.conflict) }
+        if world.conflictIndex > 0 { return .twoValues(index: world.conflictIndex) }
         if !nodes.contains(where: world.hasMember) { return .noCopy }
         for node in nodes {
             let replica = world[node]
-            if world.hasMember(node), let index = missing(in: replica.disk.log, of: world.acknowledged) {
+            if world.hasMember(node), let index = firstMissingIndex(in: replica.disk.log, of: world.acknowledgedLog) {
                 return .lost(index: index, member: node)
             }
             guard replica.role == .owner else { continue }
@@ -37,7 +37,7 @@ extension Model {
         return nil
     }
 
-    private func missing(in log: Log, of acknowledged: Log) -> UInt8? {
+    private func firstMissingIndex(in log: Log, of acknowledged: Log) -> UInt8? {
         for index in 0..<acknowledged.count where log[index + 1].value != acknowledged[index + 1].value {
             return index + 1
         }

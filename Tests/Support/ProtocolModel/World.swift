@@ -5,22 +5,22 @@ struct World {
     private var replicas = (Replica(), Replica(), Replica())
     var control = ControlPlane()
     /// The entries that were acknowledged to clients.
-    var acknowledged = Log()
+    var acknowledgedLog = Log()
     /// The index that was acknowledged with two values, or zero.
-    var conflict: UInt8 = 0
+    var conflictIndex: UInt8 = 0
     /// The nodes that lost their log tail and have not restarted since.
-    var damaged = NodeSet()
+    var damagedNodes = NodeSet()
     /// The node whose disk was rolled back within one incarnation. Set until its log reaches `lostEnd` again.
     var rolledBackNode: NodeIndex = ControlPlane.noNode
     var lostEnd = LogEnd()
-    var used = Used()
+    var usage = ScopeUsage()
     /// The node whose disk is saved in `image`, or `ControlPlane.noNode`.
-    var imageOf: NodeIndex = ControlPlane.noNode
+    var imageNode: NodeIndex = ControlPlane.noNode
     var image = Disk()
     var messages = MessageBag()
 
     /// The usage counted against the bounds in `Scope`.
-    struct Used {
+    struct ScopeUsage {
         var values: UInt8 = 0
         var additions: UInt8 = 0
         var crashes: UInt8 = 0
@@ -51,12 +51,12 @@ struct World {
     func hasRegisteredStore(_ node: NodeIndex) -> Bool {
         let disk = self[node].disk
         return disk.store == control.stores[node] && disk.incarnation == control.incarnations[node]
-            && !damaged.contains(node) && rolledBackNode != node
+            && !damagedNodes.contains(node) && rolledBackNode != node
     }
 
     /// Returns whether the node is an ISR member with an intact disk.
     func hasMember(_ node: NodeIndex) -> Bool {
-        control.isr.contains(node) && !control.replaced.contains(node) && hasRegisteredStore(node)
+        control.isr.contains(node) && !control.replacedMembers.contains(node) && hasRegisteredStore(node)
     }
 
     /// Called when the rolled-back disk has caught up or was replaced.

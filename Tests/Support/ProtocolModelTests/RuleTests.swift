@@ -13,7 +13,7 @@ struct RuleCase: CustomTestStringConvertible, Sendable {
         self.depth = depth
         // One write, two nodes, no faults.
         scope = Scope().with {
-            ($0.nodes, $0.epochs, $0.logLength, $0.values, $0.crashes) = (2, 1, 1, 1, 0)
+            ($0.nodeCount, $0.epochsMax, $0.logLength, $0.valuesMax, $0.crashesMax) = (2, 1, 1, 1, 0)
             change(&$0)
         }
     }
@@ -21,29 +21,29 @@ struct RuleCase: CustomTestStringConvertible, Sendable {
     var testDescription: String { rule.names }
 
     static let all: [RuleCase] = [
-        RuleCase(.commitNeedsEveryMember, depth: 3) { $0.epochs = 2 },
-        RuleCase(.isrThroughControlPlane, depth: 4) { $0.epochs = 2 },
-        RuleCase(.maximalISR, depth: 7) { $0.epochs = 2 },
-        RuleCase(.promoteFromISR, depth: 6) { $0.epochs = 2 },
-        RuleCase(.oneIncarnationPerEpoch, depth: 10) { ($0.crashes, $0.values) = (1, 2) },
+        RuleCase(.commitNeedsEveryMember, depth: 3) { $0.epochsMax = 2 },
+        RuleCase(.isrThroughControlPlane, depth: 4) { $0.epochsMax = 2 },
+        RuleCase(.maximalISR, depth: 7) { $0.epochsMax = 2 },
+        RuleCase(.promoteFromISR, depth: 6) { $0.epochsMax = 2 },
+        RuleCase(.oneIncarnationPerEpoch, depth: 10) { ($0.crashesMax, $0.valuesMax) = (1, 2) },
         RuleCase(.acknowledgeAfterSync, depth: 6) { _ in },
-        RuleCase(.truncateByMatch, depth: 9) { $0.crashes = 1 },
-        RuleCase(.identitiesInChanges, depth: 13) { ($0.crashes, $0.wipes) = (1, 1) },
-        RuleCase(.caughtUpPastEpochStart, depth: 9) { $0.epochs = 2 },
-        RuleCase(.flushBeforeVouching, depth: 9) { $0.epochs = 2 },
-        RuleCase(.grantsNameStore, depth: 11) { ($0.crashes, $0.wipes, $0.values) = (1, 1, 2) },
+        RuleCase(.truncateByMatch, depth: 9) { $0.crashesMax = 1 },
+        RuleCase(.identitiesInChanges, depth: 13) { ($0.crashesMax, $0.wipesMax) = (1, 1) },
+        RuleCase(.caughtUpPastEpochStart, depth: 9) { $0.epochsMax = 2 },
+        RuleCase(.flushBeforeDuplicateAck, depth: 9) { $0.epochsMax = 2 },
+        RuleCase(.grantsNameStore, depth: 11) { ($0.crashesMax, $0.wipesMax, $0.valuesMax) = (1, 1, 2) },
         RuleCase(.membersNameStore, depth: 14) {
-            ($0.epochs, $0.crashes, $0.wipes, $0.values) = (2, 1, 1, 2)
+            ($0.epochsMax, $0.crashesMax, $0.wipesMax, $0.valuesMax) = (2, 1, 1, 2)
         },
-        RuleCase(.logEndIsNoProof, depth: 9) { ($0.crashes, $0.lostTails) = (1, 1) },
-        RuleCase(.stopOnJournalError, depth: 8) { ($0.journalErrors, $0.values) = (1, 2) },
-        RuleCase(.noGoingBack, depth: 12) { ($0.crashes, $0.images) = (2, 1) },
+        RuleCase(.distrustTruncatedLog, depth: 9) { ($0.crashesMax, $0.lostTailsMax) = (1, 1) },
+        RuleCase(.stopOnJournalError, depth: 8) { ($0.journalErrorsMax, $0.valuesMax) = (1, 2) },
+        RuleCase(.rejectOlderIncarnation, depth: 12) { ($0.crashesMax, $0.imagesMax) = (2, 1) },
         RuleCase(.outputGate, depth: 1) { _ in },
-        RuleCase(.epochIsDurable, depth: 12) { ($0.epochs, $0.crashes, $0.values) = (3, 1, 2) },
-        RuleCase(.ownerShrinks, depth: 3) { ($0.epochs, $0.crashes, $0.wipes) = (2, 1, 1) },
-        RuleCase(.asksBeforeItBegins, depth: 14) {
-            ($0.epochs, $0.crashes, $0.values) = (2, 1, 2)
-            ($0.images, $0.restoresSameIncarnation) = (1, true)
+        RuleCase(.epochIsDurable, depth: 12) { ($0.epochsMax, $0.crashesMax, $0.valuesMax) = (3, 1, 2) },
+        RuleCase(.onlyOwnerShrinksISR, depth: 3) { ($0.epochsMax, $0.crashesMax, $0.wipesMax) = (2, 1, 1) },
+        RuleCase(.checkLogsBeforeEpoch, depth: 14) {
+            ($0.epochsMax, $0.crashesMax, $0.valuesMax) = (2, 1, 2)
+            ($0.imagesMax, $0.restoresSameIncarnation) = (1, true)
         },
     ]
 }
@@ -63,7 +63,7 @@ struct RuleTests {
         let found = try #require(
             report.counterexample, "\(example.rule.names) is not needed in its scope")
         print(
-            "without \(example.rule.names): \(found.steps.count) steps, \(report.states) states;",
+            "without \(example.rule.names): \(found.steps.count) steps, \(report.stateCount) states;",
             "\(found.violation)")
         if Budget.printsTraces { print(found) }
         #expect(found.steps.count == example.depth)
@@ -77,7 +77,7 @@ struct RuleTests {
         let report = Model(scope: example.scope).search(statesMax: 1_000_000)
         if let found = report.counterexample { Issue.record("\(found)") }
         #expect(report.isExhausted)
-        print("\(example.rule.names): all \(report.states) states of its scope, depth \(report.depth)")
+        print("\(example.rule.names): all \(report.stateCount) states of its scope, depth \(report.depth)")
     }
 
     /// R12, the hardest violation to find: an empty disk acknowledges on behalf of the disk that it replaced.

@@ -9,7 +9,7 @@ struct WorldTests {
     @Test("An acknowledged entry that a member lacks is reported as lost")
     func anEntryThatAMemberLacksIsLost() {
         var world = model.initial
-        world.acknowledged.append(Entry(epoch: 1, value: 1))
+        world.acknowledgedLog.append(Entry(epoch: 1, value: 1))
         #expect(model.violation(in: world) == .lost(index: 1, member: 0))
         for node: NodeIndex in [0, 1] { world[node].disk.log.append(Entry(epoch: 1, value: 1)) }
         // Node 2 is not a member.
@@ -25,7 +25,7 @@ struct WorldTests {
     @Test("Two values at one index are detected")
     func twoValuesAtOneIndexAreDetected() {
         var world = model.initial
-        world.acknowledged.append(Entry(epoch: 1, value: 1))
+        world.acknowledgedLog.append(Entry(epoch: 1, value: 1))
         world[0].log.append(Entry(epoch: 1, value: 2))
         world[0].flush()
         world[0].isr = NodeSet(bits: 0b001)
@@ -74,7 +74,7 @@ struct WorldTests {
     func aStateHasNoUndefinedBytes() {
         #expect(MemoryLayout<Replica>.size == 24)
         #expect(MemoryLayout<ControlPlane>.size == 16)
-        #expect(MemoryLayout<World.Used>.size == 7)
+        #expect(MemoryLayout<World.ScopeUsage>.size == 7)
         let rest = 4 + 1 + 1 + 1 + 1 + 1 + MemoryLayout<Disk>.size
         #expect(MemoryLayout<World>.size == 3 * 24 + 16 + 7 + rest + MemoryLayout<MessageBag>.size)
         #expect(MemoryLayout<World>.size % 8 == 0)

@@ -36,7 +36,7 @@ package final class PythonProgram: Sendable {
 
     /// Returns the next line of the program's standard output.
     package func readLine() async throws -> String {
-        let line: [UInt8]? = await blocking { [output] in
+        let line: [UInt8]? = await runBlocking { [output] in
             var line: [UInt8] = []
             while let byte = try? output.fileHandleForReading.read(upToCount: 1)?.first {
                 if byte == UInt8(ascii: "\n") { return line }
@@ -52,7 +52,7 @@ package final class PythonProgram: Sendable {
     @discardableResult
     package func finish() async throws -> String {
         try input.fileHandleForWriting.close()
-        let rest = await blocking { [output] in try? output.fileHandleForReading.readToEnd() }
+        let rest = await runBlocking { [output] in try? output.fileHandleForReading.readToEnd() }
         while process.isRunning { try await Task.sleep(for: .milliseconds(10)) }
         guard process.terminationStatus == 0 else {
             throw Failure(description: "\(name) exited with status \(process.terminationStatus)")
@@ -61,7 +61,7 @@ package final class PythonProgram: Sendable {
     }
 
     /// Runs blocking work outside the cooperative thread pool, which a server in the test may need.
-    private func blocking<Value: Sendable>(_ work: @escaping @Sendable () -> Value) async -> Value {
+    private func runBlocking<Value: Sendable>(_ work: @escaping @Sendable () -> Value) async -> Value {
         await withCheckedContinuation { continuation in
             Thread.detachNewThread { continuation.resume(returning: work()) }
         }

@@ -7,10 +7,10 @@ package final class S3Server: Sendable {
     /// Retained to keep the server's standard input open. The server exits when this process does.
     private let program: PythonProgram
 
-    private static let starting = Task { try await S3Server() }
+    private static let startTask = Task { try await S3Server() }
 
     /// The running server, which has the bucket `backups`.
-    package static var shared: S3Server { get async throws { try await starting.value } }
+    package static var shared: S3Server { get async throws { try await startTask.value } }
 
     private init() async throws {
         program = try PythonProgram("s3_server.py")

@@ -1,22 +1,22 @@
 /// Compares the outcome of a run with the model's `Expectation` for its program.
 struct Comparison {
     private let run: ProgramRun
-    private let found: RandomNode.Outcome
+    private let actual: RandomNode.Outcome
     private let expected: Expectation
     private let successes: [String: Int]
-    private let undone: [String]
+    private let compensations: [String]
     /// The number of interruptions, each of which may repeat an effect.
     private let interruptions: Int
     private let rewinds: [RandomNode.AppliedCommand]
     /// The cancellation that permanently ended the run, if any.
     private let cancel: RandomNode.AppliedCommand?
 
-    init(run: ProgramRun, _ found: RandomNode.Outcome, _ world: OutsideWorld, _ given: [ProgramRun.Command]) {
-        (self.run, self.found, expected) = (run, found, Expectation(run.program))
-        (successes, undone) = (world.successes, world.undone)
-        interruptions = run.crashes.count + given.count { $0 == .pause || $0 == .stop }
-        rewinds = found.appliedCommands.filter { !$0.place.isEmpty }
-        cancel = found.appliedCommands.last.flatMap { $0.place.isEmpty ? $0 : nil }
+    init(run: ProgramRun, _ found: RandomNode.Outcome, _ world: EffectRecorder, _ given: [ProgramRun.Command]) {
+        (self.run, self.actual, expected) = (run, found, Expectation(run.program))
+        (successes, compensations) = (world.successes, world.compensations)
+        interruptions = run.crashPoints.count + given.count { $0 == .pause || $0 == .stop }
+        rewinds = found.appliedCommands.filter { !$0.targetPath.isEmpty }
+        cancel = found.appliedCommands.last.flatMap { $0.targetPath.isEmpty ? $0 : nil }
     }
 
     /// Runs all checks, and throws a `ProgramRun.Difference` at the first mismatch.
@@ -39,20 +39,20 @@ struct Comparison {
 
     private func checkEnd() throws {
         let status = cancel != nil ? "cancelled" : expected.result != nil ? "completed" : "failed"
-        try expect(found.status == status, "it is \(found.status), and not \(status): \(found.why)")
+        try expect(actual.status == status, "it is \(actual.status), and not \(status): \(actual.reason)")
         guard cancel == nil, let result = expected.result else { return }
-        try expect(found.result == result, "it returns \(found.result), and not \(result)")
+        try expect(actual.result == result, "it returns \(actual.result), and not \(result)")
     }
 
     /// Checks that the history contains exactly the program's operations, with the expected statuses.
     private func checkHistory() throws {
         let others = ["loop", "join", "race", "attempt", "rollback", "completion"]
-        let recorded = found.history.filter {
+        let recorded = actual.history.filter {
             !others.contains($0.kind) && $0.path != "end" && !$0.path.hasSuffix("for-ever")
         }
-        var missing = Dictionary(uniqueKeysWithValues: expected.entries.map { ($0.place, $0) })
+        var missing = Dictionary(uniqueKeysWithValues: expected.entries.map { ($0.path, $0) })
         for entry in recorded {
-            guard let right = missing.removeValue(forKey: entry.place) else {
+            guard let right = missing.removeValue(forKey: entry.operationPath) else {
                 throw ProgramRun.Difference(
                     description: "the history has \(entry.path), which is not reached")
             }
@@ -62,11 +62,11 @@ struct Comparison {
                 entry.kind == right.kind && (entry.status == right.status || mayBeOpen && !hasEnded),
                 "\(entry.path) is a \(entry.status) \(entry.kind), and not a \(right.status) \(right.kind)")
         }
-        let lost = missing.values.filter(\.isCertain).map(\.place).sorted()
+        let lost = missing.values.filter(\.isCertain).map(\.path).sorted()
         try expect(cancel != nil || lost.isEmpty, "the history lacks \(lost)")
         guard !run.program.contains(where: \.hasBranches) else { return }
-        let order = recorded.sorted { $0.sequence < $1.sequence }.map(\.place)
-        try expect(expected.entries.map(\.place).starts(with: order), "the history is in the order \(order)")
+        let order = recorded.sorted { $0.sequence < $1.sequence }.map(\.operationPath)
+        try expect(expected.entries.map(\.path).starts(with: order), "the history is in the order \(order)")
     }
 
     private func checkCounts() throws {
@@ -76,12 +76,12 @@ struct Comparison {
             let right = (cancel == nil ? once.lowerBound : 0)...most
             try expect(right ~= count, "\(what): \(count), and not \(right)")
         }
-        try check(found.turns, expected.turns, "turns")
-        try check(found.calls, expected.calls, "calls")
-        try check(found.gifts, expected.sends, "messages sent")
+        try check(actual.turns, expected.turns, "turns")
+        try check(actual.calls, expected.calls, "calls")
+        try check(actual.peerMessageCount, expected.sends, "messages sent")
         if expected.result != nil, cancel == nil {
-            let taken = run.program.reduce(0) { $0 + $1.takes } - found.numbers
-            try expect(expected.takes ~= taken, "\(taken) messages were taken, and not \(expected.takes)")
+            let taken = run.program.reduce(0) { $0 + $1.receivesMax } - actual.queuedMessageCount
+            try expect(expected.receives ~= taken, "\(taken) messages were taken, and not \(expected.receives)")
         }
         for place in Set(expected.effects.keys).union(successes.keys) {
             let once = expected.effects[place] ?? 0...0
@@ -90,33 +90,33 @@ struct Comparison {
     }
 
     private func checkCompensations() throws {
-        let counts = Dictionary(undone.map { ($0, 1) }, uniquingKeysWith: +)
-        for place in Set(expected.undone.keys).union(counts.keys) {
-            let (count, right) = (counts[place, default: 0], expected.undone[place] ?? 0...0)
+        let counts = Dictionary(compensations.map { ($0, 1) }, uniquingKeysWith: +)
+        for place in Set(expected.compensations.keys).union(counts.keys) {
+            let (count, right) = (counts[place, default: 0], expected.compensations[place] ?? 0...0)
             try expect(
                 right.lowerBound...right.upperBound + (right.upperBound > 0 ? interruptions : 0) ~= count,
                 "\(place) was undone \(count) times, and not \(right)")
         }
         guard !run.program.contains(where: \.hasBranches) else { return }
         var seen: Set<String> = []
-        let order = undone.filter { seen.insert($0).inserted }
-        try expect(order == expected.order, "undone was \(order), and not \(expected.order)")
+        let order = compensations.filter { seen.insert($0).inserted }
+        try expect(order == expected.compensationOrder, "undone was \(order), and not \(expected.compensationOrder)")
     }
 
     /// Checks that no effect follows a cancellation, and that steps are compensated if and only if rollback
     /// was requested.
     private func check(cancel: RandomNode.AppliedCommand) throws {
         for (place, count) in successes where !expected.children.contains(place) {
-            try expect(count == cancel.after[place], "\(place) has succeeded after the cancellation")
+            try expect(count == cancel.effectsAfter[place], "\(place) has succeeded after the cancellation")
         }
         guard cancel.command == .cancel(rollback: true) else {
             return try expect(
-                undone.count == cancel.compensationCountAfter, "steps were undone after the cancellation")
+                compensations.count == cancel.compensationCountAfter, "steps were undone after the cancellation")
         }
         guard !run.program.contains(where: \.hasCheckpoints) else { return }
-        for entry in found.history
-        where entry.status == "completed" && expected.compensablePaths.contains(entry.place) {
-            try expect(undone.contains(entry.place), "\(entry.path) was not undone")
+        for entry in actual.history
+        where entry.status == "completed" && expected.compensablePaths.contains(entry.operationPath) {
+            try expect(compensations.contains(entry.operationPath), "\(entry.path) was not undone")
         }
     }
 
@@ -124,20 +124,20 @@ struct Comparison {
     /// rewind's target onward are.
     private func check(rewind: RandomNode.AppliedCommand) throws {
         func position(_ place: String) -> Int {
-            expected.entries.firstIndex { ($0.place + "/").hasPrefix(place + "/") } ?? 0
+            expected.entries.firstIndex { ($0.path + "/").hasPrefix(place + "/") } ?? 0
         }
-        let first = rewinds.map { position($0.place) }.min() ?? 0
-        let last = position(rewind.place)
+        let first = rewinds.map { position($0.targetPath) }.min() ?? 0
+        let last = position(rewind.targetPath)
         for (index, entry) in expected.entries.enumerated() where entry.kind == "step" {
-            let count = successes[entry.place, default: 0]
+            let count = successes[entry.path, default: 0]
             if index < first {
                 try expect(
-                    count <= 1 + interruptions, "\(entry.place) stands before the rewind, and was repeated")
+                    count <= 1 + interruptions, "\(entry.path) stands before the rewind, and was repeated")
             } else if index >= last, entry.isCertain, entry.status == "completed",
-                !Self.areInSiblingBranches(entry.place, rewind.place)
+                !Self.areInSiblingBranches(entry.path, rewind.targetPath)
             {
                 try expect(
-                    count > rewind.before[entry.place, default: 0], "\(entry.place) was not performed again")
+                    count > rewind.effectsBefore[entry.path, default: 0], "\(entry.path) was not performed again")
             }
         }
     }

@@ -9,18 +9,18 @@ package struct Expectation {
     package private(set) var result: Int?
     /// The number of successful effects, by operation path.
     package private(set) var effects: [String: Count] = [:]
-    package private(set) var undone: [String: Count] = [:]
+    package private(set) var compensations: [String: Count] = [:]
     /// The compensation order. Valid only for a program without branches.
-    package private(set) var order: [String] = []
+    package private(set) var compensationOrder: [String] = []
     package private(set) var turns: Count = 0...0
     package private(set) var calls: Count = 0...0
     package private(set) var sends: Count = 0...0
     /// The number of messages consumed.
-    package private(set) var takes: Count = 0...0
+    package private(set) var receives: Count = 0...0
 
     /// The expected history entry of a leaf operation.
     package struct Entry {
-        var place: String
+        var path: String
         var kind: String
         var status: String
         /// Whether the operation is certain to finish. If it is not, its entry may be missing or unfinished.
@@ -32,19 +32,19 @@ package struct Expectation {
     package private(set) var compensablePaths: Set<String> = [], children: Set<String> = []
 
     private struct PendingCompensation {
-        var place: String
+        var path: String
         var isCertain: Bool
     }
     /// The steps to compensate if the run failed now.
-    private var due: [PendingCompensation] = []
+    private var pendingCompensations: [PendingCompensation] = []
 
     package init(_ program: [Operation]) {
         result = perform(program, at: "", isCertain: true, from: 0)
-        if result == nil { undo(under: "/") }
+        if result == nil { compensate(under: "/") }
     }
 
     /// Evaluates a scope, and returns nil if it fails. `isCertain` means that the scope cannot be
-    /// interrupted. `branch` is the index in `due` of the current branch's first step.
+    /// interrupted. `branch` is the index in `pendingCompensations` of the current branch's first step.
     private mutating func perform(
         _ operations: [Operation], at place: String, isCertain: Bool, from branch: Int
     ) -> Int? {
@@ -52,11 +52,11 @@ package struct Expectation {
         for (index, operation) in operations.enumerated() {
             if operation == .child {
                 let begin = "\(place)/begin-\(operation.name(index))"
-                entries.append(Entry(place: begin, kind: "call", status: "completed", isCertain: isCertain))
+                entries.append(Entry(path: begin, kind: "call", status: "completed", isCertain: isCertain))
             }
             let place = "\(place)/\(operation.name(index))"
             if let (kind, status) = Self.entry(of: operation) {
-                entries.append(Entry(place: place, kind: kind, status: status, isCertain: isCertain))
+                entries.append(Entry(path: place, kind: kind, status: status, isCertain: isCertain))
             }
             guard let value = perform(operation, at: place, isCertain: isCertain, from: branch) else {
                 return nil
@@ -72,24 +72,24 @@ package struct Expectation {
         switch operation {
         case .step(nil, _, _), .turn(throws: true): return nil
         case .step(_, let isUndone, let commits):
-            Self.count(&effects[place, default: 0...0], isCertain)
-            if commits { Self.count(&turns, isCertain) }
+            Self.increment(&effects[place, default: 0...0], isCertain)
+            if commits { Self.increment(&turns, isCertain) }
             guard isUndone else { break }
-            due.append(PendingCompensation(place: place, isCertain: isCertain))
+            pendingCompensations.append(PendingCompensation(path: place, isCertain: isCertain))
             compensablePaths.insert(place)
-        case .turn: Self.count(&turns, isCertain)
+        case .turn: Self.increment(&turns, isCertain)
         case .child:
-            Self.count(&effects[place, default: 0...0], isCertain)
+            Self.increment(&effects[place, default: 0...0], isCertain)
             children.insert(place)
-        case .call: Self.count(&calls, isCertain)
-        case .send: Self.count(&sends, isCertain)
-        case .next: Self.count(&takes, isCertain)
+        case .call: Self.increment(&calls, isCertain)
+        case .send: Self.increment(&sends, isCertain)
+        case .next: Self.increment(&receives, isCertain)
         case .sleep, .expire, .version: break
         case .checkpoint:
             if isCertain {
-                due.removeSubrange(branch...)
+                pendingCompensations.removeSubrange(branch...)
             } else {
-                for index in due.indices[branch...] { due[index].isCertain = false }
+                for index in pendingCompensations.indices[branch...] { pendingCompensations[index].isCertain = false }
             }
         case .loop(let times, let body):
             var sum = 0
@@ -109,18 +109,18 @@ package struct Expectation {
                 results.append(
                     perform(
                         body, at: "\(place)/\(number)", isCertain: isCertain && !(failFast && others),
-                        from: due.count))
+                        from: pendingCompensations.count))
             }
             return results.reduce(0) { sum, value in value.flatMap { value in sum.map { combine($0, value) } }
             }
         case .race(let winner, let loser):
-            let value = perform(winner, at: "\(place)/0", isCertain: isCertain, from: due.count)
-            _ = perform(loser, at: "\(place)/1", isCertain: false, from: due.count)
+            let value = perform(winner, at: "\(place)/0", isCertain: isCertain, from: pendingCompensations.count)
+            _ = perform(loser, at: "\(place)/1", isCertain: false, from: pendingCompensations.count)
             return value
         case .attempt(let isUndone, let body):
             if let value = perform(body, at: place, isCertain: isCertain, from: branch) { return value }
-            if isUndone { undo(under: place + "/") }
-            return Self.caught
+            if isUndone { compensate(under: place + "/") }
+            return Self.failedAttemptResult
         }
         return value(at: place)
     }
@@ -141,19 +141,19 @@ package struct Expectation {
     }
 
     /// The result of a failed `attempt`.
-    static let caught = 13
+    static let failedAttemptResult = 13
 
     private static func fails(_ operations: [Operation]) -> Bool { Expectation(operations).result == nil }
 
-    private static func count(_ count: inout Count, _ isCertain: Bool) {
+    private static func increment(_ count: inout Count, _ isCertain: Bool) {
         count = count.lowerBound + (isCertain ? 1 : 0)...count.upperBound + 1
     }
 
-    private mutating func undo(under scope: String) {
-        for step in due.reversed() where step.place.hasPrefix(scope) {
-            Self.count(&undone[step.place, default: 0...0], step.isCertain)
-            order.append(step.place)
+    private mutating func compensate(under scope: String) {
+        for step in pendingCompensations.reversed() where step.path.hasPrefix(scope) {
+            Self.increment(&compensations[step.path, default: 0...0], step.isCertain)
+            compensationOrder.append(step.path)
         }
-        due.removeAll { $0.place.hasPrefix(scope) }
+        pendingCompensations.removeAll { $0.path.hasPrefix(scope) }
     }
 }

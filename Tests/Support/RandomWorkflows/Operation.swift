@@ -66,11 +66,11 @@ package indirect enum Operation: Hashable, Sendable {
     var hasCheckpoints: Bool { self == .checkpoint || scopes.joined().contains { $0.hasCheckpoints } }
 
     /// The maximum number of messages that the operation consumes.
-    var takes: Int {
+    var receivesMax: Int {
         switch self {
         case .next: 1
-        case .loop(let times, let body): times * body.reduce(0) { $0 + $1.takes }
-        default: scopes.joined().reduce(0) { $0 + $1.takes }
+        case .loop(let times, let body): times * body.reduce(0) { $0 + $1.receivesMax }
+        default: scopes.joined().reduce(0) { $0 + $1.receivesMax }
         }
     }
 }

@@ -5,7 +5,7 @@ extension ProgramRun {
         var isSmaller = true
         while isSmaller {
             isSmaller = false
-            for candidate in smallest.smaller {
+            for candidate in smallest.shrinkCandidates {
                 do { try candidate.check() } catch {
                     (smallest, problem, isSmaller) = (candidate, error, true)
                     break
@@ -15,7 +15,7 @@ extension ProgramRun {
         return (smallest, problem)
     }
 
-    private var smaller: [ProgramRun] {
+    private var shrinkCandidates: [ProgramRun] {
         var runs: [ProgramRun] = []
         func add(_ change: (inout ProgramRun) -> Void) {
             var run = self
@@ -23,34 +23,34 @@ extension ProgramRun {
             if run != self { runs.append(run) }
         }
         add { $0.hibernates = false }
-        for index in crashes.indices { add { $0.crashes.remove(at: index) } }
+        for index in crashPoints.indices { add { $0.crashPoints.remove(at: index) } }
         for key in commands.keys.sorted() { add { $0.commands[key] = nil } }
-        for program in Self.smaller(program) { add { $0.program = program } }
-        for index in crashes.indices where crashes[index] > 0 { add { $0.crashes[index] -= 1 } }
+        for program in Self.shrinkCandidates(program) { add { $0.program = program } }
+        for index in crashPoints.indices where crashPoints[index] > 0 { add { $0.crashPoints[index] -= 1 } }
         return runs
     }
 
     /// Returns the programs in which one operation is removed or simplified.
-    private static func smaller(_ operations: [Operation]) -> [[Operation]] {
+    private static func shrinkCandidates(_ operations: [Operation]) -> [[Operation]] {
         operations.indices.flatMap { index -> [[Operation]] in
             let operation = operations[index]
             func replaced(by others: [Operation]) -> [Operation] {
                 Array(operations[..<index]) + others + operations[(index + 1)...]
             }
             return [replaced(by: [])] + operation.scopes.map { replaced(by: $0) }
-                + operation.simpler.map { replaced(by: [$0]) }
+                + operation.simplifications.map { replaced(by: [$0]) }
         }
     }
 }
 
 extension Operation {
-    fileprivate var simpler: [Operation] {
+    fileprivate var simplifications: [Operation] {
         func smaller(_ scope: [Operation]) -> [[Operation]] {
             scope.indices.flatMap { index -> [[Operation]] in
                 var less = scope
                 less.remove(at: index)
                 return [less]
-                    + scope[index].simpler.map { simpler in
+                    + scope[index].simplifications.map { simpler in
                         var other = scope
                         other[index] = simpler
                         return other
@@ -94,7 +94,7 @@ extension ProgramRun: CustomStringConvertible {
     package var description: String {
         var lines = [Operation.text(program)]
         if hibernates { lines.append("-- leaves memory at each wait") }
-        if !crashes.isEmpty { lines.append("-- processes end after \(crashes) records") }
+        if !crashPoints.isEmpty { lines.append("-- processes end after \(crashPoints) records") }
         for (time, command) in commands.sorted(by: { $0.key < $1.key }) {
             lines.append("-- \(command) at pause \(time)")
         }

@@ -19,15 +19,15 @@ package struct ProgramRun: Hashable, Sendable {
     package var hibernates = false
     /// The number of records that each successive process stores before it crashes. The final process does
     /// not crash.
-    package var crashes: [Int] = []
+    package var crashPoints: [Int] = []
     /// Management commands. The command with key N is sent when the host becomes idle for the Nth time.
     package var commands: [Int: Command] = [:]
     /// The host rules to disable.
-    package var broken: HostRules = []
+    package var disabledHostRules: HostRules = []
 
     /// Returns the actor kinds that execute the program.
     package func kinds() throws -> [any ActorKindDefinition] {
-        try RegistryReader.kinds(of: RandomPrograms(program, OutsideWorld()))
+        try RegistryReader.kinds(of: RandomPrograms(program, EffectRecorder()))
     }
 
     package init(seed: UInt64) {
@@ -36,7 +36,7 @@ package struct ProgramRun: Hashable, Sendable {
         program = Operation.scope(&random, depth: [0, 1, 1, 1, 2, 3].randomElement(using: &random) ?? 2)
         hibernates = Int.random(in: 0..<3, using: &random) == 0
         if Int.random(in: 0..<3, using: &random) > 0 {
-            crashes = (0..<Int.random(in: 1...3, using: &random)).map { _ in
+            crashPoints = (0..<Int.random(in: 1...3, using: &random)).map { _ in
                 Int.random(in: 0..<25, using: &random)
             }
         }
@@ -60,7 +60,7 @@ package struct ProgramRun: Hashable, Sendable {
     /// Whenever the run is idle, `saved` receives the stored run, and `inspected` receives a JSON object with
     /// the members `now`, `actor` and `history`.
     package func check(saved: ((String) -> Void)? = nil, inspected: ((String) -> Void)? = nil) throws {
-        let world = OutsideWorld()
+        let world = EffectRecorder()
         var node = try RandomNode(self, world)
         var (quiet, given): (Int, [Command]) = (0, [])
         node.sendRequest("scripted", "a", .getOrCreate(input: nil))
@@ -77,13 +77,13 @@ package struct ProgramRun: Hashable, Sendable {
                 try node.perform(command)
                 continue
             }
-            if let saved, let run = node.saved() { saved(run) }
+            if let saved, let run = node.storedRun() { saved(run) }
             if let inspected, let sample = node.inspect() { inspected(sample) }
             if node.hasCrashed { continue }
             guard node.advanceToNextDeadline() else { break }
         }
         let found = try node.outcome()
-        node.end()
+        node.shutDown()
         try Comparison(run: self, found, world, given).check()
     }
 }

@@ -11,12 +11,12 @@ import WorkflowTrials
 struct RandomNode {
     struct Outcome {
         var status = ""
-        var why = ""
+        var reason = ""
         var result = 0
         var turns = 0
         var calls = 0
-        var gifts = 0
-        var numbers = 0
+        var peerMessageCount = 0
+        var queuedMessageCount = 0
         var history: [Entry] = []
         /// The cancellations and rewinds that took effect, in order.
         var appliedCommands: [AppliedCommand] = []
@@ -29,22 +29,22 @@ struct RandomNode {
         var status: String
 
         /// The path in the format of `Expectation`.
-        var place: String { "/" + path.filter { $0 != "#" } }
+        var operationPath: String { "/" + path.filter { $0 != "#" } }
     }
 
     struct AppliedCommand {
         var command: ProgramRun.Command
         /// The target of a rewind. Empty for a cancellation.
-        var place = ""
-        /// The successful effects by path when the command was sent. `after` contains the counts when the
+        var targetPath = ""
+        /// The successful effects by path when the command was sent. `effectsAfter` contains the counts when the
         /// response arrived.
-        var before: [String: Int]
-        var after: [String: Int] = [:]
+        var effectsBefore: [String: Int]
+        var effectsAfter: [String: Int] = [:]
         var compensationCountAfter = 0
     }
 
     private let run: ProgramRun
-    private let world: OutsideWorld
+    private let mockService: EffectRecorder
     private let kinds: [any ActorKindDefinition]
     private let clock = ManualClock()
     private var store: MemoryStore
@@ -52,19 +52,19 @@ struct RandomNode {
     private var crashesLeft: ArraySlice<Int>
     private var incarnation: UInt64 = 0
     /// Pending requests, which are resubmitted after a restart.
-    private var open: [UInt64: ActorRequest] = [:]
+    private var pendingRequests: [UInt64: ActorRequest] = [:]
     private var lastRequestNumber: UInt64 = 0
     private var appliedCommands: [UInt64: AppliedCommand] = [:]
 
-    private final class Answers: Sendable {
-        let all = Mutex<[UInt64: Result<ActorReply, ActorError>]>([:])
+    private final class ReplyBox: Sendable {
+        let results = Mutex<[UInt64: Result<ActorReply, ActorError>]>([:])
     }
-    private var answers = Answers()
+    private var replies = ReplyBox()
 
-    init(_ run: ProgramRun, _ world: OutsideWorld) throws {
-        (self.run, self.world) = (run, world)
+    init(_ run: ProgramRun, _ world: EffectRecorder) throws {
+        (self.run, self.mockService) = (run, world)
         kinds = try RegistryReader.kinds(of: RandomPrograms(run.program, world))
-        crashesLeft = run.crashes[...]
+        crashesLeft = run.crashPoints[...]
         store = MemoryStore(crashAfter: crashesLeft.popFirst())
         host = Self.host(kinds, store, clock, run, incarnation)
     }
@@ -75,7 +75,7 @@ struct RandomNode {
     ) -> ActorHost {
         var settings = HostSettings(shards: 1, idleOverride: run.hibernates ? .zero : nil)
         settings.steppedSeed = run.seed &* 31 &+ incarnation
-        settings.rules.subtract(run.broken)
+        settings.rules.subtract(run.disabledHostRules)
         var logger = Logger(label: "random")
         logger.logLevel = .critical
         return ActorHost(kinds: kinds, store: store, clock: clock, settings: settings, logger: logger) { _ in
@@ -85,27 +85,27 @@ struct RandomNode {
     mutating func sendRequest(_ kind: String, _ key: String, _ operation: ActorRequest.Operation) {
         guard let kind = try? ActorKind(kind), let key = try? ActorKey([key]) else { return }
         lastRequestNumber += 1
-        open[lastRequestNumber] = ActorRequest(
+        pendingRequests[lastRequestNumber] = ActorRequest(
             target: ActorAddress(kind: kind, key: key), operation: operation,
             identity: .key("\(lastRequestNumber)"))
         submit(lastRequestNumber)
     }
 
     private func submit(_ number: UInt64) {
-        guard let request = open[number] else { return }
-        let answers = answers
-        host.submit(request) { result in answers.all.withLock { $0[number] = result } }
+        guard let request = pendingRequests[number] else { return }
+        let answers = replies
+        host.submit(request) { result in answers.results.withLock { $0[number] = result } }
     }
 
     /// Steps the host until it is idle, and collects the responses.
     mutating func runUntilIdle() {
         while host.step() {}
-        for number in open.keys {
-            guard let answer = answers.all.withLock({ $0[number] }) else { continue }
-            open[number] = nil
+        for number in pendingRequests.keys {
+            guard let answer = replies.results.withLock({ $0[number] }) else { continue }
+            pendingRequests[number] = nil
             if case .success(.output(let output)) = answer, SteeringOutcome(output)?.changed == true {
-                appliedCommands[number]?.after = world.successes
-                appliedCommands[number]?.compensationCountAfter = world.undone.count
+                appliedCommands[number]?.effectsAfter = mockService.successes
+                appliedCommands[number]?.compensationCountAfter = mockService.compensations.count
             } else {
                 appliedCommands[number] = nil
             }
@@ -124,12 +124,12 @@ struct RandomNode {
     /// Starts a new host on the records that survived the crash.
     mutating func restart() throws {
         // Discard late responses from the old host.
-        answers = Answers()
+        replies = ReplyBox()
         host.crashAndTearDown()
         incarnation += 1
         store = store.reopened(crashAfter: crashesLeft.popFirst())
         host = Self.host(kinds, store, clock, run, incarnation)
-        for number in open.keys.sorted() { submit(number) }
+        for number in pendingRequests.keys.sorted() { submit(number) }
     }
 
     mutating func perform(_ command: ProgramRun.Command) throws {
@@ -143,18 +143,18 @@ struct RandomNode {
             steer(.resume)
         case .cancel(let rollback):
             steer(.cancel(rollback: rollback))
-            appliedCommands[lastRequestNumber] = AppliedCommand(command: command, before: world.successes)
+            appliedCommands[lastRequestNumber] = AppliedCommand(command: command, effectsBefore: mockService.successes)
         case .rewind(let pick, let toScope):
             let entries = Expectation(run.program).entries
             guard !entries.isEmpty else { return }
-            var names = entries[pick % entries.count].place.split(separator: "/").map(String.init)
+            var names = entries[pick % entries.count].path.split(separator: "/").map(String.init)
             if toScope { names = [names[0]] }
             let path = names.indices.map {
                 $0 > 0 && names[$0 - 1].hasPrefix("loop") ? "#" + names[$0] : names[$0]
             }
             steer(.rewind(step: path.joined(separator: "/")))
             appliedCommands[lastRequestNumber] = AppliedCommand(
-                command: command, place: "/" + names.joined(separator: "/"), before: world.successes)
+                command: command, targetPath: "/" + names.joined(separator: "/"), effectsBefore: mockService.successes)
         case .stop:
             host.beginStop()
             runUntilIdle()
@@ -164,10 +164,10 @@ struct RandomNode {
     }
 
     /// Returns the stored run, or nil if it has ended.
-    mutating func saved() -> String? {
+    mutating func storedRun() -> String? {
         sendRequest("scripted", "a", .read(ReadSavedRun()))
         runUntilIdle()
-        guard case .success(.document(let run))? = answers.all.withLock({ $0[lastRequestNumber] }),
+        guard case .success(.document(let run))? = replies.results.withLock({ $0[lastRequestNumber] }),
             let hasEnded = try? SavedRun(line: run.text).hasEnded, !hasEnded
         else { return nil }
         return run.text
@@ -180,7 +180,7 @@ struct RandomNode {
         for operation in [ActorRequest.Operation.describe, .history] {
             sendRequest("scripted", "a", operation)
             runUntilIdle()
-            guard case .success(.document(let document))? = answers.all.withLock({ $0[lastRequestNumber] })
+            guard case .success(.document(let document))? = replies.results.withLock({ $0[lastRequestNumber] })
             else {
                 return nil
             }
@@ -195,7 +195,7 @@ struct RandomNode {
         for (kind, key) in [("scripted", "a"), ("peer", "p")] {
             sendRequest(kind, key, .describe)
             runUntilIdle()
-            guard case .success(.document(let document))? = answers.all.withLock({ $0[lastRequestNumber] })
+            guard case .success(.document(let document))? = replies.results.withLock({ $0[lastRequestNumber] })
             else {
                 continue
             }
@@ -203,18 +203,18 @@ struct RandomNode {
             let (state, run) = (json["state"] as? [String: Any] ?? [:], json["run"] as? [String: Any] ?? [:])
             if kind == "peer" {
                 outcome.calls = state["calls"] as? Int ?? 0
-                outcome.gifts = (json["queues"] as? [String: Any])?["gifts"] as? Int ?? 0
+                outcome.peerMessageCount = (json["queues"] as? [String: Any])?["gifts"] as? Int ?? 0
             } else {
                 outcome.status = run["status"] as? String ?? "not there"
-                outcome.why = run["explanation"] as? String ?? ""
+                outcome.reason = run["explanation"] as? String ?? ""
                 outcome.result = state["result"] as? Int ?? 0
                 outcome.turns = state["turns"] as? Int ?? 0
-                outcome.numbers = (json["queues"] as? [String: Any])?["numbers"] as? Int ?? 0
+                outcome.queuedMessageCount = (json["queues"] as? [String: Any])?["numbers"] as? Int ?? 0
             }
         }
         sendRequest("scripted", "a", .history)
         runUntilIdle()
-        if case .success(.document(let document))? = answers.all.withLock({ $0[lastRequestNumber] }) {
+        if case .success(.document(let document))? = replies.results.withLock({ $0[lastRequestNumber] }) {
             struct History: Decodable { var entries: [Entry] }
             outcome.history = try JSONDecoder().decode(History.self, from: Data(document.bytes)).entries
         }
@@ -222,5 +222,5 @@ struct RandomNode {
         return outcome
     }
 
-    func end() { host.crashAndTearDown() }
+    func shutDown() { host.crashAndTearDown() }
 }

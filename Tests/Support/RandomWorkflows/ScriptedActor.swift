@@ -2,35 +2,35 @@ import Apus
 import Synchronization
 
 /// A mock service that records a program's effects and compensations.
-package final class OutsideWorld: Sendable {
-    private struct Live {
-        var tries: [String: Int] = [:]
+package final class EffectRecorder: Sendable {
+    private struct Recording {
+        var attempts: [String: Int] = [:]
         var successes: [String: Int] = [:]
-        var undone: [String] = []
+        var compensations: [String] = []
     }
-    private let live = Mutex(Live())
+    private let recording = Mutex(Recording())
 
     struct Refused: Error {}
 
     func attempt(_ place: String, failures: Int?) throws -> Int {
-        try live.withLock { live in
-            live.tries[place, default: 0] += 1
-            guard let failures, live.tries[place, default: 0] > failures else { throw Refused() }
+        try recording.withLock { live in
+            live.attempts[place, default: 0] += 1
+            guard let failures, live.attempts[place, default: 0] > failures else { throw Refused() }
             live.successes[place, default: 0] += 1
         }
         return value(at: place)
     }
 
-    func undo(_ place: String) { live.withLock { $0.undone.append(place) } }
+    func compensate(_ place: String) { recording.withLock { $0.compensations.append(place) } }
 
-    var successes: [String: Int] { live.withLock { $0.successes } }
-    var undone: [String] { live.withLock { $0.undone } }
+    var successes: [String: Int] { recording.withLock { $0.successes } }
+    var compensations: [String] { recording.withLock { $0.compensations } }
 }
 
 /// An actor whose workflow interprets a list of `Operation` values.
 struct Scripted: DurableActor {
     let program: [Operation]
-    let world: OutsideWorld
+    let world: EffectRecorder
     let messages: Int
 
     struct State: DurableState {
@@ -71,7 +71,7 @@ struct Scripted: DurableActor {
         case .turn(let throwing):
             try await workflow.turn(name) { turn in
                 turn.state.turns += 1
-                if throwing { throw OutsideWorld.Refused() }
+                if throwing { throw EffectRecorder.Refused() }
             }
         case .sleep(let seconds): try await workflow.sleep(name, for: .seconds(seconds))
         case .next: _ = try await workflow.next(name, from: \.numbers)
@@ -110,7 +110,7 @@ struct Scripted: DurableActor {
                 try await perform(body, at: place, in: &$0)
             }
             if case .success(let value) = result { return value }
-            return Expectation.caught
+            return Expectation.failedAttemptResult
         }
         return value(at: place)
     }
@@ -121,7 +121,7 @@ struct Scripted: DurableActor {
     ) async throws -> Int {
         let world = world
         let effect: @Sendable () async throws -> Int = { try world.attempt(place, failures: failures) }
-        let undo: @Sendable (Int) async throws -> Void = { _ in world.undo(place) }
+        let undo: @Sendable (Int) async throws -> Void = { _ in world.compensate(place) }
         guard commits else {
             return try await workflow.step(name, retry: .upTo(2), effect, rollback: isUndone ? undo : nil)
         }
@@ -146,7 +146,7 @@ struct Peer: DurableActor {
 /// The actor for a program's child runs.
 struct Child: DurableActor {
     typealias Input = String
-    let world: OutsideWorld
+    let world: EffectRecorder
 
     func run(_ workflow: inout Workflow<Self>) async throws -> Int {
         let (world, place) = (world, try workflow.input ?? "")
@@ -161,10 +161,10 @@ struct RandomPrograms: Registry {
     let child: Child
     let peer = Peer()
 
-    init() { self.init([], OutsideWorld()) }
-    init(_ program: [Operation], _ world: OutsideWorld) {
+    init() { self.init([], EffectRecorder()) }
+    init(_ program: [Operation], _ world: EffectRecorder) {
         child = Child(world: world)
         scripted = Scripted(
-            program: program, world: world, messages: program.reduce(0) { $0 + $1.takes })
+            program: program, world: world, messages: program.reduce(0) { $0 + $1.receivesMax })
     }
 }

@@ -78,12 +78,12 @@ package final class RecordingTracer: Tracer {
         var spanID: String
     }
 
-    private let started = Mutex<[Span]>([])
+    private let startedSpans = Mutex<[Span]>([])
 
     package init() {}
 
     /// All spans in the order of their start.
-    package var spans: [Record] { started.withLock { $0 }.map { $0.record.withLock { $0 } } }
+    package var spans: [Record] { startedSpans.withLock { $0 }.map { $0.record.withLock { $0 } } }
     package var openSpans: [Record] { spans.filter { $0.endCount == 0 } }
 
     package func spans(named name: String) -> [Record] { spans.filter { $0.name == name } }
@@ -111,7 +111,7 @@ package final class RecordingTracer: Tracer {
         at instant: @autoclosure () -> Instant, function: String, file fileID: String, line: UInt
     ) -> Span {
         let (context, start) = (context(), instant().nanosecondsSinceEpoch)
-        return started.withLock { started in
+        return startedSpans.withLock { started in
             let (number, parent) = (UInt64(started.count + 1), context[Position.self])
             let record = Record(
                 name: operationName, traceID: parent?.traceID ?? Self.hexadecimal(number, digits: 32),

@@ -112,28 +112,28 @@ struct AnthropicDialect: ModelDialect {
     private struct Block {
         var start: RawJSON
         var deltas: [RawJSON]
-        var whole: RawJSON
+        var completeBlock: RawJSON
     }
 
     private func blocks(_ generation: Generation) -> [Block] {
         var blocks: [Block] = []
         if let thinking = generation.reply.reasoning ?? (generation.calls.isEmpty ? nil : "") {
             let signature = signer.signature(of: thinking)
-            var deltas: [RawJSON] = Generation.pieces(thinking).map {
+            var deltas: [RawJSON] = Generation.chunks(thinking).map {
                 ["type": "thinking_delta", "thinking": $0]
             }
             deltas.append(["type": "signature_delta", "signature": signature])
             blocks.append(
                 Block(
                     start: ["type": "thinking", "thinking": "", "signature": ""], deltas: deltas,
-                    whole: ["type": "thinking", "thinking": .string(thinking), "signature": signature]))
+                    completeBlock: ["type": "thinking", "thinking": .string(thinking), "signature": signature]))
         }
         if !generation.text.isEmpty {
             blocks.append(
                 Block(
                     start: ["type": "text", "text": ""],
-                    deltas: Generation.pieces(generation.text).map { ["type": "text_delta", "text": $0] },
-                    whole: ["type": "text", "text": .string(generation.text)]))
+                    deltas: Generation.chunks(generation.text).map { ["type": "text_delta", "text": $0] },
+                    completeBlock: ["type": "text", "text": .string(generation.text)]))
         }
         for (place, call) in generation.calls.enumerated() {
             func block(input: RawJSON?) -> RawJSON {
@@ -142,12 +142,12 @@ struct AnthropicDialect: ModelDialect {
                     "type": "tool_use", "id": .string(id), "name": .string(call.name), "input": input ?? [:],
                 ]
             }
-            let pieces = Generation.pieces(call.arguments)
+            let pieces = Generation.chunks(call.arguments)
             blocks.append(
                 Block(
                     start: block(input: nil),
                     deltas: pieces.map { ["type": "input_json_delta", "partial_json": $0] },
-                    whole: block(input: RawJSON(parsing: call.arguments))))
+                    completeBlock: block(input: RawJSON(parsing: call.arguments))))
         }
         return blocks
     }
@@ -176,7 +176,7 @@ struct AnthropicDialect: ModelDialect {
 
     func document(_ generation: Generation) -> RawJSON {
         message(
-            generation, content: blocks(generation).map(\.whole), stopReason: stopReason(generation),
+            generation, content: blocks(generation).map(\.completeBlock), stopReason: stopReason(generation),
             outputTokens: generation.outputTokens)
     }
 

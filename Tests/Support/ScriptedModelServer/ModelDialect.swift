@@ -40,11 +40,11 @@ struct Generation {
 
     /// The output token count. Each streamed chunk counts as one token.
     var outputTokens: Int {
-        ([text, reply.reasoning ?? ""] + calls.map(\.arguments)).map { Self.pieces($0).count }.reduce(0, +)
+        ([text, reply.reasoning ?? ""] + calls.map(\.arguments)).map { Self.chunks($0).count }.reduce(0, +)
     }
 
     /// Splits text after each space, and after at most 12 Unicode scalars.
-    static func pieces(_ text: String) -> [RawJSON] {
+    static func chunks(_ text: String) -> [RawJSON] {
         var pieces: [RawJSON] = []
         var piece = String.UnicodeScalarView()
         for scalar in text.unicodeScalars {

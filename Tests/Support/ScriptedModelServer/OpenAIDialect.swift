@@ -101,12 +101,12 @@ struct OpenAIDialect: ModelDialect {
             return StreamEvent(data: json.description, isContent: isContent, isFinish: !finish.isNull)
         }
         var events = [chunk(["role": "assistant", "content": .null], isContent: false)]
-        events += Generation.pieces(generation.reply.reasoning ?? "").map { chunk(["reasoning_content": $0]) }
-        events += Generation.pieces(generation.text).map { chunk(["content": $0]) }
+        events += Generation.chunks(generation.reply.reasoning ?? "").map { chunk(["reasoning_content": $0]) }
+        events += Generation.chunks(generation.text).map { chunk(["content": $0]) }
         for (index, call) in generation.calls.enumerated() {
             let start = self.call(generation, index, arguments: "", index: .integer(index))
             events.append(chunk(["tool_calls": .array([start])], isContent: false))
-            for piece in Generation.pieces(call.arguments) {
+            for piece in Generation.chunks(call.arguments) {
                 let more: RawJSON = ["index": .integer(index), "function": ["arguments": piece]]
                 events.append(chunk(["tool_calls": .array([more])]))
             }

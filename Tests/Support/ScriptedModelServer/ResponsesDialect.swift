@@ -7,12 +7,12 @@ struct ResponsesDialect: ModelDialect {
     private static let idPrefix: String = "call_response_"
     let signer: Signer
 
-    private var common: OpenAIDialect { OpenAIDialect(signer: signer) }
+    private var chatDialect: OpenAIDialect { OpenAIDialect(signer: signer) }
 
-    func apiKey(of request: StubRequest) -> String? { common.apiKey(of: request) }
-    func error(_ rejection: Rejection) -> RawJSON { common.error(rejection) }
+    func apiKey(of request: StubRequest) -> String? { chatDialect.apiKey(of: request) }
+    func error(_ rejection: Rejection) -> RawJSON { chatDialect.error(rejection) }
     func contextRejection(tokens: Int, limit: Int) -> Rejection {
-        common.contextRejection(tokens: tokens, limit: limit)
+        chatDialect.contextRejection(tokens: tokens, limit: limit)
     }
 
     var errorEvent: StreamEvent { event("error", ["code": "server_error", "message": "scripted failure"]) }
@@ -80,7 +80,7 @@ struct ResponsesDialect: ModelDialect {
                 "output_item.added",
                 ["item": item.merging(.object([(member, member == "arguments" ? .string("") : .array([]))]))])
             if member == "content" { add("content_part.added", ["part": part("")]) }
-            for piece in Generation.pieces(text ?? "") { add("\(delta).delta", ["delta": piece]) }
+            for piece in Generation.chunks(text ?? "") { add("\(delta).delta", ["delta": piece]) }
             add("output_item.done", ["item": item])
         }
         var last = event("response.\(response["status"]?.string ?? "")", ["response": response])

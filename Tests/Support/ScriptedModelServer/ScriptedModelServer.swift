@@ -121,7 +121,7 @@ private final class ScriptedRoutes: Sendable {
         let conversation: Conversation
         do { conversation = try validate(body, of: request, dialect) } catch {
             record.rejection = error.message
-            remember(record)
+            appendRequest(record)
             return try await response.send(
                 error.status, headers: Self.jsonHeaders, body: dialect.error(error).bytes)
         }
@@ -130,7 +130,7 @@ private final class ScriptedRoutes: Sendable {
             id: "\(conversation.messageCount)_\(number)", model: body["model"] ?? "", reply: reply,
             inputTokens: request.body.count / 4)
         record.usage = TokenUsage(inputTokens: generation.inputTokens, outputTokens: generation.outputTokens)
-        remember(record)
+        appendRequest(record)
         let headers = Self.jsonHeaders.merging(reply.headers ?? [:]) { $1 }
         if let status = reply.status {
             let error = dialect.error(
@@ -166,7 +166,7 @@ private final class ScriptedRoutes: Sendable {
         return reply
     }
 
-    private func remember(_ request: ScriptedModelServer.Request) {
+    private func appendRequest(_ request: ScriptedModelServer.Request) {
         state.withLock { state in
             state.recent = state.recent.suffix(Self.recordsMax - 1) + [request]
             if let reason = request.rejection {
@@ -185,7 +185,7 @@ private final class ScriptedRoutes: Sendable {
             if let fault = reply.fault, event.isFinish || event.isContent && pieces >= reply.afterPieces ?? 0
             {
                 switch fault {
-                case .cut: return try await response.cut()
+                case .cut: return try await response.disconnect()
                 case .stall: return try await response.stall()
                 case .error: try await response.write(errorEvent.bytes)
                 case .end: break

@@ -7,25 +7,25 @@ import ApusReplicationCore
 struct Checker {
     private(set) var failure: String?
     /// The newest map that consensus has decided.
-    var decided: ClusterMap?
+    var decidedMap: ClusterMap?
     /// The last record of each partition that was acknowledged to a client.
-    private(set) var acknowledged: [PartitionID: (position: LogPosition, hash: UInt64)] = [:]
+    private(set) var lastAcknowledged: [PartitionID: (position: LogPosition, hash: UInt64)] = [:]
     private var commits: [PartitionID: [LogPosition: UInt64]] = [:]
     private var servers: [PartitionID: [Epoch: Int]] = [:]
     private var leaders: [Raft.Term: ReplicaID] = [:]
     private var versions: [Int: MapVersion] = [:]
     /// The largest result returned to any client, for each partition.
     private(set) var ackedMax: [PartitionID: UInt64] = [:]
-    private var owners: [PartitionID: [UInt64: (client: Int, sequence: UInt64)]] = [:]
+    private var requestsByResult: [PartitionID: [UInt64: (client: Int, sequence: UInt64)]] = [:]
     private var requestedIncrements: [PartitionID: UInt64] = [:]
 
     mutating func fail(_ reason: String) { if failure == nil { failure = reason } }
 
     /// Records a decided map if it is the newest so far (I9), and checks that it is valid (I4, I10).
     mutating func decide(_ map: ClusterMap) {
-        guard map.version > decided?.version ?? MapVersion(rawValue: 0) else { return }
+        guard map.version > decidedMap?.version ?? MapVersion(rawValue: 0) else { return }
         if let breach = map.firstViolation() { fail("the map breaks a rule: \(breach)") }
-        decided = map
+        decidedMap = map
     }
 
     /// I8: each term has at most one leader.
@@ -39,7 +39,7 @@ struct Checker {
     }
 
     /// I3: at most one process serves a partition in each epoch.
-    mutating func serve(_ partition: PartitionID, _ epoch: Epoch, by machine: Int, _ process: Int) {
+    mutating func recordServing(_ partition: PartitionID, _ epoch: Epoch, by machine: Int, _ process: Int) {
         if let other = servers[partition]?[epoch], other != process {
             fail("I3: two processes serve p\(partition.rawValue) in epoch \(epoch.rawValue)")
         }
@@ -47,7 +47,7 @@ struct Checker {
     }
 
     /// I5: the record committed at a position is identical on all replicas and never changes.
-    mutating func committed(
+    mutating func recordCommit(
         _ partition: PartitionID, _ position: LogPosition, _ hash: UInt64, by machine: Int
     ) {
         if let known = commits[partition]?[position], known != hash {
@@ -60,9 +60,9 @@ struct Checker {
 
     /// I2, I7: an acknowledged record never changes.
     mutating func acknowledge(_ partition: PartitionID, _ position: LogPosition, _ hash: UInt64) {
-        committed(partition, position, hash, by: -1)
-        if position > acknowledged[partition]?.position ?? .zero {
-            acknowledged[partition] = (position, hash)
+        recordCommit(partition, position, hash, by: -1)
+        if position > lastAcknowledged[partition]?.position ?? .zero {
+            lastAcknowledged[partition] = (position, hash)
         }
     }
 
@@ -86,19 +86,19 @@ struct Checker {
         case .read: if result < lowerBound { fail("\(name) reads \(result), \(lowerBound) was acked before") }
         case .increment:
             if result <= lowerBound { fail("\(name) gets \(result), \(lowerBound) was acked before") }
-            if let other = owners[call.partition]?[result],
+            if let other = requestsByResult[call.partition]?[result],
                 other != (call.client, call.sequence)
             {
                 fail("\(name) and call \(other.sequence) of client \(other.client) both get \(result)")
             }
-            owners[call.partition, default: [:]][result] = (call.client, call.sequence)
+            requestsByResult[call.partition, default: [:]][result] = (call.client, call.sequence)
         }
         ackedMax[call.partition] = max(ackedMax[call.partition] ?? 0, result)
     }
 
     /// Returns whether the machine has an outdated disk that the cluster has not rejected yet.
     func isRolledBack(_ machine: SimulatedMachine) -> Bool {
-        guard let node = decided?[Simulation.node(machine.index)] else { return false }
+        guard let node = decidedMap?[Simulation.node(machine.index)] else { return false }
         return node.store == machine.disk.store && machine.disk.incarnation < node.disk.persistedIncarnation
     }
 }
@@ -117,7 +117,7 @@ struct Removals {
 
     /// Returns the replicas that may still be removed. At most one will be, because any decision changes the
     /// revision.
-    func dropped(at state: PartitionState) -> [ReplicaID?] {
+    func candidates(at state: PartitionState) -> [ReplicaID?] {
         state.revision.rawValue == revision ? replicas : []
     }
 }
@@ -125,12 +125,12 @@ struct Removals {
 extension Simulation {
     /// I1: every acknowledged record is durable on each in-sync replica whose disk is intact.
     func checkAcknowledged() {
-        guard let map = checker.decided else { return }
-        for (partition, mark) in checker.acknowledged {
+        guard let map = checker.decidedMap else { return }
+        for (partition, mark) in checker.lastAcknowledged {
             guard let state = map[partition] else { continue }
             for member in state.inSync {
                 let machine = machines[Self.machine(member.node)]
-                guard machine.disk.store == member.store, machine.refusal == nil,
+                guard machine.disk.store == member.store, machine.rejectionReason == nil,
                     !checker.isRolledBack(machine), machine.lostEnd(of: partition) == nil
                 else { continue }
                 let stored = machine.disk.partitions[Int(partition.rawValue)]
@@ -148,22 +148,22 @@ extension Simulation {
 
     /// I6, I12, I20: at the end, all replicas agree and reflect exactly the clients' operations.
     func checkEnd() throws {
-        guard let map = checker.decided else { return }
+        guard let map = checker.decidedMap else { return }
         checkAcknowledged()
         if let failure = checker.failure { throw Violation(failure) }
-        if whole != nil { return try checkWholeNodeResults(map) }
+        if wholeRun != nil { return try checkWholeNodeResults(map) }
         for (number, partition) in map.partitions.enumerated() {
             let wanted = clients.reduce(0) { $0 + ($1.increments[PartitionID(number)] ?? 0) }
             for member in partition.inSync {
                 var stored = machines[Self.machine(member.node)].disk.partitions[number]
                 stored.apply(through: stored.end.position)
-                guard stored.tables.total == wanted else {
+                guard stored.counterState.total == wanted else {
                     throw Violation(
-                        "p\(number) counts \(stored.tables.total) on m\(Self.machine(member.node)), "
+                        "p\(number) counts \(stored.counterState.total) on m\(Self.machine(member.node)), "
                             + "the clients made \(wanted) changes")
                 }
             }
-            mark(wanted)
+            mixIntoHash(wanted)
         }
     }
 }

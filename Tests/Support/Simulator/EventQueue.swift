@@ -9,7 +9,7 @@ struct EventQueue {
     /// large.
     indirect enum Event {
         case tick(machine: Int, process: Int)
-        case arrive(Packet, line: SimulatedNetwork.Line, connection: UInt64)
+        case arrive(Packet, line: SimulatedNetwork.DirectedLink, connection: UInt64)
         case raftSynced(machine: Int, process: Int, count: Int)
         case journalSynced(machine: Int, process: Int, count: Int)
         case identitySynced(machine: Int, process: Int, NodeIncarnation)
@@ -61,7 +61,7 @@ struct EventQueue {
     private var heap = Heap<Entry>()
     private var nextOrder: UInt64 = 0
 
-    mutating func plan(_ event: Event, at time: UInt64) {
+    mutating func schedule(_ event: Event, at time: UInt64) {
         heap.insert(Entry(time: time, order: nextOrder, event: event))
         nextOrder += 1
     }

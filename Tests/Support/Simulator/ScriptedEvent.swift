@@ -47,7 +47,7 @@ extension FaultRates {
 
 extension Simulation {
     func inject(_ kind: ScriptedEvent.Kind) throws {
-        note("script: \(kind)")
+        addTrace("script: \(kind)")
         switch kind {
         case .cut(let from, let to):
             for one in from {
@@ -61,7 +61,7 @@ extension Simulation {
         case .trim(let indices): for index in indices { trim(index) }
         case .initialize(let indices): for index in indices { try initialize(index) }
         case .join(let index, let member): try join(index, at: member)
-        case .clear(let index): clear(index)
+        case .clear(let index): eraseMachine(index)
         }
     }
 }

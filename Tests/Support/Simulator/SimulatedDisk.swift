@@ -7,7 +7,7 @@ import ApusStorage
 struct SimulatedDisk {
     var store: StoreID
     /// The machine that bootstrapped this disk's cluster, or nil if the disk has not joined one.
-    var founder: Int?
+    var bootstrapper: Int?
     var node: NodeID?
     var incarnation = Incarnation(rawValue: 0)
     var raft = Raft.PersistentState()
@@ -16,7 +16,7 @@ struct SimulatedDisk {
     /// Creates an empty disk. If `keepsRows` is true, it stores real actors instead of counters.
     init(store: StoreID, founder: Int?, partitions: Int, keepsRows: Bool) {
         self.store = store
-        self.founder = founder
+        self.bootstrapper = founder
         let partition = SimulatedPartition(rows: keepsRows ? PartitionRows() : nil)
         self.partitions = Array(repeating: partition, count: partitions)
     }
@@ -24,17 +24,17 @@ struct SimulatedDisk {
 
 /// One partition's journal records and applied state.
 struct SimulatedPartition {
-    var promised = Epoch(rawValue: 0)
+    var promisedEpoch = Epoch(rawValue: 0)
     /// The last record that was applied and trimmed from the journal.
     var base = LogMark.origin
     var baseEpochs: [EpochStart] = []
     var records: [LogRecord] = []
-    var tables = Tally()
-    /// The rows of real actors, which whole-node simulations use instead of `tables`.
+    var counterState = SimulatedCounter()
+    /// The rows of real actors, which whole-node simulations use instead of `counterState`.
     var rows: PartitionRows?
     /// The latest time of any record that was ever in the log.
     var time: UInt64 = 0
-    var applied = LogPosition.zero
+    var appliedPosition = LogPosition.zero
 
     var tail: LogTail {
         var tail = LogTail(base: base, epochs: baseEpochs)
@@ -46,7 +46,7 @@ struct SimulatedPartition {
 
     mutating func apply(_ write: LogWrite) {
         switch write {
-        case .adopt(let epoch): promised = max(promised, epoch)
+        case .adopt(let epoch): promisedEpoch = max(promisedEpoch, epoch)
         case .truncate(let position):
             while let last = records.last, last.mark.position > position { records.removeLast() }
         case .append(let new):
@@ -80,15 +80,15 @@ struct SimulatedPartition {
 
     /// Applies committed records to the state store.
     mutating func apply(through position: LogPosition) {
-        while applied < position, let record = record(at: applied.next) {
-            if rows == nil { tables.apply(record) } else { rows?.apply(record) }
-            applied = applied.next
+        while appliedPosition < position, let record = record(at: appliedPosition.next) {
+            if rows == nil { counterState.apply(record) } else { rows?.apply(record) }
+            appliedPosition = appliedPosition.next
         }
     }
 
     /// Trims the journal through `position`, but keeps unapplied records.
     mutating func trim(through position: LogPosition) {
-        while let first = records.first, first.mark.position <= min(position, applied) {
+        while let first = records.first, first.mark.position <= min(position, appliedPosition) {
             if (baseEpochs.last?.epoch).map({ first.mark.epoch > $0 }) ?? true {
                 baseEpochs.append(EpochStart(epoch: first.mark.epoch, first: first.mark.position))
             }
@@ -99,7 +99,7 @@ struct SimulatedPartition {
 
     mutating func install(_ snapshot: PartitionSnapshot) {
         (base, baseEpochs, records) = (snapshot.mark, snapshot.epochs, [])
-        (tables, rows, applied) = (snapshot.tables, snapshot.rows, snapshot.mark.position)
+        (counterState, rows, appliedPosition) = (snapshot.counterState, snapshot.rows, snapshot.mark.position)
         time = max(time, snapshot.time)
     }
 }
@@ -108,7 +108,7 @@ struct SimulatedPartition {
 struct PartitionSnapshot {
     var mark: LogMark
     var epochs: [EpochStart]
-    var tables: Tally
+    var counterState: SimulatedCounter
     var rows: PartitionRows?
     var time: UInt64
 }

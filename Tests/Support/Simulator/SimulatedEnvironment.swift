@@ -11,7 +11,7 @@ struct SimulatedEnvironment: ReplicaEnvironment {
     let index: Int
     let process: SimulatedProcess
 
-    private func stored(_ partition: PartitionID) -> SimulatedPartition {
+    private func storedPartition(_ partition: PartitionID) -> SimulatedPartition {
         simulation.machines[index].disk.partitions[Int(partition.rawValue)]
     }
 
@@ -26,7 +26,7 @@ struct SimulatedEnvironment: ReplicaEnvironment {
     func readLog(
         of partition: PartitionID, for replica: ReplicaID, after position: LogPosition, bytesMax: Int
     ) {
-        let records = stored(partition).records(after: position, bytesMax: bytesMax)
+        let records = storedPartition(partition).records(after: position, bytesMax: bytesMax)
         process.replication?.handle(
             .logRead(for: replica, after: position, records: records), of: partition, now: simulation.now)
     }
@@ -66,7 +66,7 @@ struct SimulatedEnvironment: ReplicaEnvironment {
     }
 
     func handOver(_ partition: PartitionID, to instance: NodeIncarnation, by command: Command) {
-        simulation.note(
+        simulation.addTrace(
             "m\(index) hands p\(partition.rawValue) over to \(instance), whose log reaches further")
         simulation.propose([command], for: [], index, process)
     }
@@ -75,29 +75,29 @@ struct SimulatedEnvironment: ReplicaEnvironment {
 
     func didCommit(_ position: LogPosition, of partition: PartitionID, isOwner: Bool) {
         guard let node = process.node else {
-            return simulation.committed(position, partition, index, process)
+            return simulation.handleCommit(position, partition, index, process)
         }
-        simulation.committed(position, partition, index, process, node)
+        simulation.handleHostCommit(position, partition, index, process, node)
         if isOwner { node.events.append(.committed(partition, position)) }
     }
 
     func beginEpoch(_ partition: PartitionID, in epoch: Epoch, after end: LogMark, time: UInt64) {
         guard let node = process.node else {
-            return simulation.lead(epoch, end, partition, index, process)
+            return simulation.startHosting(epoch, end, partition, index, process)
         }
         let end = LogEnd(epoch: end.epoch, position: end.position, hash: end.hash, time: time)
         node.events.append(.lead(partition, epoch, after: end))
     }
 
     func serve(_ partition: PartitionID, in epoch: Epoch) {
-        simulation.withChecker(at: index) { $0.serve(partition, epoch, by: index, process.number) }
-        simulation.note("m\(index) serves p\(partition.rawValue) in epoch \(epoch.rawValue)")
+        simulation.withChecker(at: index) { $0.recordServing(partition, epoch, by: index, process.number) }
+        simulation.addTrace("m\(index) serves p\(partition.rawValue) in epoch \(epoch.rawValue)")
         process.hosts[partition]?.isServing = true
         process.node?.events.append(.serve(partition, epoch))
     }
 
     func endOwnership(_ partition: PartitionID, in epoch: Epoch) {
-        simulation.note("m\(index) no longer owns p\(partition.rawValue), epoch \(epoch.rawValue)")
+        simulation.addTrace("m\(index) no longer owns p\(partition.rawValue), epoch \(epoch.rawValue)")
         simulation.endCounter(partition, index, process)
         process.node?.events.append(.standDown(partition, epoch))
     }
@@ -106,7 +106,7 @@ struct SimulatedEnvironment: ReplicaEnvironment {
         if let node = process.node {
             node.reads.removeValue(forKey: read)?(isConfirmed)
         } else {
-            simulation.answer(read, partition, isConfirmed, index, process)
+            simulation.completeRead(read, partition, isConfirmed, index, process)
         }
     }
 }

@@ -14,7 +14,7 @@ enum Packet {
     case replication([UInt8], from: NodeIncarnation)
     case snapshot(PartitionID, PartitionSnapshot, Epoch, from: NodeIncarnation)
     case call(SimulatedCall)
-    case answer(SimulatedAnswer)
+    case answer(SimulatedReply)
     /// A batch of actor messages or its response, encoded as by `MeshCarrier`.
     case mail(id: UInt64, [UInt8], isAnswer: Bool)
     /// Frames from a whole-node client to a node, and from the node to the client.
@@ -29,7 +29,7 @@ enum Packet {
 /// TCP-like connections: packets arrive in order unless the connection breaks, which loses those in flight.
 /// Control and data use separate connections, so one can overtake the other.
 struct SimulatedNetwork {
-    struct Line: Hashable {
+    struct DirectedLink: Hashable {
         var from: Int
         var to: Int
         var isControl: Bool
@@ -37,11 +37,11 @@ struct SimulatedNetwork {
 
     struct State {
         /// The connection's generation. Packets from older generations are dropped.
-        var connection: UInt64 = 1
+        var generation: UInt64 = 1
         var lastArrival: UInt64 = 0
     }
 
-    private var states: [Line: State] = [:]
+    private var states: [DirectedLink: State] = [:]
     /// The `[from, to]` pairs whose packets are dropped.
     private(set) var cuts: Set<[Int]> = []
 
@@ -53,25 +53,25 @@ struct SimulatedNetwork {
 
     /// Returns a packet's arrival time and connection generation, or nil if the link is cut.
     mutating func send(
-        _ line: Line, at time: UInt64, latency: UInt64
+        _ line: DirectedLink, at time: UInt64, latency: UInt64
     ) -> (arrival: UInt64, connection: UInt64)? {
         guard !isCut(line.from, line.to) else { return nil }
         var state = states[line] ?? State()
         state.lastArrival = max(state.lastArrival, time + latency)
         states[line] = state
-        return (state.lastArrival, state.connection)
+        return (state.lastArrival, state.generation)
     }
 
-    func isCurrent(_ line: Line, _ connection: UInt64) -> Bool {
-        states[line]?.connection == connection
+    func isCurrent(_ line: DirectedLink, _ connection: UInt64) -> Bool {
+        states[line]?.generation == connection
     }
 
     /// Resets the connections between two machines, dropping all packets in flight.
     mutating func reset(_ a: Int, _ b: Int) {
         for (from, to) in [(a, b), (b, a)] {
             for isControl in [true, false] {
-                let line = Line(from: from, to: to, isControl: isControl)
-                states[line, default: State()].connection += 1
+                let line = DirectedLink(from: from, to: to, isControl: isControl)
+                states[line, default: State()].generation += 1
             }
         }
     }

@@ -23,12 +23,12 @@ final class SimulatedProcess {
     var proposals: [UInt64: [MembershipRequest]] = [:]
     var nextToken: UInt64 = 1
     /// The pending operator commands, by proposal token.
-    var orders: [UInt64: Order] = [:]
+    var operatorRequests: [UInt64: OperatorRequest] = [:]
     /// Whether the handshake succeeded, by the peer's process number.
     var handshakeResults: [Int: Bool] = [:]
     var swim: Swim?
     /// The member list last passed to the failure detector.
-    var listed: [Swim.ListedNode] = []
+    var listedNodes: [Swim.ListedNode] = []
     var nextGossip = Duration.zero
     /// The deadline of a graceful shutdown in progress.
     var leavesAt: UInt64?
@@ -55,7 +55,7 @@ final class SimulatedMachine {
     /// The real files that back the disk, if the plan uses them.
     var files: MachineFiles?
     /// The multiplier for sync latency.
-    var slowness: UInt64 = 1
+    var latencyFactor: UInt64 = 1
     /// An earlier image of the disk, for the `rollback` fault.
     var image: SimulatedDisk?
     /// An image from the current incarnation, for the `setBack` fault.
@@ -63,7 +63,7 @@ final class SimulatedMachine {
     /// Each partition's log end before a `setBack` fault, kept until the log has caught up.
     var lostEnds: [PartitionID: LogMark] = [:]
     /// The reason that the control plane rejected this machine.
-    var refusal: String?
+    var rejectionReason: String?
 
     init(index: Int, disk: SimulatedDisk) {
         self.index = index
@@ -79,7 +79,7 @@ final class SimulatedMachine {
         return nil
     }
 
-    var isSetBack: Bool { lostEnds.keys.contains { lostEnd(of: $0) != nil } }
+    var hasLostRecords: Bool { lostEnds.keys.contains { lostEnd(of: $0) != nil } }
 }
 
 /// A minimal host for an owned partition: a counter with uncommitted changes, and the responses held by the
@@ -89,10 +89,10 @@ struct SimulatedHost {
     var isServing = false
     /// Whether calls are rejected because of a handover.
     var isHandingOver = false
-    var state: Tally
+    var state: SimulatedCounter
     var end: LogMark
     var time: UInt64 = 0
-    var gate: [(position: LogPosition, call: SimulatedCall, result: UInt64)] = []
+    var gatedReplies: [(position: LogPosition, call: SimulatedCall, result: UInt64)] = []
     var reads: [UInt64: (call: SimulatedCall, after: LogPosition, isConfirmed: Bool)] = [:]
 }
 
@@ -108,7 +108,7 @@ struct SimulatedCall: Hashable {
     var partition: PartitionID
 }
 
-struct SimulatedAnswer {
+struct SimulatedReply {
     var call: SimulatedCall
     /// The counter's value, or nil if the machine cannot serve the call and the client must retry.
     var result: UInt64?
@@ -118,7 +118,7 @@ struct SimulatedAnswer {
 struct SimulatedClient {
     var index: Int
     /// The machine that bootstrapped the client's cluster.
-    var founder = 0
+    var bootstrapper = 0
     var sequence: UInt64 = 0
     var attempt: UInt64 = 0
     var call: SimulatedCall?

@@ -4,29 +4,29 @@ import ApusReplicationCore
 
 /// Packet delivery and counter clients.
 extension Simulation {
-    func arrive(_ packet: Packet, _ line: SimulatedNetwork.Line, _ event: EventQueue.Event) throws {
-        if case .answer(let answer) = packet { return answered(answer) }
+    func deliver(_ packet: Packet, _ line: SimulatedNetwork.DirectedLink, _ event: EventQueue.Event) throws {
+        if case .answer(let answer) = packet { return handleReply(answer) }
         if case .serverFrame(let link, let frame) = packet {
             return receiveAtClient(frame, link, line.to - machines.count)
         }
         guard let process = machines[line.to].process else { return handleUndeliverable(packet, line) }
-        guard process.pausedUntil <= now else { return events.plan(event, at: process.pausedUntil) }
+        guard process.pausedUntil <= now else { return events.schedule(event, at: process.pausedUntil) }
         guard handshakeSucceeds(line.from, line.to) else { return reportFailedHandshake(packet, line) }
-        mark(now, UInt64(line.from), UInt64(line.to))
+        mixIntoHash(now, UInt64(line.from), UInt64(line.to))
         switch packet {
         case .raft(let message):
             guard !isRejectedAsStale(line.from, by: line.to), !isRejectedAsStale(line.to, by: line.from)
             else { return }
-            take(process.server.handle(.raft(message), time: time), at: line.to)
+            performOutput(process.server.handle(.raft(message), time: time), at: line.to)
         case .request(let request):
-            take(
+            performOutput(
                 process.server.handle(
                     .request(request, from: peer(line.from, seenBy: line.to)), time: time), at: line.to)
         case .reply(let reply):
-            if case .map = reply.body, isFaulty, happens(settings.extremes.lostMapPercent) { return }
-            take(process.client.handle(.reply(reply, from: peer(line.from, seenBy: line.to))), at: line.to)
+            if case .map = reply.body, injectsFaults, randomBool(settings.extremes.lostMapPercent) { return }
+            performEffects(process.client.handle(.reply(reply, from: peer(line.from, seenBy: line.to))), at: line.to)
         case .handovers(let bytes):
-            do { take(process.client.handle(.handOver(try Handover.decode(bytes))), at: line.to) } catch {
+            do { performEffects(process.client.handle(.handOver(try Handover.decode(bytes))), at: line.to) } catch {
                 checker.fail("m\(line.to) cannot read a handover of m\(line.from): \(error)")
             }
         case .gossip(let bytes):
@@ -35,12 +35,12 @@ extension Simulation {
             receiveGossip(bytes, line, process)
         case .replication(let bytes, let instance): replicate(bytes, from: instance, line.to, process)
         case .snapshot(let partition, let snapshot, let epoch, _):
-            if !install(snapshot, partition, epoch, line.to, process) { events.plan(event, at: now + 500) }
-        case .call(let request): call(request, line.to, process)
+            if !install(snapshot, partition, epoch, line.to, process) { events.schedule(event, at: now + 500) }
+        case .call(let request): handleCall(request, line.to, process)
         case .answer, .serverFrame: break
         case .clientFrame(let link, let frame): receiveAtGateway(frame, link, line, process)
-        case .mail(let id, let bytes, let isAnswer): mail(id, bytes, isAnswer: isAnswer, line, process)
-        case .ask(let id, let request): ask(id, request, line, process)
+        case .mail(let id, let bytes, let isAnswer): receiveMail(id, bytes, isAnswer: isAnswer, line, process)
+        case .ask(let id, let request): serveForwardedCall(id, request, line, process)
         case .abandon(let id): abandonServed(id, line, process)
         case .forwardReply(let id, let result):
             forwardEnded(id, .answered(result), by: line.from, at: line.to)
@@ -61,7 +61,7 @@ extension Simulation {
     /// Like the mesh handshake, rejects a peer whose disk is older than its node's last confirmed
     /// incarnation. Control requests are exempt, so that the peer learns the reason.
     private func isRejectedAsStale(_ index: Int, by other: Int) -> Bool {
-        guard settings.without?.placement.contains(.rejectRolledBackDisks) != true,
+        guard settings.disabledRule?.placement.contains(.rejectRolledBackDisks) != true,
             let node = machines[other].process?.client.map?[node(index, seenBy: other)]
         else { return false }
         let disk = machines[index].disk
@@ -69,34 +69,34 @@ extension Simulation {
     }
 
     /// Reports a failed handshake to the sender as a refused connection.
-    private func reportFailedHandshake(_ packet: Packet, _ line: SimulatedNetwork.Line) {
+    private func reportFailedHandshake(_ packet: Packet, _ line: SimulatedNetwork.DirectedLink) {
         guard case .request = packet else { return }
-        events.plan(.refused(asker: line.from, peer(line.to, seenBy: line.from)), at: now + 200)
+        events.schedule(.refused(asker: line.from, peer(line.to, seenBy: line.from)), at: now + 200)
     }
 
     /// Handles a packet for a machine without a process, by refusing the connection if the plan allows.
-    private func handleUndeliverable(_ packet: Packet, _ line: SimulatedNetwork.Line) {
+    private func handleUndeliverable(_ packet: Packet, _ line: SimulatedNetwork.DirectedLink) {
         if case .ask(let name, _) = packet { return forwardEnded(name, .notSent, by: line.to, at: line.from) }
         guard settings.extremes.refusesConnections, !network.isCut(line.to, line.from) else { return }
         switch packet {
         case .request:
-            events.plan(
+            events.schedule(
                 .refused(asker: line.from, peer(line.to, seenBy: line.from)), at: now + 200)
-        case .call(let call): answered(SimulatedAnswer(call: call, result: nil))
+        case .call(let call): handleReply(SimulatedReply(call: call, result: nil))
         default: break
         }
     }
 
-    func nextCall(_ index: Int) {
+    func startNextCall(_ index: Int) {
         guard clients[index].call == nil, !stopsCalling else { return }
-        guard hasCluster(index) else { return events.plan(.clientTurn(index), at: now + 100_000) }
-        let partition = PartitionID(Int(draw(0...UInt64(settings.partitions - 1))))
+        guard hasCluster(index) else { return events.schedule(.clientTurn(index), at: now + 100_000) }
+        let partition = PartitionID(Int(draw(0...UInt64(settings.partitionCount - 1))))
         clients[index].sequence += 1
         clients[index].call = SimulatedCall(
-            kind: happens(25) ? .read : .increment, client: index, sequence: clients[index].sequence,
+            kind: randomBool(25) ? .read : .increment, client: index, sequence: clients[index].sequence,
             attempt: 0, partition: partition)
         clients[index].calledAt = now
-        clients[index].lowerBound = withChecker(clients[index].founder) { $0.ackedMax[partition] ?? 0 }
+        clients[index].lowerBound = withChecker(clients[index].bootstrapper) { $0.ackedMax[partition] ?? 0 }
         sendCall(index)
     }
 
@@ -106,21 +106,21 @@ extension Simulation {
         guard var call = clients[index].call else { return }
         clients[index].attempt += 1
         call.attempt = clients[index].attempt
-        events.plan(.clientTimeout(index, attempt: call.attempt), at: now + Self.callMicros)
-        let anyMachine = anyMachine(of: clients[index].founder)
+        events.schedule(.clientTimeout(index, attempt: call.attempt), at: now + Self.callMicros)
+        let anyMachine = anyMachine(of: clients[index].bootstrapper)
         var target = anyMachine.index
-        let place = place(of: call, at: anyMachine.index)
-        if let owner = anyMachine.process?.client.map?[place]?.owner, !happens(5) {
+        let place = targetPartition(of: call, at: anyMachine.index)
+        if let owner = anyMachine.process?.client.map?[place]?.owner, !randomBool(5) {
             target = machine(owner.node, seenBy: anyMachine.index)
         }
         if call.kind == .increment, call.attempt == 1 || clients[index].call?.attempt == 0 {
-            withChecker(clients[index].founder) { $0.recordIncrementRequest(call) }
+            withChecker(clients[index].bootstrapper) { $0.recordIncrementRequest(call) }
         }
         clients[index].call = call
         send(.call(call), from: machines.count + index, to: target, isControl: false)
     }
 
-    func answered(_ answer: SimulatedAnswer) {
+    func handleReply(_ answer: SimulatedReply) {
         let index = answer.call.client
         guard let call = clients[index].call, call.sequence == answer.call.sequence else { return }
         guard let result = answer.result else {
@@ -128,20 +128,20 @@ extension Simulation {
             guard answer.call.attempt == clients[index].attempt else { return }
             clients[index].attempt += 1
             let attempt = clients[index].attempt
-            return events.plan(.clientTimeout(index, attempt: attempt), at: now + draw(20_000...200_000))
+            return events.schedule(.clientTimeout(index, attempt: attempt), at: now + draw(20_000...200_000))
         }
         clients[index].call = nil
-        report.acknowledged += 1
-        mark(result)
+        report.acknowledgedCount += 1
+        mixIntoHash(result)
         let lowerBound = clients[index].lowerBound
-        withChecker(clients[index].founder) { $0.checkResult(call, result, lowerBound: lowerBound) }
+        withChecker(clients[index].bootstrapper) { $0.checkResult(call, result, lowerBound: lowerBound) }
         if settings.recordsHistory {
             report.history.append(
                 SimulatedOperation(
                     client: index, partition: Int(call.partition.rawValue), isRead: call.kind == .read,
-                    calledAt: clients[index].calledAt, answeredAt: now, result: result))
+                    calledAt: clients[index].calledAt, returnedAt: now, result: result))
         }
         if call.kind == .increment { clients[index].increments[call.partition, default: 0] += 1 }
-        events.plan(.clientTurn(index), at: now + draw(1_000...60_000))
+        events.schedule(.clientTurn(index), at: now + draw(1_000...60_000))
     }
 }

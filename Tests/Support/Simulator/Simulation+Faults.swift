@@ -8,12 +8,12 @@ extension Simulation {
     func inject(_ kind: FaultKind) -> Bool {
         let machine = machines[Int(draw(0...UInt64(machines.count - 1)))]
         let index = machine.index
-        mark(UInt64(index), now)
+        mixIntoHash(UInt64(index), now)
         switch kind {
         case .crash:
             guard machine.process != nil else { return false }
             stop(index, "it crashes")
-            events.plan(.start(machine: index), at: now + draw(1_000...4_000_000))
+            events.schedule(.start(machine: index), at: now + draw(1_000...4_000_000))
         case .wipe:
             guard canLoseDisk(index) else { return false }
             stop(index, "its disk is lost")
@@ -24,19 +24,19 @@ extension Simulation {
         case .pause:
             guard let process = machine.process else { return false }
             process.pausedUntil = now + draw(10_000...3_000_000)
-        case .cut: cut()
+        case .cut: cutNetwork()
         case .reset:
             let other = Int(draw(0...UInt64(machines.count - 1)))
             guard other != index else { return false }
             resetLink(index, other)
-        case .slowDisk: machine.slowness = happens(50) ? 1 : draw(2...2_000)
+        case .slowDisk: machine.latencyFactor = randomBool(50) ? 1 : draw(2...2_000)
         case .falseAlarm:
             guard declareDown(index) else { return false }
         case .election:
             guard triggerElection(machine) else { return false }
         case .trim: trim(index)
         case .setBack:
-            guard setBack(machine) else { return false }
+            guard restoreLiveImage(machine) else { return false }
         case .leave:
             guard let process = machine.process, process.leavesAt == nil else { return false }
             process.leavesAt = now + draw(100_000...4_000_000)
@@ -47,7 +47,7 @@ extension Simulation {
             guard setClock(index) else { return false }
         }
         count(kind)
-        note("fault: \(kind.rawValue) m\(index)")
+        addTrace("fault: \(kind.rawValue) m\(index)")
         return true
     }
 
@@ -55,7 +55,7 @@ extension Simulation {
     /// Raft state is preserved, because Raft does not tolerate lost votes, and a voter can vote before it is
     /// rejected.
     private func rollBack(_ machine: SimulatedMachine) -> Bool {
-        guard var image = machine.image, let node = checker.decided?[Self.node(machine.index)],
+        guard var image = machine.image, let node = checker.decidedMap?[Self.node(machine.index)],
             image.store == machine.disk.store, image.store == node.store,
             image.incarnation < node.disk.persistedIncarnation, canLoseDisk(machine.index)
         else { return false }
@@ -63,14 +63,14 @@ extension Simulation {
         image.raft = machine.disk.raft
         machine.disk = image
         machine.image = nil
-        events.plan(.start(machine: machine.index), at: now + draw(1_000...2_000_000))
+        events.schedule(.start(machine: machine.index), at: now + draw(1_000...2_000_000))
         return true
     }
 
     /// Restores a disk image from the same incarnation, which looks like an ordinary crash (R20). The disk
     /// counts as lost until it catches up, so its loss must be survivable. The owner's log check timeout
     /// outlasts the fault phase, so the other replicas always respond in time.
-    private func setBack(_ machine: SimulatedMachine) -> Bool {
+    private func restoreLiveImage(_ machine: SimulatedMachine) -> Bool {
         guard machine.files == nil else { return false }
         guard var image = machine.liveImage, image.store == machine.disk.store,
             image.incarnation == machine.disk.incarnation
@@ -87,7 +87,7 @@ extension Simulation {
         image.raft = machine.disk.raft
         machine.disk = image
         machine.liveImage = nil
-        events.plan(.start(machine: machine.index), at: now + draw(1_000...2_000_000))
+        events.schedule(.start(machine: machine.index), at: now + draw(1_000...2_000_000))
         return true
     }
 
@@ -107,26 +107,26 @@ extension Simulation {
         machines[index].files = emptyFiles()
         machines[index].image = nil
         machines[index].lostEnds = [:]
-        machines[index].refusal = nil
-        events.plan(.start(machine: index), at: now + draw(1_000...2_000_000))
+        machines[index].rejectionReason = nil
+        events.schedule(.start(machine: index), at: now + draw(1_000...2_000_000))
     }
 
     func isIntact(_ replica: ReplicaID) -> Bool {
         let machine = machines[Self.machine(replica.node)]
-        return machine.disk.store == replica.store && machine.refusal == nil
-            && !checker.isRolledBack(machine) && !machine.isSetBack
+        return machine.disk.store == replica.store && machine.rejectionReason == nil
+            && !checker.isRolledBack(machine) && !machine.hasLostRecords
     }
 
     /// Returns whether every partition and the control plane would survive the loss of this disk. Each
     /// in-sync set needs another intact disk, even after a pending removal.
     func canLoseDisk(_ index: Int) -> Bool {
-        guard let map = checker.decided else { return false }
+        guard let map = checker.decidedMap else { return false }
         let node = Self.node(index)
         func isLeft(_ members: [ReplicaID]) -> Bool {
             members.contains { $0.node != node && isIntact($0) }
         }
         for (number, partition) in map.partitions.enumerated() where partition.inSync.includes(node) {
-            let dropped = requested[PartitionID(number)]?.dropped(at: partition) ?? []
+            let dropped = requestedRemovals[PartitionID(number)]?.candidates(at: partition) ?? []
             for former in dropped + [nil] {
                 guard isLeft(partition.inSync.filter { $0 != former }) else { return false }
             }
@@ -156,25 +156,25 @@ extension Simulation {
         return [state.snapshot.configuration]
     }
 
-    private func cut() {
-        if !network.cuts.isEmpty, happens(70) { return healNetwork() }
+    private func cutNetwork() {
+        if !network.cuts.isEmpty, randomBool(70) { return healNetwork() }
         let all = Array(machines.indices)
-        let side = all.filter { _ in happens(40) }
-        let isOneWay = happens(30)
+        let side = all.filter { _ in randomBool(40) }
+        let isOneWay = randomBool(30)
         for one in side {
             for other in all where !side.contains(other) {
                 network.cut(one, other)
                 if !isOneWay { network.cut(other, one) }
             }
         }
-        note("the network is cut: \(side)\(isOneWay ? " are not heard" : "")")
+        addTrace("the network is cut: \(side)\(isOneWay ? " are not heard" : "")")
     }
 
     func healNetwork() {
         let pairs = Set(network.cuts.map { $0.sorted() }).sorted { $0.lexicographicallyPrecedes($1) }
         network.heal()
         for pair in pairs { resetLink(pair[0], pair[1]) }
-        note("the network is whole")
+        addTrace("the network is whole")
     }
 
     func trim(_ index: Int) {
@@ -186,13 +186,13 @@ extension Simulation {
     }
 
     func heal() {
-        isFaulty = false
-        note("everything is healed")
+        injectsFaults = false
+        addTrace("everything is healed")
         healNetwork()
         for machine in machines {
-            machine.slowness = 1
+            machine.latencyFactor = 1
             machine.process?.pausedUntil = now
-            if machine.process == nil { events.plan(.start(machine: machine.index), at: now + 1) }
+            if machine.process == nil { events.schedule(.start(machine: machine.index), at: now + 1) }
         }
     }
 }

@@ -3,7 +3,7 @@ import ApusClusterCore
 import ApusReplicationCore
 
 /// An operator command that awaits a decision.
-struct Order {
+struct OperatorRequest {
     enum Kind {
         case initialize
         /// Admits the given machine to the cluster.
@@ -24,8 +24,8 @@ extension Simulation {
     func ring(of founder: Int) throws(Violation) -> HashRing {
         guard
             let ring = HashRing(
-                partitionCount: settings.partitions, seed: (settings.seed, UInt64(founder + 1)))
-        else { throw Violation("\(settings.partitions) partitions are not a power of two") }
+                partitionCount: settings.partitionCount, seed: (settings.seed, UInt64(founder + 1)))
+        else { throw Violation("\(settings.partitionCount) partitions are not a power of two") }
         return ring
     }
 
@@ -35,10 +35,10 @@ extension Simulation {
 
     /// Returns a machine's node ID in the cluster of `other`. Clients and unjoined machines use the first
     /// cluster.
-    func node(_ machine: Int, seenBy other: Int) -> NodeID { node(machine, of: founder(other)) }
+    func node(_ machine: Int, seenBy other: Int) -> NodeID { node(machine, of: bootstrapper(other)) }
 
     func machine(_ node: NodeID, seenBy index: Int) -> Int {
-        (Self.machine(node) + founder(index)) % machines.count
+        (Self.machine(node) + bootstrapper(index)) % machines.count
     }
 
     func peer(_ machine: Int, seenBy other: Int) -> ControlPeer {
@@ -52,11 +52,11 @@ extension Simulation {
     /// Returns all machines' addresses. Those of the other cluster are deliberately tried first.
     func peers(of founder: Int) -> [ControlPeer] {
         let all = machines.indices.map { ControlPeer(rawValue: node($0, of: founder).rawValue) }.sorted()
-        return settings.isFormed ? all : all.reversed()
+        return settings.isBootstrapped ? all : all.reversed()
     }
 
-    private func founder(_ index: Int) -> Int {
-        index < machines.count ? machines[index].disk.founder ?? 0 : 0
+    private func bootstrapper(_ index: Int) -> Int {
+        index < machines.count ? machines[index].disk.bootstrapper ?? 0 : 0
     }
 
     // MARK: Operator commands
@@ -65,71 +65,71 @@ extension Simulation {
         let constants = ClusterConstants(
             cluster: cluster(of: founder), ring: try ring(of: founder), formats: formats)
         var wanted = ClusterSettings()
-        wanted.replicationFactor = settings.copies
-        wanted.voterTarget = settings.voters
+        wanted.replicationFactor = settings.replicaCount
+        wanted.voterTarget = settings.voterCount
         return .initialize(constants, wanted, store: machines[founder].disk.store, profile(founder))
     }
 
     /// Bootstraps a cluster if the machine's disk is empty. A machine that is already a member proposes the
     /// command to its control plane instead.
     func initialize(_ index: Int) throws {
-        let order = Order(kind: .initialize, command: try initialization(at: index))
+        let order = OperatorRequest(kind: .initialize, command: try initialization(at: index))
         let machine = machines[index]
-        guard machine.disk.founder == nil else { return ask(order, index) }
+        guard machine.disk.bootstrapper == nil else { return submitOperatorRequest(order, index) }
         var state = ClusterState()
         let applied = state.apply(ClusterEntry(time: time, commands: [order.command]), at: 1)
         guard case .registered(let instance) = applied.outcomes.first,
             let voters = Raft.Configuration(voters: [instance.replica]),
             instance.node == node(index, of: index)
         else { throw Violation("m\(index) cannot found a cluster: \(applied.outcomes)") }
-        (machine.disk.founder, machine.disk.node) = (index, instance.node)
+        (machine.disk.bootstrapper, machine.disk.node) = (index, instance.node)
         machine.disk.raft = Raft.PersistentState(founding: voters, state: state.encoded())
         members[index] = [machine.disk.store]
-        if index != 0 { others[index] = Checker() }
-        withChecker(index) { $0.decided = state.map }
+        if index != 0 { otherCheckers[index] = Checker() }
+        withChecker(index) { $0.decidedMap = state.map }
         // Distribute the clients evenly over the clusters.
         let founders = members.keys.sorted()
-        for client in clients.indices { clients[client].founder = founders[client % founders.count] }
+        for client in clients.indices { clients[client].bootstrapper = founders[client % founders.count] }
         try start(index)
     }
 
     func join(_ index: Int, at member: Int) throws {
-        guard machines[index].disk.founder == nil, let founder = machines[member].disk.founder else {
+        guard machines[index].disk.bootstrapper == nil, let founder = machines[member].disk.bootstrapper else {
             throw Violation("m\(index) cannot join at m\(member): it must be empty, and the other a member")
         }
         let registration = Registration(
             cluster: cluster(of: founder), node: nil, store: machines[index].disk.store,
             lastIncarnation: Incarnation(rawValue: 0), profile: profile(index), formats: formats)
         members[founder, default: []].insert(machines[index].disk.store)
-        ask(Order(kind: .admit(index), command: .register(registration)), member)
+        submitOperatorRequest(OperatorRequest(kind: .admit(index), command: .register(registration)), member)
     }
 
-    private func ask(_ order: Order, _ index: Int) {
+    private func submitOperatorRequest(_ order: OperatorRequest, _ index: Int) {
         guard let process = machines[index].process, process.instance != nil else {
             return retryLater(order, index)
         }
         let token = process.nextToken
         process.nextToken += 1
-        process.orders[token] = order
-        take(process.client.handle(.propose(token: token, [order.command])), at: index)
+        process.operatorRequests[token] = order
+        performEffects(process.client.handle(.propose(token: token, [order.command])), at: index)
     }
 
-    func retryLater(_ order: Order, _ index: Int) {
+    func retryLater(_ order: OperatorRequest, _ index: Int) {
         let kind: ScriptedEvent.Kind =
             switch order.kind {
             case .initialize: .initialize([index])
             case .admit(let joiner): .join(joiner, at: index)
             }
-        events.plan(.scripted(kind), at: now + 200_000)
+        events.schedule(.scripted(kind), at: now + 200_000)
     }
 
-    func answered(_ order: Order, _ outcomes: [Outcome], _ index: Int) {
+    func handleOutcomes(_ order: OperatorRequest, _ outcomes: [Outcome], _ index: Int) {
         switch (order.kind, outcomes.first) {
-        case (.initialize, .refused(let refusal)): note("m\(index) does not found a cluster: \(refusal)")
+        case (.initialize, .refused(let refusal)): addTrace("m\(index) does not found a cluster: \(refusal)")
         case (.initialize, let outcome):
             checker.fail("D29: m\(index), which is a member, founds a cluster: \(outcome as Any)")
         case (.admit(let joiner), .registered(let instance)):
-            admitted(joiner, instance, into: founder(index))
+            startAdmittedNode(joiner, instance, into: bootstrapper(index))
         case (.admit(let joiner), let outcome):
             checker.fail("m\(index) does not let m\(joiner) in: \(outcome as Any)")
         }
@@ -137,23 +137,23 @@ extension Simulation {
 
     /// Records an admitted node's identity and starts the node. It has no vote or Raft log until the
     /// controller needs another voter.
-    private func admitted(_ joiner: Int, _ instance: NodeIncarnation, into founder: Int) {
+    private func startAdmittedNode(_ joiner: Int, _ instance: NodeIncarnation, into founder: Int) {
         guard instance.node == node(joiner, of: founder) else {
             return checker.fail("machines must join in the order of their numbers: m\(joiner) is \(instance)")
         }
-        note("m\(joiner) is let into the cluster of m\(founder) as \(instance)")
-        (machines[joiner].disk.founder, machines[joiner].disk.node) = (founder, instance.node)
-        events.plan(.start(machine: joiner), at: now + 1)
+        addTrace("m\(joiner) is let into the cluster of m\(founder) as \(instance)")
+        (machines[joiner].disk.bootstrapper, machines[joiner].disk.node) = (founder, instance.node)
+        events.schedule(.start(machine: joiner), at: now + 1)
     }
 
     /// Erases a machine. Clients whose cluster no longer exists switch to the first cluster.
-    func clear(_ index: Int) {
+    func eraseMachine(_ index: Int) {
         stop(index, "it must start over")
         machines[index].disk = emptyDisk()
         for client in clients.indices where !hasCluster(client) {
-            clients[client].founder = 0
+            clients[client].bootstrapper = 0
             (clients[client].call, clients[client].increments) = (nil, [:])
-            events.plan(.clientTurn(client), at: now + 100_000)
+            events.schedule(.clientTurn(client), at: now + 100_000)
         }
     }
 
@@ -161,27 +161,27 @@ extension Simulation {
 
     /// Returns whether the client's cluster exists on any machine.
     func hasCluster(_ client: Int) -> Bool {
-        machines.contains { $0.disk.founder == clients[client].founder }
+        machines.contains { $0.disk.bootstrapper == clients[client].bootstrapper }
     }
 
     func anyMachine(of founder: Int) -> SimulatedMachine {
-        let those = settings.isFormed ? machines : machines.filter { $0.disk.founder == founder }
+        let those = settings.isBootstrapped ? machines : machines.filter { $0.disk.bootstrapper == founder }
         return those[Int(draw(0...UInt64(those.count - 1)))]
     }
 
     func withChecker<Value>(_ founder: Int, _ body: (inout Checker) -> Value) -> Value {
-        founder == 0 ? body(&checker) : body(&others[founder, default: Checker()])
+        founder == 0 ? body(&checker) : body(&otherCheckers[founder, default: Checker()])
     }
 
     func withChecker<Value>(at index: Int, _ body: (inout Checker) -> Value) -> Value {
-        withChecker(founder(index), body)
+        withChecker(bootstrapper(index), body)
     }
 
-    var failure: String? { checker.failure ?? others.values.lazy.compactMap(\.failure).first }
+    var failure: String? { checker.failure ?? otherCheckers.values.lazy.compactMap(\.failure).first }
 
     /// D29: a process never uses a map, member or replica of another cluster.
     func inspectCluster(_ index: Int, _ process: SimulatedProcess) {
-        let founder = founder(index)
+        let founder = bootstrapper(index)
         let members = members[founder] ?? []
         for map in [process.server.state.map, process.client.map] {
             guard let map else { continue }
@@ -212,7 +212,7 @@ extension Simulation {
         else { return true }
         if let known = other.handshakeResults[one.number] { return known }
         let refusal = performHandshake(from, one, to, other)
-        if let refusal { note("m\(from) and m\(to) do not talk to each other: \(refusal.message)") }
+        if let refusal { addTrace("m\(from) and m\(to) do not talk to each other: \(refusal.message)") }
         (other.handshakeResults[one.number], one.handshakeResults[other.number]) = (
             refusal == nil, refusal == nil
         )
@@ -226,7 +226,7 @@ extension Simulation {
         // As with a seed node, only the peer's address is known.
         var dialler = Handshake(mine, as: .dialler(.control, expected: nil), certificate: nil)
         var acceptor = Handshake(theirs, as: .acceptor, certificate: nil)
-        let compares = !(settings.without?.mixesClusters ?? false)
+        let compares = !(settings.disabledRule?.mixesClusters ?? false)
         (dialler.comparesClusters, acceptor.comparesClusters) = (compares, compares)
         (dialler.comparesConstants, acceptor.comparesConstants) = (compares, compares)
         var frames = dialler.initialFrames
@@ -250,7 +250,7 @@ extension Simulation {
 
     private func identity(_ index: Int, _ process: SimulatedProcess) -> NodeIdentity? {
         let disk = machines[index].disk
-        guard let founder = disk.founder, let ring = try? ring(of: founder) else { return nil }
+        guard let founder = disk.bootstrapper, let ring = try? ring(of: founder) else { return nil }
         return NodeIdentity(
             cluster: cluster(of: founder), node: node(index, of: founder), incarnation: disk.incarnation,
             store: disk.store, constants: MapConstants(ring), process: UInt64(process.number))
@@ -260,7 +260,7 @@ extension Simulation {
     /// with the current map.
     private func directory(_ process: SimulatedProcess) -> PeerDirectory {
         var directory = PeerDirectory()
-        guard !settings.isFormed else { return directory }
+        guard !settings.isBootstrapped else { return directory }
         for node in process.client.map?.nodes ?? [] {
             directory.update(
                 node.id, PeerDirectory.Record(store: node.store, incarnation: node.disk.persistedIncarnation))

@@ -9,7 +9,7 @@ extension Simulation {
         _ partition: PartitionID, _ epoch: Epoch, _ stage: HandoverStage, _ index: Int,
         _ process: SimulatedProcess
     ) {
-        note("m\(index): handover of p\(partition.rawValue) in epoch \(epoch.rawValue): \(stage)")
+        addTrace("m\(index): handover of p\(partition.rawValue) in epoch \(epoch.rawValue): \(stage)")
         if stage == .begin { report.handovers += 1 }
         if let node = process.node {
             switch stage {
@@ -31,8 +31,8 @@ extension Simulation {
     func endHandover(
         _ partition: PartitionID, _ epoch: Epoch, _ index: Int, _ process: SimulatedProcess
     ) {
-        guard let host = process.hosts[partition], host.isHandingOver, host.gate.isEmpty, host.reads.isEmpty
+        guard let host = process.hosts[partition], host.isHandingOver, host.gatedReplies.isEmpty, host.reads.isEmpty
         else { return }
-        take(process.client.handle(.readyToHandOver(partition, epoch)), at: index)
+        performEffects(process.client.handle(.readyToHandOver(partition, epoch)), at: index)
     }
 }

@@ -12,27 +12,27 @@ extension Simulation {
         process.nextToken += 1
         if !requests.isEmpty {
             process.proposals[token] = requests
-            for request in requests { requested[request.partition, default: Removals()].add(request) }
-            note(
+            for request in requests { requestedRemovals[request.partition, default: Removals()].add(request) }
+            addTrace(
                 "m\(index) proposes "
                     + requests.map { "\($0.change) for p\($0.partition.rawValue)" }.joined(separator: ", "))
         }
-        take(process.client.handle(.propose(token: token, commands)), at: index)
+        performEffects(process.client.handle(.propose(token: token, commands)), at: index)
     }
 
     // MARK: Ownership
 
-    func lead(
+    func startHosting(
         _ epoch: Epoch, _ end: LogMark, _ partition: PartitionID, _ index: Int, _ process: SimulatedProcess
     ) {
         // Everything up to the log's end is on disk by now, and becomes the new owner's state.
         var stored = machines[index].disk.partitions[Int(partition.rawValue)]
         stored.apply(through: end.position)
-        guard stored.end == end, stored.applied == end.position else {
+        guard stored.end == end, stored.appliedPosition == end.position else {
             return checker.fail(
                 "m\(index) leads p\(partition.rawValue) after \(end), its disk has \(stored.end)")
         }
-        process.hosts[partition] = SimulatedHost(epoch: epoch, state: stored.tables, end: end, time: now)
+        process.hosts[partition] = SimulatedHost(epoch: epoch, state: stored.counterState, end: end, time: now)
         append(kind: .epochStart, [], to: partition, index, process)
     }
 
@@ -40,8 +40,8 @@ extension Simulation {
     func endCounter(_ partition: PartitionID, _ index: Int, _ process: SimulatedProcess) {
         guard let host = process.hosts.removeValue(forKey: partition) else { return }
         let reads = host.reads.sorted { $0.key < $1.key }.map(\.value.call)
-        for call in reads + host.gate.map(\.call) {
-            answer(SimulatedAnswer(call: call, result: nil), from: index)
+        for call in reads + host.gatedReplies.map(\.call) {
+            sendReply(SimulatedReply(call: call, result: nil), from: index)
         }
     }
 
@@ -63,15 +63,15 @@ extension Simulation {
 
     /// Returns a call's partition. With R16 disabled, odd-numbered machines use a different mapping, as if
     /// they were bootstrapped separately.
-    func place(of call: SimulatedCall, at index: Int) -> PartitionID {
-        guard settings.without?.hasOwnConstants == true, index % 2 == 1 else { return call.partition }
-        return PartitionID((Int(call.partition.rawValue) + 1) % settings.partitions)
+    func targetPartition(of call: SimulatedCall, at index: Int) -> PartitionID {
+        guard settings.disabledRule?.hasOwnConstants == true, index % 2 == 1 else { return call.partition }
+        return PartitionID((Int(call.partition.rawValue) + 1) % settings.partitionCount)
     }
 
-    func call(_ call: SimulatedCall, _ index: Int, _ process: SimulatedProcess) {
-        let partition = place(of: call, at: index)
+    func handleCall(_ call: SimulatedCall, _ index: Int, _ process: SimulatedProcess) {
+        let partition = targetPartition(of: call, at: index)
         guard let host = process.hosts[partition], host.isServing, !host.isHandingOver else {
-            return answer(SimulatedAnswer(call: call, result: nil), from: index)
+            return sendReply(SimulatedReply(call: call, result: nil), from: index)
         }
         switch call.kind {
         case .read:
@@ -80,24 +80,24 @@ extension Simulation {
             process.hosts[partition]?.reads[id] = (call, host.end.position, false)
             process.replication?.handle(.confirmRead(id), of: partition, now: now)
         case .increment:
-            let known = host.state.answers[UInt64(call.client)]
+            let known = host.state.lastReplies[UInt64(call.client)]
             if let known, known.sequence >= call.sequence {
                 guard known.sequence == call.sequence else { return }
-                process.hosts[partition]?.gate.append((host.end.position, call, known.result))
+                process.hosts[partition]?.gatedReplies.append((host.end.position, call, known.result))
             } else {
-                let change = Tally.Change(
+                let change = SimulatedCounter.Change(
                     client: UInt64(call.client), sequence: call.sequence, result: host.state.total + 1)
                 process.hosts[partition]?.state.total = change.result
-                process.hosts[partition]?.state.answers[change.client] = (change.sequence, change.result)
+                process.hosts[partition]?.state.lastReplies[change.client] = (change.sequence, change.result)
                 append(kind: .turn, change.bytes, to: partition, index, process)
-                process.hosts[partition]?.gate.append((host.end.position.next, call, change.result))
+                process.hosts[partition]?.gatedReplies.append((host.end.position.next, call, change.result))
             }
-            release(partition, index, process)
+            releaseReplies(partition, index, process)
         }
         finishRound(index)
     }
 
-    func committed(
+    func handleCommit(
         _ position: LogPosition, _ partition: PartitionID, _ index: Int, _ process: SimulatedProcess
     ) {
         guard let replica = process.replication?.replicas[partition] else { return }
@@ -105,46 +105,46 @@ extension Simulation {
         let safe = min(position, replica.durablePosition)
         machines[index].disk.partitions[Int(partition.rawValue)].apply(through: safe)
         if let hash = machines[index].disk.partitions[Int(partition.rawValue)].hash(at: safe) {
-            withChecker(at: index) { $0.committed(partition, safe, hash, by: index) }
+            withChecker(at: index) { $0.recordCommit(partition, safe, hash, by: index) }
         }
-        release(partition, index, process)
+        releaseReplies(partition, index, process)
     }
 
     /// Releases the responses whose records are committed (R17).
-    private func release(_ partition: PartitionID, _ index: Int, _ process: SimulatedProcess) {
+    private func releaseReplies(_ partition: PartitionID, _ index: Int, _ process: SimulatedProcess) {
         guard let replica = process.replication?.replicas[partition], let host = process.hosts[partition]
         else {
             return
         }
-        let isGated = settings.without?.replication.contains(.outputGate) ?? true
+        let isGated = settings.disabledRule?.replication.contains(.outputGate) ?? true
         let committed = isGated ? replica.commitPosition : LogPosition(rawValue: .max)
-        for (position, call, result) in host.gate where position <= committed {
+        for (position, call, result) in host.gatedReplies where position <= committed {
             if let hash = replica.log.mark(at: position)?.hash
                 ?? machines[index].disk.partitions[Int(partition.rawValue)].hash(at: position)
             {
                 withChecker(at: index) { $0.acknowledge(partition, position, hash) }
             }
-            answer(SimulatedAnswer(call: call, result: result), from: index)
+            sendReply(SimulatedReply(call: call, result: result), from: index)
         }
-        process.hosts[partition]?.gate.removeAll { $0.position <= committed }
+        process.hosts[partition]?.gatedReplies.removeAll { $0.position <= committed }
         for (id, read) in host.reads.sorted(by: { $0.key < $1.key })
         where read.isConfirmed && read.after <= committed {
             process.hosts[partition]?.reads[id] = nil
-            let tables = machines[index].disk.partitions[Int(partition.rawValue)].tables
-            answer(SimulatedAnswer(call: read.call, result: tables.total), from: index)
+            let tables = machines[index].disk.partitions[Int(partition.rawValue)].counterState
+            sendReply(SimulatedReply(call: read.call, result: tables.total), from: index)
         }
         endHandover(partition, host.epoch, index, process)
     }
 
-    func answer(
+    func completeRead(
         _ read: UInt64, _ partition: PartitionID, _ isConfirmed: Bool, _ index: Int,
         _ process: SimulatedProcess
     ) {
         if isConfirmed {
             process.hosts[partition]?.reads[read]?.isConfirmed = true
-            release(partition, index, process)
+            releaseReplies(partition, index, process)
         } else if let lost = process.hosts[partition]?.reads.removeValue(forKey: read) {
-            answer(SimulatedAnswer(call: lost.call, result: nil), from: index)
+            sendReply(SimulatedReply(call: lost.call, result: nil), from: index)
         }
     }
 
@@ -155,17 +155,17 @@ extension Simulation {
         _ process: SimulatedProcess
     ) {
         let stored = machines[index].disk.partitions[Int(partition.rawValue)]
-        let mark = stored.record(at: stored.applied)?.mark ?? stored.base
+        let mark = stored.record(at: stored.appliedPosition)?.mark ?? stored.base
         if let me = process.replication?.localInstance {
             let snapshot = PartitionSnapshot(
-                mark: mark, epochs: epochs.filter { $0.firstPosition <= mark.position }, tables: stored.tables,
+                mark: mark, epochs: epochs.filter { $0.firstPosition <= mark.position }, counterState: stored.counterState,
                 rows: stored.rows, time: stored.time)
-            note("m\(index) sends a snapshot of p\(partition.rawValue) up to \(mark) to \(replica)")
+            addTrace("m\(index) sends a snapshot of p\(partition.rawValue) up to \(mark) to \(replica)")
             send(
                 .snapshot(partition, snapshot, epoch, from: me), from: index,
                 to: machine(replica.node, seenBy: index), isControl: false)
         }
-        events.plan(
+        events.schedule(
             .snapshotEnded(machine: index, process: process.number, partition, replica), at: now + 100_000)
     }
 
@@ -179,7 +179,7 @@ extension Simulation {
         else { return true }
         guard process.journalWrites.isEmpty, !process.isJournalSyncing else { return false }
         machines[index].disk.partitions[Int(partition.rawValue)].install(snapshot)
-        note("m\(index) installs a snapshot of p\(partition.rawValue) up to \(snapshot.mark)")
+        addTrace("m\(index) installs a snapshot of p\(partition.rawValue) up to \(snapshot.mark)")
         process.replication?.snapshotInstalled(
             snapshot.mark, epochs: snapshot.epochs, epoch: epoch, time: snapshot.time, of: partition, now: now
         )
@@ -187,7 +187,7 @@ extension Simulation {
         return true
     }
 
-    private func answer(_ answer: SimulatedAnswer, from index: Int) {
+    private func sendReply(_ answer: SimulatedReply, from index: Int) {
         send(.answer(answer), from: index, to: machines.count + answer.call.client, isControl: false)
     }
 }

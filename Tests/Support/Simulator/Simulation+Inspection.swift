@@ -4,7 +4,7 @@ import ApusReplicationCore
 
 /// The invariants checked after each event that a process handles.
 extension Simulation {
-    func inspect(_ index: Int) {
+    func checkInvariants(_ index: Int) {
         // Indices beyond the machines belong to clients.
         guard index < machines.count, let process = machines[index].process, let instance = process.instance
         else {
@@ -16,13 +16,13 @@ extension Simulation {
         {
             return checker.fail("I19: m\(index) runs as \(instance), although its map says \(node.instance)")
         }
-        if !settings.isFormed { inspectCluster(index, process) }
+        if !settings.isBootstrapped { inspectCluster(index, process) }
         guard let replication = process.replication else { return }
-        for number in 0..<settings.partitions {
+        for number in 0..<settings.partitionCount {
             guard let replica = replication.replicas[PartitionID(number)], let owner = replica.owner else {
                 continue
             }
-            for peer in owner.peers { inspect(peer, of: number, at: index) }
+            for peer in owner.peers { checkProgress(peer, of: number, at: index) }
             // I18: committed records in memory stay within the tail limit.
             let safe = min(replica.commitPosition, replica.durablePosition)
             if owner.isServing, replica.log.base.position < safe,
@@ -39,13 +39,13 @@ extension Simulation {
     private static let pendingMax = 16
     private static let readsMax = 64
 
-    private func inspect(_ peer: Progress, of partition: Int, at index: Int) {
+    private func checkProgress(_ peer: Progress, of partition: Int, at index: Int) {
         // I11: acknowledgements count only for the store that sent them.
         if let process = peer.process, process.replica != peer.replica {
             checker.fail("I11: m\(index) counts what \(process) says of p\(partition) for \(peer.replica)")
         }
         // I18: at most one window plus one append is in flight.
-        let record = settings.whole == nil ? Self.recordMax : Self.wholeRecordMax
+        let record = settings.whole == nil ? Self.recordBytesMax : Self.actorRecordBytesMax
         let limit = settings.extremes.windowBytesMax + max(settings.extremes.appendBytesMax, record)
         if peer.inFlightBytes > limit {
             checker.fail("I18: m\(index) has \(peer.inFlightBytes) bytes on the way to \(peer.replica)")
@@ -53,7 +53,7 @@ extension Simulation {
     }
 
     /// An upper bound on the record size of the counter host.
-    private static let recordMax = 400
+    private static let recordBytesMax = 400
     /// An upper bound on the record size in whole-node simulations.
-    private static let wholeRecordMax = 64 << 10
+    private static let actorRecordBytesMax = 64 << 10
 }

@@ -4,15 +4,15 @@ import ApusClusterCore
 /// Failure detection, based on each machine's connections and a real `Swim` instance.
 extension Simulation {
     /// Updates the failure detector's members from the map, as `GossipDriver` does.
-    func followMembers(_ map: ClusterMap, _ index: Int, _ process: SimulatedProcess) {
+    func updateMembers(_ map: ClusterMap, _ index: Int, _ process: SimulatedProcess) {
         guard let instance = process.instance else { return }
         if process.swim == nil {
             process.swim = Swim(instance.node, instance.incarnation, seed: draw(0 ... .max), now: elapsed)
         }
         // An issued incarnation counts only after the node has persisted it.
         let listed = map.nodes.map { Swim.ListedNode($0.id, $0.disk.persistedIncarnation, isUp: $0.isUp) }
-        guard listed != process.listed else { return }
-        process.listed = listed
+        guard listed != process.listedNodes else { return }
+        process.listedNodes = listed
         gossip(.members(listed), index, process)
     }
 
@@ -42,13 +42,13 @@ extension Simulation {
                     .gossip(message.encoded()), from: index, to: machine(node, seenBy: index),
                     isControl: true)
             case .changed(let node, let status):
-                note("m\(index): m\(machine(node, seenBy: index)) seems \(status.state)")
+                addTrace("m\(index): m\(machine(node, seenBy: index)) seems \(status.state)")
             case .accused, .isolationChanged, .stalled, .succeeded: break
             }
         }
     }
 
-    func receiveGossip(_ gossiped: [UInt8], _ line: SimulatedNetwork.Line, _ process: SimulatedProcess) {
+    func receiveGossip(_ gossiped: [UInt8], _ line: SimulatedNetwork.DirectedLink, _ process: SimulatedProcess) {
         do { gossip(.message(try SwimMessage.decode(gossiped)), line.to, process) } catch {
             checker.fail("m\(line.to) cannot read the gossip of m\(line.from): \(error)")
         }

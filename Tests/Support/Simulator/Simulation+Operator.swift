@@ -6,19 +6,19 @@ import ApusReplicationCore
 /// The operator's view is delayed and fallible, and all commands go through the control plane.
 extension Simulation {
     /// Ticks the controller and performs its decisions.
-    func control(_ index: Int, _ process: SimulatedProcess) {
+    func tickController(_ index: Int, _ process: SimulatedProcess) {
         guard let map = process.server.state.map else { return }
         let decisions = process.controller.tick(
             map, group: process.server.group, isLeader: process.server.isLeader,
             evidence: process.server.isLeader ? process.server.evidence() : [:],
             unfit: process.server.isLeader ? process.server.unfitNodes : [],
-            reports: { settings.extremes.reportsLogs ? reports($0, of: machines[index].disk.founder) : [] })
+            reports: { settings.extremes.reportsLogs ? reports($0, of: machines[index].disk.bootstrapper) : [] })
         for decision in decisions {
-            note("controller at m\(index): \(decision)")
+            addTrace("controller at m\(index): \(decision)")
             switch decision {
             case .propose(let commands):
                 report.promotions += commands.count { if case .promote = $0 { true } else { false } }
-                report.declaredDown += commands.count { if case .nodeDown = $0 { true } else { false } }
+                report.nodeDownCount += commands.count { if case .nodeDown = $0 { true } else { false } }
                 propose(commands, index, process)
             case .ask(let owner, let handovers):
                 send(
@@ -27,18 +27,18 @@ extension Simulation {
             case .changeVoters(let change):
                 let token = process.nextToken
                 process.nextToken += 1
-                take(process.client.handle(.changeVoters(token: token, Raft.Change(change))), at: index)
+                performEffects(process.client.handle(.changeVoters(token: token, Raft.Change(change))), at: index)
             case .spare: break
             case .handOver(let voter):
-                take(process.server.handle(.handOver(to: voter), time: time), at: index)
+                performOutput(process.server.handle(.handOver(to: voter), time: time), at: index)
             }
         }
     }
 
-    func operate() {
+    func runOperator() {
         replaceRejectedDisks()
         cancelExcessDrain()
-        guard settings.hasOperator || settings.without != nil,
+        guard settings.hasOperator || settings.disabledRule != nil,
             let leader = machines.first(where: { $0.process?.server.isLeader == true && appearsHealthy($0) }),
             let process = leader.process, let map = process.server.state.map
         else { return }
@@ -48,18 +48,18 @@ extension Simulation {
             // A process that has just been confirmed may not know it yet.
             let isGone =
                 !appearsHealthy(machine) || machine.process?.instance.map { $0 != node.instance } ?? false
-            if isGone, happens(40) { commands.append(.nodeDown(node.id, node.incarnation, .operator)) }
+            if isGone, randomBool(40) { commands.append(.nodeDown(node.id, node.incarnation, .operator)) }
         }
-        if settings.without?.placement.contains(.promoteFromInSyncOnly) ?? false {
+        if settings.disabledRule?.placement.contains(.promoteFromInSyncOnly) ?? false {
             commands += arbitraryPromotions(map)
         }
         guard !commands.isEmpty else { return }
-        note("operator at m\(leader.index): \(commands.count) commands, first \(commands[0])")
+        addTrace("operator at m\(leader.index): \(commands.count) commands, first \(commands[0])")
         propose(commands, leader.index, process)
     }
 
     private func appearsHealthy(_ machine: SimulatedMachine) -> Bool {
-        guard let process = machine.process, process.pausedUntil <= now, machine.slowness < 100 else {
+        guard let process = machine.process, process.pausedUntil <= now, machine.latencyFactor < 100 else {
             return false
         }
         return machines.count(where: { $0.index != machine.index && network.isCut(machine.index, $0.index) })
@@ -78,7 +78,7 @@ extension Simulation {
 
     private func reports(_ partition: PartitionID, of founder: Int?) -> [LogReport] {
         machines.compactMap { machine in
-            guard machine.disk.founder == founder, let process = machine.process,
+            guard machine.disk.bootstrapper == founder, let process = machine.process,
                 let instance = process.instance,
                 let replica = process.replication?.replicas[partition]
             else { return nil }
@@ -90,7 +90,7 @@ extension Simulation {
     private func propose(_ commands: [Command], _ index: Int, _ process: SimulatedProcess) {
         let token = process.nextToken
         process.nextToken += 1
-        take(process.client.handle(.propose(token: token, commands)), at: index)
+        performEffects(process.client.handle(.propose(token: token, commands)), at: index)
     }
 
     /// Declares a node down regardless of its health.
@@ -108,7 +108,7 @@ extension Simulation {
             let process = leader.process, let map = process.server.state.map, let node = map[Self.node(index)]
         else { return false }
         let others = map.nodes.count { $0.id != node.id && !$0.isDraining }
-        guard node.isDraining || others >= settings.copies else { return false }
+        guard node.isDraining || others >= settings.replicaCount else { return false }
         propose([.drain(node.id, node.incarnation, !node.isDraining)], leader.index, process)
         return true
     }
@@ -117,7 +117,7 @@ extension Simulation {
     private func cancelExcessDrain() {
         guard let leader = machines.first(where: { $0.process?.server.isLeader == true }),
             let process = leader.process, let map = process.server.state.map,
-            map.nodes.count(where: { !$0.isDraining }) < settings.copies,
+            map.nodes.count(where: { !$0.isDraining }) < settings.replicaCount,
             let node = map.nodes.first(where: \.isDraining)
         else { return }
         propose([.drain(node.id, node.incarnation, false)], leader.index, process)
@@ -125,11 +125,11 @@ extension Simulation {
 
     /// Advances a graceful shutdown: the process hands over its partitions and then asks to be declared down.
     /// It is stopped at its deadline in any case.
-    func leave(_ index: Int, _ process: SimulatedProcess) {
+    func advanceShutdown(_ index: Int, _ process: SimulatedProcess) {
         guard let deadline = process.leavesAt else { return }
         guard now < deadline else {
             stop(index, "it ends, with or without an heir")
-            return events.plan(.start(machine: index), at: now + draw(1_000...1_000_000))
+            return events.schedule(.start(machine: index), at: now + draw(1_000...1_000_000))
         }
         guard let instance = process.client.instance, let map = process.client.map,
             !map.partitions.contains(where: { $0.owner == instance }), !process.client.isProposing
@@ -139,8 +139,8 @@ extension Simulation {
 
     /// Replaces each disk that the cluster rejected with an empty one.
     private func replaceRejectedDisks() {
-        for machine in machines where machine.refusal != nil && machine.process == nil {
-            note("m\(machine.index) was refused (\(machine.refusal ?? "")) and gets an empty disk")
+        for machine in machines where machine.rejectionReason != nil && machine.process == nil {
+            addTrace("m\(machine.index) was refused (\(machine.rejectionReason ?? "")) and gets an empty disk")
             replaceDisk(machine.index)
         }
     }

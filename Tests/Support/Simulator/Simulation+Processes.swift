@@ -21,10 +21,10 @@ extension Simulation {
 
     /// Creates the initial cluster and returns its hash ring. All machines are registered, the first few are
     /// voters, and no partition has an owner.
-    func found() throws -> HashRing {
+    func bootstrap() throws -> HashRing {
         var commands = [try initialization(at: 0)]
         let ring = try ring(of: 0)
-        guard settings.isFormed else { return ring }
+        guard settings.isBootstrapped else { return ring }
         for machine in machines.dropFirst() {
             commands.append(
                 .register(
@@ -35,22 +35,22 @@ extension Simulation {
         }
         var state = ClusterState()
         _ = state.apply(ClusterEntry(time: time, commands: commands), at: 1)
-        let voters = machines.prefix(settings.voters).map {
+        let voters = machines.prefix(settings.voterCount).map {
             ReplicaID(node: Self.node($0.index), store: $0.disk.store)
         }
         guard let configuration = Raft.Configuration(voters: voters) else {
             throw Violation("these cannot all vote: \(voters)")
         }
-        for machine in machines.prefix(settings.voters) {
+        for machine in machines.prefix(settings.voterCount) {
             machine.disk.raft = Raft.PersistentState(founding: configuration, state: state.encoded())
         }
-        checker.decided = state.map
+        checker.decidedMap = state.map
         return ring
     }
 
     func start(_ index: Int) throws {
         let machine = machines[index]
-        guard machine.process == nil, let founder = machine.disk.founder else { return }
+        guard machine.process == nil, let founder = machine.disk.bootstrapper else { return }
         let seed = draw(1...UInt64(UInt32.max))
         let id = ReplicaID(node: node(index, of: founder), store: machine.disk.store)
         let registration = Registration(
@@ -58,37 +58,37 @@ extension Simulation {
             lastIncarnation: machine.disk.incarnation, profile: profile(index), formats: formats)
         var server = try ControlServer(
             id: id, state: machine.disk.raft, settings: raftSettings, seed: seed)
-        if let broken = settings.without { server.disable(broken.placement, broken.consensus) }
+        if let broken = settings.disabledRule { server.disable(broken.placement, broken.consensus) }
         // The sender check also rejects nodes of other clusters.
-        server.checksSenders = settings.without?.mixesClusters != true
+        server.checksSenders = settings.disabledRule?.mixesClusters != true
         // A process trusts the clock at startup, so revert any clock jump.
-        whole?.clocks[index].jump = 0
+        wholeRun?.clocks[index].offsetMicros = 0
         let process = SimulatedProcess(
             number: nextProcessNumber(), server: server,
             client: ControlClient(
                 registration: registration, voters: peers(of: founder), seed: seed),
             controller: Controller(me: id, settings: controllerSettings))
         machine.process = process
-        note(
+        addTrace(
             "m\(index) starts with store \(machine.disk.store.high), "
                 + "incarnation \(machine.disk.incarnation.rawValue)"
         )
-        events.plan(.tick(machine: index, process: process.number), at: now + draw(1...Self.tickMicros))
+        events.schedule(.tick(machine: index, process: process.number), at: now + draw(1...Self.tickMicros))
     }
 
     func stop(_ index: Int, _ reason: String) {
         guard let process = machines[index].process else { return }
-        note("m\(index) stops: \(reason)")
+        addTrace("m\(index) stops: \(reason)")
         machines[index].process = nil
         closeClientConnections(index)
         endHost(index, process)
         // A sync in progress may have reached the disk, either completely or not at all.
         if machines[index].files != nil {
             closeFiles(index, process)
-        } else if process.isJournalSyncing, happens(50) {
+        } else if process.isJournalSyncing, randomBool(50) {
             storeJournal(index, process, process.journalWrites.count / 2 + 1)
         }
-        if process.isRaftSyncing, happens(50), let write = process.raftWrites.first {
+        if process.isRaftSyncing, randomBool(50), let write = process.raftWrites.first {
             machines[index].disk.raft.apply(write)
         }
         for other in machines.indices where other != index { resetLink(index, other) }
@@ -100,16 +100,16 @@ extension Simulation {
         for (one, other) in [(a, b), (b, a)] {
             guard let process = machines[one].process else { continue }
             process.replication?.handleAll(.linkChanged(node(other, seenBy: one)), now: now)
-            linkBroke(one, other, process)
+            handleBrokenLink(one, other, process)
             gossip(.linkChanged(node(other, seenBy: one)), one, process)
-            take(process.client.handle(.gone(peer(other, seenBy: one))), at: one)
-            take(process.server.handle(.gone(peer(other, seenBy: one)), time: time), at: one)
+            performEffects(process.client.handle(.gone(peer(other, seenBy: one))), at: one)
+            performOutput(process.server.handle(.gone(peer(other, seenBy: one)), time: time), at: one)
         }
     }
 
     // MARK: The control plane
 
-    func take(_ output: ControlServer.Output, at index: Int) {
+    func performOutput(_ output: ControlServer.Output, at index: Int) {
         guard let process = machines[index].process else { return }
         if let fault = output.fault {
             checker.fail("m\(index): consensus contradicts itself: \(fault)")
@@ -124,23 +124,23 @@ extension Simulation {
             send(.reply(reply), from: index, to: machine(peer, seenBy: index), isControl: true)
         }
         withChecker(at: index) { $0.observe(process.server, at: index) }
-        if let leader = output.newLeader { take(process.client.handle(.elected(leader)), at: index) }
+        if let leader = output.newLeader { performEffects(process.client.handle(.elected(leader)), at: index) }
         guard output.hasMapChanged, let map = process.server.state.map else { return }
         withChecker(at: index) { $0.decide(map) }
-        if whole != nil { noteFailovers(map) }
-        take(process.client.handle(.applied(map)), at: index)
+        if wholeRun != nil { recordFailovers(map) }
+        performEffects(process.client.handle(.applied(map)), at: index)
     }
 
     private func syncRaft(_ index: Int, _ process: SimulatedProcess) {
         guard !process.isRaftSyncing, !process.raftWrites.isEmpty else { return }
         process.isRaftSyncing = true
         let count = process.raftWrites.count
-        events.plan(
+        events.schedule(
             .raftSynced(machine: index, process: process.number, count: count), at: now + syncMicros(index))
     }
 
     func raftSynced(_ index: Int, _ number: Int, _ count: Int, _ event: EventQueue.Event) {
-        guard let process = running(index, number, event) else { return }
+        guard let process = processOrDefer(index, number, event) else { return }
         var last: UInt64 = 0
         for write in process.raftWrites.prefix(count) {
             machines[index].disk.raft.apply(write)
@@ -148,37 +148,37 @@ extension Simulation {
         }
         process.raftWrites.removeFirst(count)
         process.isRaftSyncing = false
-        take(process.server.handle(.persisted(last), time: time), at: index)
+        performOutput(process.server.handle(.persisted(last), time: time), at: index)
         syncRaft(index, process)
     }
 
-    func take(_ effects: [ControlClient.Effect], at index: Int) {
+    func performEffects(_ effects: [ControlClient.Effect], at index: Int) {
         guard let process = machines[index].process else { return }
         for effect in effects {
             switch effect {
             case .send(let request, let peer):
                 send(.request(request), from: index, to: machine(peer, seenBy: index), isControl: true)
             case .persistIncarnation(let instance):
-                events.plan(
+                events.schedule(
                     .identitySynced(machine: index, process: process.number, instance),
                     at: now + syncMicros(index))
-            case .registered(let instance): begin(instance, index, process)
+            case .registered(let instance): startIncarnation(instance, index, process)
             case .mapChanged:
                 publishRoutes(index, process)
                 configure(index, process)
-            case .refused(let refusal): return refused(index, refusal)
+            case .refused(let refusal): return handleRejection(index, refusal)
             case .contradiction(let reason): return checker.fail("m\(index): the map goes back: \(reason)")
             case .outcomes(let token, let outcomes):
-                if let order = process.orders.removeValue(forKey: token) {
-                    answered(order, outcomes, index)
+                if let order = process.operatorRequests.removeValue(forKey: token) {
+                    handleOutcomes(order, outcomes, index)
                 }
                 let requests = process.proposals.removeValue(forKey: token) ?? []
                 for (request, outcome) in zip(requests, outcomes) {
-                    note("m\(index): \(request.change) of p\(request.partition.rawValue): \(outcome)")
+                    addTrace("m\(index): \(request.change) of p\(request.partition.rawValue): \(outcome)")
                 }
                 process.replication?.handleOutcomes(requests, outcomes, now: now)
             case .unknown(let token):
-                if let order = process.orders.removeValue(forKey: token) { retryLater(order, index) }
+                if let order = process.operatorRequests.removeValue(forKey: token) { retryLater(order, index) }
                 let requests = process.proposals.removeValue(forKey: token) ?? []
                 process.replication?.handleOutcomes(requests, nil, now: now)
             case .votersChanged: break
@@ -188,19 +188,19 @@ extension Simulation {
         }
     }
 
-    private func refused(_ index: Int, _ refusal: CommandRejection) {
+    private func handleRejection(_ index: Int, _ refusal: CommandRejection) {
         stop(index, "refused: \(refusal)")
         switch refusal {
         case .otherCluster: checker.fail("D29: m\(index) is refused: \(refusal)")
-        case .staleIncarnation, .notUp: events.plan(.start(machine: index), at: now + draw(10_000...500_000))
-        default: machines[index].refusal = "\(refusal)"
+        case .staleIncarnation, .notUp: events.schedule(.start(machine: index), at: now + draw(10_000...500_000))
+        default: machines[index].rejectionReason = "\(refusal)"
         }
     }
 
     // MARK: Replication
 
-    func begin(_ instance: NodeIncarnation, _ index: Int, _ process: SimulatedProcess) {
-        note("m\(index) is \(instance)")
+    func startIncarnation(_ instance: NodeIncarnation, _ index: Int, _ process: SimulatedProcess) {
+        addTrace("m\(index) is \(instance)")
         guard process.replication == nil else { return configure(index, process) }
         guard openFiles(index) else { return }
         process.instance = instance
@@ -208,15 +208,15 @@ extension Simulation {
         let replicas = partitions.enumerated().map { number, stored in
             var replica = Replica(
                 partition: PartitionID(number), me: instance, log: stored.tail,
-                promised: max(stored.promised, stored.end.epoch),
-                committed: machines[index].files?.applied[number] ?? stored.applied,
+                promised: max(stored.promisedEpoch, stored.end.epoch),
+                committed: machines[index].files?.appliedPositions[number] ?? stored.appliedPosition,
                 settings: replicationSettings)
-            replica.rules = settings.without?.replication ?? .all
+            replica.rules = settings.disabledRule?.replication ?? .all
             return replica
         }
         process.replication = ProcessReplicas(
             replicas, of: instance, times: partitions.map(\.time), timeOf: { $0.time })
-        if whole != nil { beginHost(instance, index, process) }
+        if wholeRun != nil { beginHost(instance, index, process) }
         configure(index, process)
         for (bytes, sender) in process.earlyFrames.take() { replicate(bytes, from: sender, index, process) }
         finishRound(index)
@@ -258,8 +258,8 @@ extension Simulation {
     private func configure(_ index: Int, _ process: SimulatedProcess) {
         guard process.instance != nil, let map = process.client.map else { return }
         process.replication?.applyMap(map, now: now)
-        followMembers(map, index, process)
-        followOwners(map, index, process)
+        updateMembers(map, index, process)
+        updateOwners(map, index, process)
         finishRound(index)
     }
 
@@ -270,20 +270,20 @@ extension Simulation {
             if round.writes.isEmpty { syncJournal(index, process) }
             round.perform(in: SimulatedEnvironment(simulation: self, index: index, process: process))
         }
-        if whole != nil { notifyHost(index) }
+        if wholeRun != nil { notifyHost(index) }
     }
 
     func syncJournal(_ index: Int, _ process: SimulatedProcess) {
         guard !process.isJournalSyncing, !process.journalWrites.isEmpty else { return }
         process.isJournalSyncing = true
         let count = process.journalWrites.count
-        events.plan(
+        events.schedule(
             .journalSynced(machine: index, process: process.number, count: count), at: now + syncMicros(index)
         )
     }
 
     func journalSynced(_ index: Int, _ number: Int, _ count: Int, _ event: EventQueue.Event) {
-        guard let process = running(index, number, event) else { return }
+        guard let process = processOrDefer(index, number, event) else { return }
         let last = storeJournal(index, process, writeJournal(index, process, through: count))
         process.isJournalSyncing = false
         process.replication?.didPersist(batch: last, now: now)
@@ -305,20 +305,20 @@ extension Simulation {
         return last
     }
 
-    private func syncMicros(_ index: Int) -> UInt64 { draw(200...1_200) * machines[index].slowness }
+    private func syncMicros(_ index: Int) -> UInt64 { draw(200...1_200) * machines[index].latencyFactor }
 
     // MARK: Packets
 
     func send(_ packet: Packet, from: Int, to: Int, isControl: Bool) {
-        let line = SimulatedNetwork.Line(from: from, to: to, isControl: isControl)
-        let isLate = happens(isFaulty ? settings.extremes.latePercent : 0)
+        let line = SimulatedNetwork.DirectedLink(from: from, to: to, isControl: isControl)
+        let isLate = randomBool(injectsFaults ? settings.extremes.latePercent : 0)
         let latency = isLate ? draw(1_000...settings.extremes.lateMicrosMax) : draw(100...700)
         guard let (arrival, connection) = network.send(line, at: now, latency: latency) else { return }
         let event = EventQueue.Event.arrive(packet, line: line, connection: connection)
-        events.plan(event, at: arrival)
+        events.schedule(event, at: arrival)
         // The mesh may duplicate a frame when it resends unacknowledged data.
-        if case .replication = packet, isFaulty, happens(settings.extremes.repeatedPercent) {
-            events.plan(event, at: arrival + draw(100...50_000))
+        if case .replication = packet, injectsFaults, randomBool(settings.extremes.repeatedPercent) {
+            events.schedule(event, at: arrival + draw(100...50_000))
         }
     }
 }

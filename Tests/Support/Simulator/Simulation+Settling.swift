@@ -9,11 +9,11 @@ extension Simulation {
     var isSettled: Bool {
         guard now > settings.faultyMicros + 1_000_000 else { return false }
         stopsCalling = true
-        guard clients.allSatisfy({ $0.call == nil }), let map = checker.decided else { return false }
-        if let whole {
-            guard now >= whole.nextConvergenceCheck else { return false }
-            self.whole?.nextConvergenceCheck = now + Self.tickMicros
-            guard whole.convergenceBlocker(at: time.rawValue) == nil else { return false }
+        guard clients.allSatisfy({ $0.call == nil }), let map = checker.decidedMap else { return false }
+        if let wholeRun {
+            guard now >= wholeRun.nextConvergenceCheck else { return false }
+            self.wholeRun?.nextConvergenceCheck = now + Self.tickMicros
+            guard wholeRun.convergenceBlocker(at: time.rawValue) == nil else { return false }
         }
         return map.partitions.indices.allSatisfy {
             convergenceBlocker(PartitionID($0), map.partitions[$0]) == nil
@@ -22,7 +22,7 @@ extension Simulation {
 
     private func convergenceBlocker(_ id: PartitionID, _ partition: PartitionState) -> String? {
         guard let owner = partition.owner else { return "it has no owner" }
-        guard partition.inSync.count >= settings.copies else { return "it has too few copies" }
+        guard partition.inSync.count >= settings.replicaCount else { return "it has too few copies" }
         let machine = machines[Self.machine(owner.node)]
         guard let process = machine.process, process.instance == owner,
             let replica = process.replication?.replicas[id]
@@ -37,8 +37,8 @@ extension Simulation {
     }
 
     /// Describes why the cluster has not converged.
-    func unsettled() -> String {
-        guard let map = checker.decided else { return "there is no map" }
+    func convergenceReport() -> String {
+        guard let map = checker.decidedMap else { return "there is no map" }
         let leaders = machines.filter { $0.process?.server.isLeader == true }.map { "m\($0.index)" }
         var lines = ["leaders \(leaders)"]
         for machine in machines {
@@ -53,13 +53,13 @@ extension Simulation {
         for call in clients.compactMap(\.call) {
             lines.append("client \(call.client) waits for p\(call.partition.rawValue)")
         }
-        if let missing = whole?.convergenceBlocker(at: time.rawValue) { lines.append(missing) }
+        if let missing = wholeRun?.convergenceBlocker(at: time.rawValue) { lines.append(missing) }
         for node in map.nodes where machines[Self.machine(node.id)].process?.instance != node.instance {
             let machine = machines[Self.machine(node.id)]
             let process = machine.process.map { "\($0.client.phase), map \($0.client.follower.version)" }
             lines.append(
                 "m\(machine.index) should be \(node.instance) \(node.liveness), is \(process ?? "stopped") "
-                    + (machine.refusal ?? "")
+                    + (machine.rejectionReason ?? "")
             )
         }
         for (number, partition) in map.partitions.enumerated() {

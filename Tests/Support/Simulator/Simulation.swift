@@ -20,23 +20,23 @@ package final class Simulation {
     var clients: [SimulatedClient] = []
     var checker = Checker()
     /// The checkers of any additional clusters, keyed by the machine that bootstrapped each cluster.
-    var others: [Int: Checker] = [:]
+    var otherCheckers: [Int: Checker] = [:]
     var members: [Int: Set<StoreID>] = [:]
     /// The removals that owners requested. Each may take effect until the partition's revision changes.
-    var requested: [PartitionID: Removals] = [:]
+    var requestedRemovals: [PartitionID: Removals] = [:]
     var report: SimulationReport
-    var isFaulty = true
+    var injectsFaults = true
     var stopsCalling = false
     /// The additional state of a whole-node simulation.
-    var whole: WholeRun?
+    var wholeRun: WholeRun?
     private var processCount = 0
     private var nextStore: UInt64 = 1
     /// The random stream for fault times. It is separate from `random`, so removing a fault during shrinking
     /// does not move the other faults.
     private var faultTimes: SplitMix64
     private var nextFault = 0
-    private var happened: [Int] = []
-    /// The event log, if `settings.traces` is set.
+    private var injectedFaults: [Int] = []
+    /// The event log, if `settings.isTracing` is set.
     package private(set) var trace: [String] = []
 
     package init(_ settings: SimulationSettings) throws {
@@ -44,39 +44,39 @@ package final class Simulation {
         random = SplitMix64(seed: settings.seed)
         faultTimes = SplitMix64(seed: ~settings.seed)
         report = SimulationReport(seed: settings.seed)
-        for index in 0..<settings.machines {
+        for index in 0..<settings.machineCount {
             machines.append(SimulatedMachine(index: index, disk: emptyDisk()))
             machines[index].files = emptyFiles()
         }
-        let ring = try found()
+        let ring = try bootstrap()
         if let plan = settings.whole {
             let error = plan.clockErrorMicros
             let clocks = machines.map { _ in SimulatedClock.start - error + draw(0...2 * error) }
-            whole = WholeRun(plan, cluster: cluster, ring: ring, clocks: clocks)
+            wholeRun = WholeRun(plan, cluster: cluster, ring: ring, clocks: clocks)
         }
-        for machine in machines { events.plan(.start(machine: machine.index), at: draw(1...100_000)) }
-        for index in 0..<settings.clients {
+        for machine in machines { events.schedule(.start(machine: machine.index), at: draw(1...100_000)) }
+        for index in 0..<settings.clientCount {
             clients.append(SimulatedClient(index: index))
-            whole?.callers.append(caller(index))
-            events.plan(.clientTurn(index), at: 1_000_000 + draw(0...100_000))
+            wholeRun?.callers.append(makeCaller(index))
+            events.schedule(.clientTurn(index), at: 1_000_000 + draw(0...100_000))
         }
-        events.plan(.operator, at: Self.operatorMicros)
+        events.schedule(.operator, at: Self.operatorMicros)
         for kind in FaultKind.allCases { scheduleFault(kind) }
-        for event in settings.script { events.plan(.scripted(event.kind), at: event.atMicros) }
-        events.plan(.heal, at: settings.faultyMicros)
+        for event in settings.script { events.schedule(.scripted(event.kind), at: event.atMicros) }
+        events.schedule(.heal, at: settings.faultyMicros)
     }
 
     // MARK: Randomness
 
     func draw(_ range: ClosedRange<UInt64>) -> UInt64 { UInt64.random(in: range, using: &random) }
 
-    func happens(_ percent: UInt64) -> Bool { draw(0...99) < percent }
+    func randomBool(_ percent: UInt64) -> Bool { draw(0...99) < percent }
 
     func emptyDisk() -> SimulatedDisk {
         defer { nextStore += 1 }
         return SimulatedDisk(
-            store: StoreID(high: nextStore, low: settings.seed), founder: settings.isFormed ? 0 : nil,
-            partitions: settings.partitions, keepsRows: settings.whole != nil)
+            store: StoreID(high: nextStore, low: settings.seed), founder: settings.isBootstrapped ? 0 : nil,
+            partitions: settings.partitionCount, keepsRows: settings.whole != nil)
     }
 
     /// Schedules the next fault of a kind after an exponentially distributed delay.
@@ -85,18 +85,18 @@ package final class Simulation {
         guard mean > 0 else { return }
         let share = Double(UInt64.random(in: 1...1_000_000, using: &faultTimes)) / 1_000_000
         let delay = 1_000 + UInt64(-Double(mean) * logarithm(share))
-        events.plan(.fault(kind, number: nextFault), at: now + delay)
+        events.schedule(.fault(kind, number: nextFault), at: now + delay)
         nextFault += 1
     }
 
     private func inject(_ kind: FaultKind, number: Int) {
-        guard isFaulty else { return }
+        guard injectsFaults else { return }
         if settings.keptFaults?.contains(number) ?? true {
             let others = random
             random = SplitMix64(seed: settings.seed ^ UInt64(number + 1) << 32)
             if inject(kind) {
-                happened.append(number)
-                note("that was fault \(number)")
+                injectedFaults.append(number)
+                addTrace("that was fault \(number)")
             }
             random = others
         }
@@ -118,15 +118,15 @@ package final class Simulation {
 
     // MARK: Tracing
 
-    func note(_ text: @autoclosure () -> String) {
-        guard settings.traces else { return }
+    func addTrace(_ text: @autoclosure () -> String) {
+        guard settings.isTracing else { return }
         let micros = String(now % 1_000)
         let padding = String(repeating: "0", count: 3 - micros.count)
         trace.append("\(now / 1_000).\(padding)\(micros) ms  \(text())")
     }
 
     /// Mixes values into the run's trace hash.
-    func mark(_ values: UInt64...) {
+    func mixIntoHash(_ values: UInt64...) {
         for value in values { report.traceHash = (report.traceHash ^ value) &* 0x100_0000_01B3 }
     }
 
@@ -142,43 +142,43 @@ package final class Simulation {
             var violation = error as? Violation ?? Violation("\(error)")
             violation.description += " (after \(simulation.now / 1_000) ms)"
             violation.trace = simulation.trace
-            violation.faults = simulation.happened
-            simulation.dissolve()
+            violation.faults = simulation.injectedFaults
+            simulation.shutDown()
             throw violation
         }
     }
 
     /// Shuts down the hosts and releases their suspended tasks.
-    private func dissolve() {
+    private func shutDown() {
         for machine in machines {
             guard let process = machine.process else { continue }
             endHost(machine.index, process)
             closeFiles(machine.index, process)
         }
-        whole?.stepping?.stop()
+        wholeRun?.steppingThread?.stop()
     }
 
     func run() throws -> SimulationReport {
         while let (time, event) = events.next() {
             now = time
-            whole?.setClocks(now)
+            wholeRun?.setClocks(now)
             report.events += 1
             try handle(event)
             if let machine = event.machine {
-                inspect(machine)
+                checkInvariants(machine)
                 wakeHost(machine)
             }
             if let failure = failure { throw Violation(failure) }
-            if !isFaulty, isSettled {
+            if !injectsFaults, isSettled {
                 try checkEnd()
                 report.virtualMicros = now
                 report.trace = trace
                 addWholeNodeStatistics()
-                dissolve()
+                shutDown()
                 return report
             }
             guard now < settings.faultyMicros + settings.healMicros else {
-                throw Violation("no progress after everything was healed: \(unsettled())")
+                throw Violation("no progress after everything was healed: \(convergenceReport())")
             }
         }
         throw Violation("no scheduled event remains")
@@ -187,30 +187,30 @@ package final class Simulation {
     private func handle(_ event: EventQueue.Event) throws {
         switch event {
         case .tick(let machine, let number):
-            guard let process = running(machine, number, event) else { return }
-            events.plan(event, at: now + Self.tickMicros)
+            guard let process = processOrDefer(machine, number, event) else { return }
+            events.schedule(event, at: now + Self.tickMicros)
             observe(machine, process)
-            take(process.client.handle(.tick), at: machine)
-            take(process.server.handle(.tick, time: time), at: machine)
-            leave(machine, process)
+            performEffects(process.client.handle(.tick), at: machine)
+            performOutput(process.server.handle(.tick, time: time), at: machine)
+            advanceShutdown(machine, process)
             retryRoutedCalls(machine, process)
             notifyClients(machine, process)
-            control(machine, process)
+            tickController(machine, process)
             process.replication?.handleAll(.tick, now: now)
             finishRound(machine)
         case .arrive(let packet, let line, let connection):
             guard network.isCurrent(line, connection) else { return }
-            try arrive(packet, line, event)
+            try deliver(packet, line, event)
         case .raftSynced(let machine, let number, let count): raftSynced(machine, number, count, event)
         case .journalSynced(let machine, let number, let count): journalSynced(machine, number, count, event)
         case .identitySynced(let machine, let number, let instance):
-            guard let process = running(machine, number, event) else { return }
+            guard let process = processOrDefer(machine, number, event) else { return }
             machines[machine].disk.incarnation = instance.incarnation
             machines[machine].disk.node = instance.node
-            if settings.without?.startsEarly ?? false { begin(instance, machine, process) }
-            take(process.client.handle(.incarnationPersisted), at: machine)
+            if settings.disabledRule?.startsEarly ?? false { startIncarnation(instance, machine, process) }
+            performEffects(process.client.handle(.incarnationPersisted), at: machine)
         case .snapshotEnded(let machine, let number, let partition, let replica):
-            guard let process = running(machine, number, event) else { return }
+            guard let process = processOrDefer(machine, number, event) else { return }
             process.replication?.handle(.snapshotEnded(replica), of: partition, now: now)
             finishRound(machine)
         case .start(let machine): try start(machine)
@@ -218,19 +218,19 @@ package final class Simulation {
         case .scripted(let kind): try inject(kind)
         case .refused(let asker, let peer):
             guard let process = machines[asker].process else { return }
-            take(process.client.handle(.gone(peer)), at: asker)
+            performEffects(process.client.handle(.gone(peer)), at: asker)
         case .heal: heal()
         case .operator:
-            operate()
-            events.plan(.operator, at: now + Self.operatorMicros)
-        case .hostRound(let machine, let number): hostRound(machine, number, event)
-        case .apply(let machine, let number): applyTables(machine, number, event)
+            runOperator()
+            events.schedule(.operator, at: now + Self.operatorMicros)
+        case .hostRound(let machine, let number): runHostRound(machine, number, event)
+        case .apply(let machine, let number): applyCommitted(machine, number, event)
         case .exitAfterTrap(let machine, let number):
-            if let node = running(machine, number, event)?.node { exitAfterTrap(machine, node) }
+            if let node = processOrDefer(machine, number, event)?.node { exitAfterTrap(machine, node) }
         case .world(let call): completeServiceCall(call)
-        case .clientTurn(let index): if whole == nil { nextCall(index) } else { nextRequest(index) }
+        case .clientTurn(let index): if wholeRun == nil { startNextCall(index) } else { startNextRequest(index) }
         case .clientConnects(let client, let link, let machine): acceptClientConnection(client, link, machine)
-        case .clientLinked(let client, let link, let isOpen): linked(client, link, isOpen: isOpen)
+        case .clientLinked(let client, let link, let isOpen): handleLinkChange(client, link, isOpen: isOpen)
         case .clientTick(let client): tickClient(client)
         case .clientTimeout(let index, let attempt):
             if clients[index].call != nil, clients[index].attempt == attempt { sendCall(index) }
@@ -241,10 +241,10 @@ package final class Simulation {
 
     /// Returns the event's process if it is running. If the process is paused, postpones the event until the
     /// pause ends.
-    func running(_ machine: Int, _ number: Int, _ event: EventQueue.Event) -> SimulatedProcess? {
+    func processOrDefer(_ machine: Int, _ number: Int, _ event: EventQueue.Event) -> SimulatedProcess? {
         guard let process = machines[machine].process, process.number == number else { return nil }
         guard process.pausedUntil <= now else {
-            events.plan(event, at: process.pausedUntil)
+            events.schedule(event, at: process.pausedUntil)
             return nil
         }
         return process

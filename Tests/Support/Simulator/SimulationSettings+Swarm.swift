@@ -16,12 +16,12 @@ extension SimulationSettings {
 
         var settings = SimulationSettings(seed: seed)
         let (size, factor) = (pick(3, 3, 5), pick(2, 2, 3))
-        settings.machines = machines ?? size
-        settings.copies = min(copies ?? factor, settings.machines)
+        settings.machineCount = machines ?? size
+        settings.replicaCount = min(copies ?? factor, settings.machineCount)
         let voters = pick(3, 3, 5)
-        settings.voters = settings.machines < 3 ? 1 : min(voters, settings.machines)
-        settings.partitions = pick(1, 2, 4, 8, 8)
-        settings.clients = pick(1, 3, 6)
+        settings.voterCount = settings.machineCount < 3 ? 1 : min(voters, settings.machineCount)
+        settings.partitionCount = pick(1, 2, 4, 8, 8)
+        settings.clientCount = pick(1, 3, 6)
         settings.faultyMicros = pick(4_000_000, 8_000_000, 16_000_000)
         for rate in FaultRates.all {
             let percent = pick(30, 70, 100, 200, 400) as UInt64

@@ -6,7 +6,7 @@ extension SimulationSettings {
     package static var faultNames: [String] { FaultKind.allCases.map(\.rawValue) }
 
     /// Disables the named rule. An unknown name leaves all rules enabled.
-    package mutating func leaveOut(rule name: String) { without = BrokenRule.named(name) }
+    package mutating func disable(rule name: String) { disabledRule = BrokenRule.named(name) }
 
     /// Derives a counter plan or a whole-node plan from a seed.
     package static func plan(
@@ -18,14 +18,14 @@ extension SimulationSettings {
     }
 
     /// A summary of the cluster's size and faults.
-    package var plan: String {
+    package var summary: String {
         let kinds = FaultKind.allCases.compactMap { kind -> String? in
             let mean = kind.meanMicros(faults)
             return mean == 0 ? nil : "\(kind.rawValue) every \(mean / 1_000) ms"
         }
         return """
-            plan of seed \(seed): \(machines) machines, \(voters) voters, \(copies) copies of \(partitions) \
-            partitions, \(clients) clients, faults for \(faultyMicros / 1_000) ms
+            plan of seed \(seed): \(machineCount) machines, \(voterCount) voters, \(replicaCount) copies of \(partitionCount) \
+            partitions, \(clientCount) clients, faults for \(faultyMicros / 1_000) ms
             faults: \(kinds.joined(separator: ", "))\(keptFaults.map { "; only \($0.sorted())" } ?? "")
             \(extremes)\(whole.map { "\n\($0)" } ?? "")
             """
@@ -36,7 +36,7 @@ extension SimulationSettings {
         var words = ["swift run -c release simulate\(whole == nil ? "" : " --whole") --seed \(seed)"]
         if let machines { words.append("--machines \(machines)") }
         if let copies { words.append("--copies \(copies)") }
-        if let without { words.append("--without \(without.name)") }
+        if let disabledRule { words.append("--without \(disabledRule.name)") }
         if let keptFaults {
             let numbers = keptFaults.sorted().map { "\($0)" }.joined(separator: ",")
             words.append("--faults \(numbers.isEmpty ? "none" : numbers)")

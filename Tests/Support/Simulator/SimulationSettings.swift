@@ -3,13 +3,13 @@ import ApusReplicationCore
 /// The plan of one simulation: the cluster's size and its fault rates. Times are in virtual microseconds.
 package struct SimulationSettings: Hashable, Sendable {
     package var seed: UInt64
-    package var machines = 3
+    package var machineCount = 3
     /// Whether all machines start as one cluster. Otherwise the script must bootstrap one.
-    package var isFormed = true
-    package var voters = 3
-    package var copies = 2
-    package var partitions = 8
-    package var clients = 4
+    package var isBootstrapped = true
+    package var voterCount = 3
+    package var replicaCount = 2
+    package var partitionCount = 8
+    package var clientCount = 4
     /// The length of the fault phase, after which all faults are healed and the cluster must converge.
     package var faultyMicros: UInt64 = 12_000_000
     /// How long convergence may take.
@@ -25,11 +25,11 @@ package struct SimulationSettings: Hashable, Sendable {
     /// The numbers of the faults to inject, or nil to inject all faults. Used for shrinking.
     package var keptFaults: Set<Int>?
     /// Whether to record an event log.
-    package var traces = false
+    package var isTracing = false
     /// Whether to record each client's calls and results.
     package var recordsHistory = false
     /// The rule to disable, if any.
-    package var without: BrokenRule?
+    package var disabledRule: BrokenRule?
 
     package init(seed: UInt64) { self.seed = seed }
 }
@@ -108,7 +108,7 @@ package struct SimulatedOperation: Hashable, Sendable {
     package var partition: Int
     package var isRead: Bool
     package var calledAt: UInt64
-    package var answeredAt: UInt64
+    package var returnedAt: UInt64
     package var result: UInt64
 }
 
@@ -117,24 +117,24 @@ package struct SimulationReport: Hashable, Sendable {
     package var seed: UInt64
     package var virtualMicros: UInt64 = 0
     package var events = 0
-    package var acknowledged = 0
+    package var acknowledgedCount = 0
     package var commits = 0
     package var promotions = 0
     /// The number of partition handovers that were started.
     package var handovers = 0
     /// The number of times the controller declared a node down.
-    package var declaredDown = 0
+    package var nodeDownCount = 0
     package var faults: [String: Int] = [:]
     /// The number of calls to the mock service. `lateEffects` counts those from deposed owners, and `records`
     /// counts committed turns.
     package var effects = 0
     /// The number of redirects that whole-node clients followed.
     package var redirects = 0
-    package var timedOut = 0
+    package var timeoutCount = 0
     /// The longest that a node took to respond to a request that does not wait for a workflow.
     package var responseMicrosMax: UInt64 = 0
     /// The number of writes that failed because the partition's owner could not commit them.
-    package var uncommitted = 0
+    package var failedCommitCount = 0
     /// The start and end times of each client's calls, if `recordsHistory` is set.
     package var callTimes: [Int: [ClosedRange<UInt64>]] = [:]
     /// The time at which each machine's first failover completed. A failover is complete when the machine is
@@ -144,8 +144,8 @@ package struct SimulationReport: Hashable, Sendable {
     package var records = 0
     /// The number of traps in actor code.
     package var traps = 0
-    package var poisoned = 0
-    package var collapses = 0
+    package var trapErrorCount = 0
+    package var trapExitCount = 0
     /// A hash of the run's events. Runs with the same seed and settings must produce the same hash.
     package var traceHash: UInt64 = 0
     /// The event log, if tracing is enabled.

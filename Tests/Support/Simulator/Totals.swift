@@ -3,17 +3,17 @@ package struct Totals: Sendable {
     package private(set) var runs = 0
     package private(set) var virtualMicros: UInt64 = 0
     package private(set) var events = 0
-    package private(set) var acknowledged = 0
+    package private(set) var acknowledgedCount = 0
     package private(set) var promotions = 0
     package private(set) var handovers = 0
-    package private(set) var declaredDown = 0
+    package private(set) var nodeDownCount = 0
     package private(set) var effects = 0
     package private(set) var records = 0
     package private(set) var redirects = 0
-    package private(set) var timedOut = 0
+    package private(set) var timeoutCount = 0
     package private(set) var traps = 0
-    package private(set) var poisoned = 0
-    package private(set) var collapses = 0
+    package private(set) var trapErrorCount = 0
+    package private(set) var trapExitCount = 0
     package private(set) var faults: [String: Int] = [:]
 
     package init() {}
@@ -22,26 +22,26 @@ package struct Totals: Sendable {
         runs += 1
         virtualMicros += report.virtualMicros
         events += report.events
-        acknowledged += report.acknowledged
+        acknowledgedCount += report.acknowledgedCount
         promotions += report.promotions
         handovers += report.handovers
-        declaredDown += report.declaredDown
+        nodeDownCount += report.nodeDownCount
         effects += report.effects
         records += report.records
         redirects += report.redirects
-        timedOut += report.timedOut
+        timeoutCount += report.timeoutCount
         traps += report.traps
-        poisoned += report.poisoned
-        collapses += report.collapses
+        trapErrorCount += report.trapErrorCount
+        trapExitCount += report.trapExitCount
         faults.merge(report.faults, uniquingKeysWith: +)
     }
 
     /// A one-line summary of redirects and timeouts.
-    package var routing: String { "clients followed \(redirects) redirects and gave \(timedOut) looks up" }
+    package var routingSummary: String { "clients followed \(redirects) redirects and gave \(timeoutCount) looks up" }
 
     /// A one-line summary of traps.
-    package var poison: String {
-        "actors' code trapped \(traps) times and ended \(collapses) processes; \(poisoned) calls were refused"
+    package var trapSummary: String {
+        "actors' code trapped \(traps) times and ended \(trapExitCount) processes; \(trapErrorCount) calls were refused"
     }
 
     package var virtualSeconds: Double { Double(virtualMicros) / 1_000_000 }

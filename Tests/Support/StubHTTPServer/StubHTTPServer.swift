@@ -14,7 +14,7 @@ package final class StubHTTPServer: Sendable {
     package typealias Handler = @Sendable (StubRequest, StubResponse) async throws -> Void
 
     private final class Connections: Sendable {
-        let open = Mutex<[ObjectIdentifier: any Channel]>([:])
+        let channels = Mutex<[ObjectIdentifier: any Channel]>([:])
         let total = Atomic(0)
     }
 
@@ -32,8 +32,8 @@ package final class StubHTTPServer: Sendable {
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelInitializer { channel in
                 let id = ObjectIdentifier(channel)
-                connections.open.withLock { $0[id] = channel }
-                channel.closeFuture.whenComplete { _ in connections.open.withLock { $0[id] = nil } }
+                connections.channels.withLock { $0[id] = channel }
+                channel.closeFuture.whenComplete { _ in connections.channels.withLock { $0[id] = nil } }
                 return channel.eventLoop.makeCompletedFuture {
                     let pipeline = channel.pipeline.syncOperations
                     // Pipelining assistance stops reading during a response, which would hide a disconnect.
@@ -51,7 +51,7 @@ package final class StubHTTPServer: Sendable {
     /// Closes the listener and all connections.
     package func stop() async {
         try? await listener.close()
-        for channel in connections.open.withLock({ Array($0.values) }) { try? await channel.close() }
+        for channel in connections.channels.withLock({ Array($0.values) }) { try? await channel.close() }
     }
 }
 
@@ -99,7 +99,7 @@ package struct StubResponse: Sendable {
 
     /// Closes the connection without ending the response.
     /// - Parameter reset: Whether to send a TCP reset instead of closing gracefully.
-    package func cut(reset: Bool = false) async throws {
+    package func disconnect(reset: Bool = false) async throws {
         if reset, let socket = channel as? any SocketOptionProvider {
             try await socket.setSoLinger(.init(l_onoff: 1, l_linger: 0)).get()
         }
@@ -136,7 +136,7 @@ private final class RequestReader: ChannelInboundHandler {
             guard let request = request.take() else { return }
             let response = StubResponse(channel: context.channel)
             Task { [handler] in
-                do { try await handler(request, response) } catch { try? await response.cut() }
+                do { try await handler(request, response) } catch { try? await response.disconnect() }
             }
         }
     }

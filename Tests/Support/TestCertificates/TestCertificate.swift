@@ -34,7 +34,7 @@ package struct TestCertificate: Sendable {
     }
 
     /// Deletes the files.
-    package func end() {
+    package func deleteFiles() {
         for path in [file, keyFile] { try? FileManager.default.removeItem(atPath: path) }
     }
 }

@@ -13,19 +13,19 @@ package final class EffectLog: Sendable {
         package var incarnation: Int
     }
 
-    private struct Live {
+    private struct LogState {
         var entries: [Entry] = []
         var incarnation = 0
         var hooks: [String: @Sendable () -> Void] = [:]
     }
 
-    private let live = Mutex(Live())
+    private let logState = Mutex(LogState())
     package init() {}
 
     /// Records an effect.
-    package func note(_ name: String) {
+    package func record(_ name: String) {
         let attempt = StepAttempt.current
-        let hook = live.withLock { live in
+        let hook = logState.withLock { live in
             live.entries.append(
                 Entry(
                     name: name, step: attempt?.step ?? "", idempotencyKey: attempt?.idempotencyKey ?? "",
@@ -36,13 +36,13 @@ package final class EffectLog: Sendable {
     }
 
     /// Registers a hook for the named effect, for example to crash the node during that effect.
-    package func when(_ name: String, _ body: @escaping @Sendable () -> Void) {
-        live.withLock { $0.hooks[name] = body }
+    package func onEffect(_ name: String, _ body: @escaping @Sendable () -> Void) {
+        logState.withLock { $0.hooks[name] = body }
     }
 
-    func nextIncarnation() { live.withLock { $0.incarnation += 1 } }
+    func advanceIncarnation() { logState.withLock { $0.incarnation += 1 } }
 
-    package var entries: [Entry] { live.withLock { $0.entries } }
+    package var entries: [Entry] { logState.withLock { $0.entries } }
     /// The effect names in order, excluding attempts that were repeated after a restart.
     package var names: [String] {
         var seen: Set<String> = []

@@ -23,13 +23,13 @@ package final class HarnessNode<R: Registry>: Sendable {
     private let kinds: Mutex<[any ActorKindDefinition]>
     private let settings: Mutex<HostSettings>
     private let instance: Mutex<HostInstance>
-    private let completed = Mutex<[Int: Set<String>]>([:])
+    private let recoveredSteps = Mutex<[Int: Set<String>]>([:])
     private let sequence = Atomic<UInt64>(0)
-    private let crashedAsChosen = Atomic<Bool>(false)
+    private let didInjectCrash = Atomic<Bool>(false)
     private let session = SessionID(high: 7, low: 7)
     private let addresses = Mutex<Set<ActorAddress>>([])
 
-    init(_ registry: R, log: EffectLog, way: WorkflowHarness<R>.Way, stepStopTimeout: Duration) throws {
+    init(_ registry: R, log: EffectLog, way: WorkflowHarness<R>.Mode, stepStopTimeout: Duration) throws {
         let kinds = try RegistryReader.kinds(of: registry)
         self.kinds = Mutex(kinds)
         effects = log
@@ -64,13 +64,13 @@ package final class HarnessNode<R: Registry>: Sendable {
     package var host: ActorHost { current.host }
     package var store: MemoryStore { current.store }
     /// Whether the scheduled crash has occurred.
-    var hasCrashedAsChosen: Bool {
-        crashedAsChosen.load(ordering: .relaxed) || current.store.hasReachedCrashPoint
+    var hasInjectedCrash: Bool {
+        didInjectCrash.load(ordering: .relaxed) || current.store.hasReachedCrashPoint
     }
     /// The number of incarnations, which is 1 if the node never restarted.
-    package var incarnations: Int { current.number + 1 }
+    package var incarnationCount: Int { current.number + 1 }
 
-    func end() { current.host.abandon() }
+    func shutDown() { current.host.abandon() }
 
     /// Crashes the node and restarts it from its durable data. May be called from an effect. Does nothing if
     /// the incarnation `number` has already ended.
@@ -85,11 +85,11 @@ package final class HarnessNode<R: Registry>: Sendable {
         let ended = instance.withLock { instance -> MemoryStore? in
             if let number, number != instance.number { return nil }
             let ended = instance.store
-            if ended.hasReachedCrashPoint { crashedAsChosen.store(true, ordering: .relaxed) }
+            if ended.hasReachedCrashPoint { didInjectCrash.store(true, ordering: .relaxed) }
             instance.host.abandon()
             let store = replacement ?? instance.store.reopened()
-            effects.nextIncarnation()
-            completed.withLock {
+            effects.advanceIncarnation()
+            recoveredSteps.withLock {
                 $0[instance.number + 1] = Self.completedSteps(in: store, addresses.withLock { $0 })
             }
             instance = HostInstance(
@@ -147,7 +147,7 @@ package final class HarnessNode<R: Registry>: Sendable {
     /// Checks that no step was executed after a restart that recovered its result (W2).
     func checkEffects() throws {
         for entry in effects.entries {
-            if completed.withLock({ $0[entry.incarnation]?.contains(entry.idempotencyKey) }) ?? false {
+            if recoveredSteps.withLock({ $0[entry.incarnation]?.contains(entry.idempotencyKey) }) ?? false {
                 throw WorkflowHarness<R>.Failure(
                     description: "step \(entry.step) was executed again in incarnation \(entry.incarnation)")
             }
@@ -177,7 +177,7 @@ package final class HarnessNode<R: Registry>: Sendable {
                 await Task.yield()
             }
             let outcome: Result<ActorReply, ActorError>? = await withUnsafeContinuation { continuation in
-                let once = Once(continuation)
+                let once = SingleUseContinuation(continuation)
                 instance.store.onCrash { once.resume(nil) }
                 instance.host.submit(request) { once.resume($0) }
             }
@@ -240,7 +240,7 @@ package final class HarnessNode<R: Registry>: Sendable {
     }
 
     /// Performs a request and returns its error code, or nil if it succeeds.
-    package func refusal(
+    package func errorCode(
         _ kind: String, _ key: String, _ operation: ActorRequest.Operation,
         as identity: RequestIdentity? = nil
     ) async throws -> String? {
@@ -277,13 +277,13 @@ package final class HarnessNode<R: Registry>: Sendable {
     }
 
     /// Waits for a condition without advancing the clock.
-    package func until(_ what: String, _ condition: () async throws -> Bool) async throws {
+    package func waitFor(_ what: String, _ condition: () async throws -> Bool) async throws {
         try await waitUntil(what, every: nil, condition)
     }
 }
 
 /// A continuation that ignores all but the first `resume`.
-private final class Once<Value: Sendable>: Sendable {
+private final class SingleUseContinuation<Value: Sendable>: Sendable {
     private let continuation: Mutex<UnsafeContinuation<Value, Never>?>
     init(_ continuation: UnsafeContinuation<Value, Never>) { self.continuation = Mutex(continuation) }
     func resume(_ value: Value) {
@@ -297,7 +297,7 @@ private final class Once<Value: Sendable>: Sendable {
 
 extension HarnessNode {
     /// Sends a management command. Returns "done", "nothing to do", or the error code.
-    package func steer(
+    package func manage(
         _ kind: String, _ key: String, _ command: Steering.Command
     ) async throws -> String {
         do {

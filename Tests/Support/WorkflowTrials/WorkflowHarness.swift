@@ -9,7 +9,7 @@ import ApusRuntime
 /// After a crash, pending requests are retried with the same identity, as the client library does. The
 /// harness also checks that no step with a recorded result is executed again (W2).
 package struct WorkflowHarness<R: Registry>: Sendable {
-    package enum Way: Sendable, CustomStringConvertible {
+    package enum Mode: Sendable, CustomStringConvertible {
         case live
         case hibernatedAtEveryWait
         case crashedAfter(records: Int)
@@ -48,7 +48,7 @@ package struct WorkflowHarness<R: Registry>: Sendable {
         _ script: @Sendable (HarnessNode<R>) async throws -> Observation
     ) async throws -> (observation: Observation, effects: [EffectLog.Entry]) {
         let (expected, effects, _) = try await run(.live, script)
-        for way in [Way.hibernatedAtEveryWait] { try await compare(way, expected, script) }
+        for way in [Mode.hibernatedAtEveryWait] { try await compare(way, expected, script) }
         var records = 0
         while try await compare(.crashedAfter(records: records), expected, script) {
             records += 1
@@ -62,7 +62,7 @@ package struct WorkflowHarness<R: Registry>: Sendable {
     /// Runs one mode and compares its result. Returns whether the scheduled crash occurred.
     @discardableResult
     private func compare<Observation: Equatable & Sendable>(
-        _ way: Way, _ expected: Observation, _ script: @Sendable (HarnessNode<R>) async throws -> Observation
+        _ way: Mode, _ expected: Observation, _ script: @Sendable (HarnessNode<R>) async throws -> Observation
     ) async throws -> Bool {
         let (observed, _, crashed) = try await run(way, script)
         guard observed == expected else {
@@ -73,18 +73,18 @@ package struct WorkflowHarness<R: Registry>: Sendable {
 
     /// Runs the script in one mode.
     package func run<Observation: Equatable & Sendable>(
-        _ way: Way, _ script: @Sendable (HarnessNode<R>) async throws -> Observation
+        _ way: Mode, _ script: @Sendable (HarnessNode<R>) async throws -> Observation
     ) async throws -> (observation: Observation, effects: [EffectLog.Entry], crashed: Bool) {
         let log = EffectLog()
         let node = try HarnessNode(makeRegistry(log), log: log, way: way, stepStopTimeout: stepStopTimeout)
         do {
             let observation = try await script(node)
-            let crashed = node.hasCrashedAsChosen
-            node.end()
+            let crashed = node.hasInjectedCrash
+            node.shutDown()
             try node.checkEffects()
             return (observation, log.entries, crashed)
         } catch {
-            node.end()
+            node.shutDown()
             throw Failure(description: "\(way): \(error)")
         }
     }

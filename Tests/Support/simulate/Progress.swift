@@ -10,28 +10,28 @@ import Darwin
 struct Progress {
     private var totals = Totals()
     private let start = ContinuousClock.now
-    private var last = ContinuousClock.now
+    private var lastPrintedAt = ContinuousClock.now
     private let isTerminal = isatty(1) == 1
 
     mutating func add(_ report: SimulationReport) {
         totals.add(report)
-        guard isTerminal, ContinuousClock.now - last >= .seconds(1) else { return }
-        last = .now
-        put("\u{1B}[2K\r\(totals.runs) seeds, \(virtualHours) virtual hours, \(speed)")
+        guard isTerminal, ContinuousClock.now - lastPrintedAt >= .seconds(1) else { return }
+        lastPrintedAt = .now
+        printInline("\u{1B}[2K\r\(totals.runs) seeds, \(virtualHours) virtual hours, \(speed)")
     }
 
     /// Erases the progress line.
-    func clear() { if isTerminal { put("\u{1B}[2K\r") } }
+    func clear() { if isTerminal { printInline("\u{1B}[2K\r") } }
 
     func printSummary() {
         clear()
         print("\(totals.runs) seeds, \(virtualHours) virtual hours, \(speed)")
         print(
-            "\(totals.events) events, \(totals.acknowledged) answers, \(totals.promotions) promotions, "
+            "\(totals.events) events, \(totals.acknowledgedCount) answers, \(totals.promotions) promotions, "
                 + "\(totals.handovers) handovers")
-        print("\(totals.declaredDown) nodes declared down by the controller")
-        if totals.effects > 0 { print(totals.routing) }
-        if totals.traps > 0 { print(totals.poison) }
+        print("\(totals.nodeDownCount) nodes declared down by the controller")
+        if totals.effects > 0 { print(totals.routingSummary) }
+        if totals.traps > 0 { print(totals.trapSummary) }
         print("faults: \(totals.faultsByKind)")
     }
 
@@ -43,7 +43,7 @@ struct Progress {
     }
 
     /// Writes without a newline, so that the next update can overwrite the text.
-    private func put(_ text: String) {
+    private func printInline(_ text: String) {
         let bytes = Array(text.utf8)
         _ = write(1, bytes, bytes.count)
     }

@@ -101,7 +101,7 @@ struct Simulate: ParsableCommand {
     }
 
     private func measureGossip() {
-        for line in GossipTable.head { print(line) }
+        for line in GossipTable.header { print(line) }
         let period = periodMillis.map { Duration.milliseconds($0) }
         for size in gossipSizes ?? [] {
             for scenario in GossipTable.scenarios(nodes: size, seed: seed ?? 1, period: period) {
@@ -119,7 +119,7 @@ struct Simulate: ParsableCommand {
 
     private func settings(_ seed: UInt64) -> SimulationSettings {
         var settings = SimulationSettings.plan(whole: whole, seed: seed, machines: machines, copies: copies)
-        if let without { settings.leaveOut(rule: without) }
+        if let without { settings.disable(rule: without) }
         if let faultyMillis { settings.faultyMicros = faultyMillis * 1_000 }
         settings.keptFaults = keptFaults
         return settings
@@ -127,7 +127,7 @@ struct Simulate: ParsableCommand {
 
     /// Runs a simulation with a real-time watchdog, because virtual time does not advance in an infinite
     /// loop.
-    private func runWatched(_ settings: SimulationSettings) throws(Violation) -> SimulationReport {
+    private func runWithWatchdog(_ settings: SimulationSettings) throws(Violation) -> SimulationReport {
         let timer = DispatchSource.makeTimerSource()
         timer.schedule(deadline: .now() + .seconds(Int(patienceSeconds)))
         timer.setEventHandler { [self] in
@@ -142,19 +142,19 @@ struct Simulate: ParsableCommand {
 
     private func runOne(_ seed: UInt64) throws {
         var settings = settings(seed)
-        settings.traces = true
+        settings.isTracing = true
         do {
-            let report = try runWatched(settings)
+            let report = try runWithWatchdog(settings)
             for line in report.trace { print(line) }
-            print(settings.plan)
+            print(settings.summary)
             print(
                 "seed \(seed): \(report.virtualMicros / 1_000) virtual ms, \(report.events) events,",
-                "\(report.acknowledged) answers,",
+                "\(report.acknowledgedCount) answers,",
                 whole ? "\(report.records) turns, \(report.effects) effects," : "",
                 "trace hash \(String(report.traceHash, radix: 16))")
         } catch {
             for line in error.trace { print(line) }
-            print(settings.plan)
+            print(settings.summary)
             try fail(settings, error)
         }
     }
@@ -165,7 +165,7 @@ struct Simulate: ParsableCommand {
         var failed: [UInt64] = []
         let end = minutes.map { ContinuousClock.now + .seconds($0 * 60) }
         while end.map({ ContinuousClock.now < $0 }) ?? (seed - from < seeds ?? 1_000) {
-            do { progress.add(try runWatched(settings(seed))) } catch {
+            do { progress.add(try runWithWatchdog(settings(seed))) } catch {
                 progress.clear()
                 guard keepGoing else {
                     progress.printSummary()
@@ -191,7 +191,7 @@ struct Simulate: ParsableCommand {
             _ = try Simulation.run(smallest)
             print("seed \(seed) does not fail")
         } catch {
-            print(smallest.plan)
+            print(smallest.summary)
             try fail(smallest, error)
         }
     }

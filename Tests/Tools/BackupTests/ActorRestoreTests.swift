@@ -70,7 +70,7 @@ private struct Sale: DurableActor {
     }
 }
 
-private struct Books: Registry {
+private struct RestoreKinds: Registry {
     let sale = Sale()
     let ledger = Ledger()
     let meter = Meter()
@@ -91,7 +91,7 @@ final class ActorRestoreTests {
 
     private static func start(_ directory: String) async throws -> Node {
         try await Node.start(
-            Books(), configuration: NodeConfiguration(dataDirectory: directory, port: 0),
+            RestoreKinds(), configuration: NodeConfiguration(dataDirectory: directory, port: 0),
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         ) { Issue.record($0) }
     }
@@ -123,7 +123,7 @@ final class ActorRestoreTests {
                 named: BackupRun(from: restore.node, to: restore.folder, rate: nil).run().name))
     }
 
-    private func notes() async throws -> Int? {
+    private func noteCount() async throws -> Int? {
         guard case .output(let output) = try await performRequest(.action("notes", input: .null)) else {
             return nil
         }
@@ -140,13 +140,13 @@ final class ActorRestoreTests {
         let after = try await restore.node.downloadDatabase(of: address)
         #expect(try await restore.apply(image, from: "then") == false)
         try await addLedgerEntry(bytes: 100_000, key: "later")
-        #expect(try await notes() == 3)
+        #expect(try await noteCount() == 3)
         #expect(try await restore.node.downloadDatabase(of: address).hashValue == before.hashValue)
         #expect(try await backUp().items.count { $0.space == .message } == 2)
         _ = try await restore.apply(restore.replacedImage(), from: "before")
         #expect(try await restore.node.downloadDatabase(of: address).hashValue == after.hashValue)
         try await addLedgerEntry()
-        #expect(try await notes() == 5)
+        #expect(try await noteCount() == 5)
         try await node.stop()
     }
 
@@ -157,7 +157,7 @@ final class ActorRestoreTests {
         try await performRequest(.destroy)
         _ = try await restore.apply(image, from: "then")
         #expect(try await addLedgerEntry() == name)
-        #expect(try await notes() == 2)
+        #expect(try await noteCount() == 2)
         _ = try await restore.apply(restore.replacedImage(), from: "before")
         await #expect(throws: ActorError.notFound(address)) { try await self.performRequest(.describe) }
         try await node.stop()
@@ -186,23 +186,23 @@ final class ActorRestoreTests {
         #expect("\(String(describing: failure))".contains("only partly restored"))
         #expect(await refusal(.restore(piece: pieces[1], source: "b")) == "not_restorable")
         _ = try await restore.apply(image, from: "then")
-        #expect(try await notes() == 1)
+        #expect(try await noteCount() == 1)
         try await node.stop()
     }
 
     @Test("W31: a later message that was taken and not completed is delivered again")
-    func takenMessage() async throws {
+    func uncompletedMessageIsRedelivered() async throws {
         let name = try await addLedgerEntry()
         let image = try await backUp()
         try await performRequest(
             .request(queue: "entries", body: Payload("0"), timeoutMillis: 0), key: "held")
-        while try await notes() != 2 { await Task.yield() }
+        while try await noteCount() != 2 { await Task.yield() }
         _ = try await restore.apply(image, from: "then")
         try await performRequest(.send(queue: "unread", body: Payload("1")))
         let again = ActorRequest.Operation.request(
             queue: "entries", body: Payload("0"), timeoutMillis: 20_000)
         #expect(try await performRequest(again, key: "held") == name)
-        #expect(try await notes() == 2)
+        #expect(try await noteCount() == 2)
         try await node.stop()
     }
 
@@ -218,7 +218,7 @@ final class ActorRestoreTests {
             try await self.restore.apply(broken, from: "before", isUndo: true)
         }
         _ = try await restore.apply(restore.replacedImage(), from: "before", isUndo: true)
-        #expect(try await notes() == 2)
+        #expect(try await noteCount() == 2)
         try await node.stop()
     }
 
@@ -238,14 +238,14 @@ final class ActorRestoreTests {
         }
         _ = try await restore.apply(restore.replacedImage(), from: "before", isUndo: true)
         try await performRequest(.steer(Steering(.release)))
-        #expect(try await notes() == 2)
+        #expect(try await noteCount() == 2)
         try await node.stop()
     }
 
     @Test("A message of a plain queue that the current iteration has taken is queued again")
-    func plainMessageInProgress() async throws {
+    func messageInProgressIsRequeued() async throws {
         try await performRequest(.send(queue: "entries", body: Payload("1")))
-        while try await notes() != 1 { await Task.yield() }
+        while try await noteCount() != 1 { await Task.yield() }
         let image = try await backUp()
         try await performRequest(.send(queue: "unread", body: Payload("1")))
         while try await backUp().items.contains(where: { $0.space == .message }) {}
@@ -263,7 +263,7 @@ final class ActorRestoreTests {
     }
 
     @Test("A message that a finished race took is queued again")
-    func messageOfARace() async throws {
+    func messageTakenByRaceIsRequeued() async throws {
         address = try #require(ActorAddress(path: "sale/a"))
         try await performRequest(.getOrCreate(input: nil))
         let image = try await backUp()
@@ -276,7 +276,7 @@ final class ActorRestoreTests {
     }
 
     @Test("A message that became a dead letter after the backup exists once")
-    func movedMessage() async throws {
+    func deadLetterIsNotDuplicated() async throws {
         address = try #require(ActorAddress(path: "sale/a"))
         try await performRequest(.send(queue: "bids", body: Payload("-1")))
         let image = try await backUp()
@@ -289,7 +289,7 @@ final class ActorRestoreTests {
     }
 
     @Test("A backup from an abandoned history does not delete newer messages")
-    func abandonedHistory() async throws {
+    func abandonedHistoryKeepsNewerMessages() async throws {
         try await addLedgerEntry()
         var image = try await backUp()
         try await performRequest(.send(queue: "unread", body: Payload("1")))
@@ -301,19 +301,19 @@ final class ActorRestoreTests {
         }
         #expect("\(String(describing: failure))".contains("would delete 1 of"))
         #expect(try await backUp().items.count { $0.space == .message } == 1)
-        #expect(try await notes() == 1)
+        #expect(try await noteCount() == 1)
         try await node.stop()
     }
 
     @Test("A message that was finished after the backup is not queued again, and the preview warns of that")
-    func finishedMessage() async throws {
+    func finishedMessageIsNotRequeued() async throws {
         try await addLedgerEntry()
         let image = try await backUp()
         try await addLedgerEntry()
         #expect(image.summary.contains { $0.contains("will not be delivered again") })
         _ = try await restore.apply(image, from: "then")
         try await addLedgerEntry()
-        #expect(try await notes() == 2)
+        #expect(try await noteCount() == 2)
         try await node.stop()
     }
 
@@ -331,12 +331,12 @@ final class ActorRestoreTests {
         #expect(try await restore.apply(image, from: "then"))
         _ = try await restore.apply(restore.replacedImage(), from: "before", isUndo: true)
         try await performRequest(.steer(Steering(.release)))
-        #expect(try await notes() == 2)
+        #expect(try await noteCount() == 2)
         try await node.stop()
     }
 
     @Test("A message whose effects a restore removes can be sent again under its deduplication key")
-    func deduplicationKeys() async throws {
+    func revertedMessageCanBeResent() async throws {
         func send(_ body: Int, to queue: String = "entries", key: String) async throws -> ActorReply {
             try await performRequest(
                 .send(queue: queue, body: Payload("\(body)"), options: MessageOptions(deduplicationKey: key)))
@@ -352,7 +352,7 @@ final class ActorRestoreTests {
         #expect(try await send(1, to: "unread", key: "queued") == queued)
         #expect(try await send(10, key: "lost") != lost)
         try await addLedgerEntry()
-        #expect(try await notes() == 4)
+        #expect(try await noteCount() == 4)
         try await node.stop()
     }
 
@@ -369,7 +369,7 @@ final class ActorRestoreTests {
     }
 
     @Test("A scheduled asynchronous action runs even if it reuses the number of a reverted firing")
-    func firings() async throws {
+    func reusedFiringNumberStillRuns() async throws {
         address = try #require(ActorAddress(path: "meter/a"))
         func tick() async throws -> ActorReply {
             try await performRequest(.action("plan", input: .null))

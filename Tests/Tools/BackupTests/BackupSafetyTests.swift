@@ -92,7 +92,7 @@ final class BackupSafetyTests {
     }
 
     @Test("No node starts after a failed restore, and a partial backup is restored only on request")
-    func incompleteRestore() async throws {
+    func failedRestoreBlocksStartup() async throws {
         let (node, connection) = try await start("first")
         var manifest = try await folder.manifest(
             BackupRun(from: connection, to: folder, rate: nil).run().name)
@@ -132,7 +132,7 @@ final class BackupSafetyTests {
     }
 
     @Test("A restore from a folder with several clusters needs --cluster")
-    func severalClusters() async throws {
+    func sharedFolderNeedsClusterFlag() async throws {
         let (node, connection) = try await start("first")
         let made = try await BackupRun(from: connection, to: folder, rate: nil).run()
         try await node.stop()
@@ -155,7 +155,7 @@ final class BackupSafetyTests {
     func folderNameMayContainColon(path: String) { #expect(LocalStore.validationError(for: path) == nil) }
 
     @Test("An actor whose key ends in a route name, such as history, is routed correctly")
-    func routeWords() throws {
+    func keyMayEndInRouteWords() throws {
         let words = ["history", "actions", "queues", "database", "events", "await", "query"] + Steering.names
         for parts in words.flatMap({ [[$0], ["u", $0], ["u", $0, "x1"], [$0, $0, $0]] }) {
             let address = ActorAddress(kind: try ActorKind("note"), key: try ActorKey(parts))

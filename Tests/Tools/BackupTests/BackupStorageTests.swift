@@ -69,7 +69,7 @@ final class BackupStorageTests {
         return try result.get()
     }
 
-    private func apus(_ arguments: [String]) async throws {
+    private func runCommand(_ arguments: [String]) async throws {
         var command = try #require(try OperatorCommand.parseAsRoot(arguments) as? any AsyncParsableCommand)
         try await command.run()
     }
@@ -89,7 +89,7 @@ final class BackupStorageTests {
 
     private func restoredCount(_ arguments: [String]) async throws -> Int {
         let name = UUID().uuidString
-        try await apus(["backup", "restore"] + arguments + ["--data", "\(scratchDirectory)/\(name)"])
+        try await runCommand(["backup", "restore"] + arguments + ["--data", "\(scratchDirectory)/\(name)"])
         return try await withNode(name) { try await $1.archivist("a").count() }
     }
 
@@ -105,20 +105,20 @@ final class BackupStorageTests {
             #expect(second.copiedBytes > 0 && second.copiedBytes < first.copiedBytes / 4)
 
             let restore = ["actors", "restore", "archivist", "a", "--yes", "--from", url] + options
-            try await apus(restore + ["--node", "\(node.location)", "--at", "2001-01-01"])
+            try await runCommand(restore + ["--node", "\(node.location)", "--at", "2001-01-01"])
             #expect(try await client.archivist("a").count() == 1)
-            try await apus(restore + ["--node", "\(node.location)", "--undo"])
+            try await runCommand(restore + ["--node", "\(node.location)", "--undo"])
             #expect(try await client.archivist("a").count() == 2)
             return first.cluster
         }
-        try await apus(["backup", "list", url] + options)
+        try await runCommand(["backup", "list", url] + options)
         #expect(try await restoredCount([url, "--at", "2001-01-01"] + options) == 1)
         try await folder.pruneToNewest(1, of: cluster)
         let names = try await folder.backupNames()
         try #require(names.count == 1)
         let listed = try await folder.manifest(names[0]).parts.flatMap(\.files)
         #expect(Set(try await folder.store.list("parts").keys) == Set(listed))
-        try await apus(["backup", "verify", url] + options)
+        try await runCommand(["backup", "verify", url] + options)
         #expect(try await restoredCount([url] + options) == 2)
     }
 
@@ -132,7 +132,7 @@ final class BackupStorageTests {
                 let part = try #require(try await folder.manifest(folder.backupName(at: nil)).parts.first)
                 return (part, "parts/" + part.packFile(try #require(part.packs?.first)))
             }
-            try await apus(create)
+            try await runCommand(create)
             let (part, pack) = try await newest()
             // Corrupt a stored value, which SQLite's integrity check cannot detect.
             var bytes = try #require(try await folder.store.read(pack))
@@ -143,12 +143,12 @@ final class BackupStorageTests {
             }
             #expect(failure?.description.contains("\(pack) is damaged") == true)
             await #expect(throws: ExitCode.self) { try await self.restoredCount([url]) }
-            try await apus(create + ["--full"])
-            try await apus(["backup", "verify", url])
+            try await runCommand(create + ["--full"])
+            try await runCommand(["backup", "verify", url])
 
             try await folder.store.delete(newest().pack)
-            await #expect(throws: ExitCode.self) { try await self.apus(["backup", "verify", url]) }
-            try await apus(create)
+            await #expect(throws: ExitCode.self) { try await self.runCommand(["backup", "verify", url]) }
+            try await runCommand(create)
             #expect(try await restoredCount([url]) == 1)
         }
     }
@@ -176,7 +176,7 @@ final class BackupStorageTests {
             try await folder.store.write(Array(manifest.utf8), to: "2001-01-01T00-00-00Z.json")
             #expect(try await restoredCount([url] + options) == 1)
             try await client.archivist("a").add(1)
-            try await apus(
+            try await runCommand(
                 ["backup", "create", "--to", url, "--keep", "1", "--node", "\(node.location)"] + options)
         }
         #expect(try await folder.store.list("parts").keys.allSatisfy { !$0.hasSuffix(".db") })

@@ -40,7 +40,7 @@ private struct Bank: Registry { let account = Account() }
 
 @Suite("Backups", .timeLimit(.minutes(5)))
 struct BackupTests {
-    private static let accounts = 40
+    private static let accountCount = 40
 
     private static func start(
         _ directory: String, shippingTo folder: BackupFolder? = nil
@@ -56,15 +56,15 @@ struct BackupTests {
 
     private static func balances(_ client: Client<Bank>) async throws -> [Int] {
         var balances: [Int] = []
-        for number in 0..<accounts { balances.append(try await client.account("a\(number)").balance()) }
+        for number in 0..<accountCount { balances.append(try await client.account("a\(number)").balance()) }
         return balances
     }
 
     /// Waits until the balances add up to at least the initial total.
-    private static func settled(_ client: Client<Bank>) async throws -> [Int] {
+    private static func settledBalances(_ client: Client<Bank>) async throws -> [Int] {
         while true {
             let found = try await balances(client)
-            guard found.reduce(0, +) < accounts * 1000 else { return found }
+            guard found.reduce(0, +) < accountCount * 1000 else { return found }
             try await Task.sleep(for: .milliseconds(20))
         }
     }
@@ -92,8 +92,8 @@ struct BackupTests {
                 var random = SystemRandomNumberGenerator()
                 while !Task.isCancelled {
                     let (from, to) = (
-                        Int.random(in: 0..<Self.accounts, using: &random),
-                        Int.random(in: 0..<Self.accounts, using: &random)
+                        Int.random(in: 0..<Self.accountCount, using: &random),
+                        Int.random(in: 0..<Self.accountCount, using: &random)
                     )
                     _ = try? await client.account("a\(from)").pay(Payment(amount: 1 + worker, to: "a\(to)"))
                 }
@@ -107,7 +107,7 @@ struct BackupTests {
         names.append(Timeline.formattedTime(UInt64(Date().timeIntervalSince1970 * 1e6)))
         for task in load { task.cancel() }
         for task in load { await task.value }
-        let last = try await Self.settled(client)
+        let last = try await Self.settledBalances(client)
         names.append(try await Self.backUp(node, to: folder.path).name)
         await client.close()
         try await node.stop()
@@ -116,8 +116,8 @@ struct BackupTests {
             try await Self.restore(folder, name, to: data)
             let node = try await Self.start(data)
             let client = try Client(Bank.self, node: "http://127.0.0.1:\(node.port)")
-            let found = try await Self.settled(client)
-            #expect(found.reduce(0, +) == Self.accounts * 1000, "\(name)")
+            let found = try await Self.settledBalances(client)
+            #expect(found.reduce(0, +) == Self.accountCount * 1000, "\(name)")
             if name == names.last { #expect(found == last) }
             // Idempotency keys depend on the cluster ID, so a restore must preserve it.
             let status: StatusDocument = try await {
@@ -154,7 +154,7 @@ struct BackupTests {
         let first = try await Self.backUp(node, to: folder.path)
         #expect(first.copiedBytes > first.bytes / 4 && first.partitionCount > 10)
         _ = try await client.account("a1").pay(Payment(amount: 1, to: "a1"))
-        _ = try await Self.settled(client)
+        _ = try await Self.settledBalances(client)
         try await Task.sleep(for: .seconds(1))
         let second = try await Self.backUp(node, to: folder.path)
         #expect(second.copiedBytes > 0 && second.copiedBytes < first.copiedBytes / 4)

@@ -112,7 +112,7 @@ private final class ShippingNode {
     }
 
     /// Returns the times of the restored records of each partition.
-    func restored(at second: UInt64? = nil, cluster: String? = nil) async throws -> [[UInt64]] {
+    func restoredTimes(at second: UInt64? = nil, cluster: String? = nil) async throws -> [[UInt64]] {
         let point = try await folder.restorePoint(at: second.map { Timeline.formattedTime($0 * 1_000_000) }, of: cluster)
         let files = try await point.load(into: directory)
         defer { withExtendedLifetime(files) {} }
@@ -123,8 +123,8 @@ private final class ShippingNode {
         }
     }
 
-    func failure(at second: UInt64? = nil) async -> String {
-        do { return "restored \(try await restored(at: second))" } catch { return "\(error)" }
+    func restoreError(at second: UInt64? = nil) async -> String {
+        do { return "restored \(try await restoredTimes(at: second))" } catch { return "\(error)" }
     }
 
     func files(_ suffix: String) throws -> [String] {
@@ -150,31 +150,31 @@ struct ContinuousBackupTests {
         try await node.restart()
         try await node.write(1, at: 40)
         let uploads = node.metric("uploads_total")
-        #expect(try await node.restored(at: 25) == [[10, 20], []])
-        #expect(try await node.restored() == [[10, 20, 30], [40]])
+        #expect(try await node.restoredTimes(at: 25) == [[10, 20], []])
+        #expect(try await node.restoredTimes() == [[10, 20, 30], [40]])
         try await Task.sleep(for: .milliseconds(50))
         #expect(node.metric("uploads_total") == uploads && node.metric("gaps_total") == 0)
     }
 
     @Test("W60: a restore neither repeats nor loses a message when clocks differ", arguments: [true, false])
-    func skewedClocks(isSenderAhead: Bool) async throws {
+    func restoreToleratesClockSkew(isSenderAhead: Bool) async throws {
         let node = try await ShippingNode()
         try await node.write(0, at: isSenderAhead ? 30 : 10, send)
         try await node.write(1, at: 20, receive)
         try await node.write(0, at: isSenderAhead ? 31 : 11, delete)
-        #expect(try await node.restored(at: isSenderAhead ? 25 : 15) == [isSenderAhead ? [] : [10], []])
-        #expect(try await node.restored().map(\.count) == [2, 1])
+        #expect(try await node.restoredTimes(at: isSenderAhead ? 25 : 15) == [isSenderAhead ? [] : [10], []])
+        #expect(try await node.restoredTimes().map(\.count) == [2, 1])
     }
 
     @Test("W60: a base backup is skipped if it has a message whose sender stopped shipping")
-    func unshippedSender() async throws {
+    func baseAheadOfSenderIsSkipped() async throws {
         let node = try await ShippingNode()
         try await node.restart(owning: [1])
         try await node.write(1, at: 10)
         try await node.write(0, at: 20, send)
         try await node.write(1, at: 4_000, receive)
         try await node.awaitBase(of: 1)
-        #expect(try await node.restored() == [[], [10]])
+        #expect(try await node.restoredTimes() == [[], [10]])
     }
 
     @Test("A restore never crosses a gap")
@@ -189,9 +189,9 @@ struct ContinuousBackupTests {
         try await node.restart()
         try await node.write(0, at: 50)
         #expect(node.metric("gaps_total") == 1)
-        #expect(await node.failure(at: 35).contains("until 1970-01-01T00:00:40Z"))
-        #expect(try await node.restored(at: 20) == [[10], [20]])
-        #expect(try await node.restored() == [[10, 30, 50], [20, 21]])
+        #expect(await node.restoreError(at: 35).contains("until 1970-01-01T00:00:40Z"))
+        #expect(try await node.restoredTimes(at: 20) == [[10], [20]])
+        #expect(try await node.restoredTimes() == [[10, 30, 50], [20, 21]])
     }
 
     @Test("Shipping recovers from an unwritable folder and from an emptied folder")
@@ -204,9 +204,9 @@ struct ContinuousBackupTests {
         #expect(await node.backup?.flush(within: .milliseconds(20)) == false)
         try await node.folder.store.delete(log)
         try await node.flush()
-        #expect(try await node.restored(at: 20) == [[10, 20], []])
+        #expect(try await node.restoredTimes(at: 20) == [[10, 20], []])
         try FileManager.default.removeItem(atPath: node.folder.path)
-        try await node.wait { (try? await node.restored()) == [[10, 20, 30], []] }
+        try await node.wait { (try? await node.restoredTimes()) == [[10, 20, 30], []] }
     }
 
     @Test("A missing or damaged segment fails the restores that need it", arguments: [true, false])
@@ -221,9 +221,9 @@ struct ContinuousBackupTests {
             try await store.write(bytes.dropLast() + [9], to: file)
         }
         for second: UInt64? in [25, nil] {
-            #expect(await node.failure(at: second).contains(isMissing ? "missing" : "damaged"))
+            #expect(await node.restoreError(at: second).contains(isMissing ? "missing" : "damaged"))
         }
-        #expect(try await node.restored(at: 10) == [[10], []])
+        #expect(try await node.restoredTimes(at: 10) == [[10], []])
     }
 
     @Test("Retention deletes expired files and replaced timelines; later times remain restorable")
@@ -233,7 +233,7 @@ struct ContinuousBackupTests {
         node.stop()
         node.setClock(to: 20)
         try await node.restart(origin: 1)
-        #expect(try await node.restored(at: 5) == [[], []])
+        #expect(try await node.restoredTimes(at: 5) == [[], []])
         var expired: Set<String> = []
         for days: UInt64 in [1, 2, 3, 4, 5] {
             try await node.write(0, at: days * day)
@@ -245,8 +245,8 @@ struct ContinuousBackupTests {
         node.setClock(to: 11 * day + 10)
         try await node.wait { try await Timeline.all(in: node.folder.store).count == 1 }
         #expect(try expired.count == 3 && expired.isDisjoint(with: node.files("")))
-        #expect(await node.failure(at: 4 * day).contains("starts at 1970-01-05T00:00:10Z"))
-        #expect(try await node.restored(at: 4 * day + 10) == [[day, 2 * day, 3 * day, 4 * day], [10]])
+        #expect(await node.restoreError(at: 4 * day).contains("starts at 1970-01-05T00:00:10Z"))
+        #expect(try await node.restoredTimes(at: 4 * day + 10) == [[day, 2 * day, 3 * day, 4 * day], [10]])
     }
 
     @Test("A restore requires --cluster if the folder contains two copies of a cluster")
@@ -256,12 +256,12 @@ struct ContinuousBackupTests {
         try await node.restart(origin: 1)
         try await node.restart(origin: 0)
         try await node.write(0, at: 20)
-        #expect(await node.failure().contains("--cluster"))
-        #expect(try await node.restored(cluster: node.backup?.timeline.name) == [[20], []])
+        #expect(await node.restoreError().contains("--cluster"))
+        #expect(try await node.restoredTimes(cluster: node.backup?.timeline.name) == [[20], []])
     }
 
     @Test("The late uploads of a former owner are ignored")
-    func formerOwner() async throws {
+    func formerOwnerUploadsAreIgnored() async throws {
         let node = try await ShippingNode()
         try await node.write(0, at: 10)
         node.stop()
@@ -274,7 +274,7 @@ struct ContinuousBackupTests {
             generation.entries[0]?.beginGap(resumingAfter: .zero, isFork: true)
             name = Generation.Name(time: 20_000_000, node: 9)
         }
-        #expect(try await node.restored(at: 15) == [[10], []])
+        #expect(try await node.restoredTimes(at: 15) == [[10], []])
         #expect(try await catalog.timeline.progress(of: [0]).entries[0]?.position == 1)
     }
 
@@ -307,7 +307,7 @@ struct ContinuousBackupTests {
     }
 
     @Test("The segment format is stable")
-    func segmentFormat() throws {
+    func segmentFormatIsStable() throws {
         let header: [UInt8] = [1, 7, 1, 2, 3, 4, 0, 0, 0, 0, 0, 0, 0, 0]
         let bytes = header + withUnsafeBytes(of: XXH64.hash(header).littleEndian) { Array($0) }
         #expect(Segment(completeAt: 7, ends: [2: (3, 4)]).encoded() == bytes)

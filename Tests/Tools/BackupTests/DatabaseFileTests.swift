@@ -54,7 +54,7 @@ final class DatabaseFileTests {
     }
 
     @Test("A file of several chunks survives import, restart and export; no log is modified or left over")
-    func roundTrip() async throws {
+    func fileSurvivesImportAndExport() async throws {
         let path = scratchDirectory + "/files/app.db"
         do {
             // Simulate a killed program, which leaves all rows in the write-ahead log.

@@ -31,7 +31,7 @@ struct PackPlanTests {
     }
 
     @Test("Every version is complete, and the space and the number of packs stay bounded", arguments: 1...4)
-    func randomHistory(seed: UInt64) {
+    func packsStayCompleteAndBounded(seed: UInt64) {
         var random = SplitMix64(seed: seed)
         var (archive, pages) = (Archive(), Self.pages(0..<300))
         for round in 0..<80 {

@@ -15,7 +15,7 @@ final class S3RenewalTests: Sendable {
     private let validKey: Mutex<String> = Mutex("")
     private let slowDowns: Atomic<Int> = Atomic(0)
     private let tokenRejections: Atomic<Int> = Atomic(0)
-    private let issued: Atomic<Int> = Atomic(0)
+    private let issuedCount: Atomic<Int> = Atomic(0)
 
     deinit { try? FileManager.default.removeItem(atPath: home) }
 
@@ -41,7 +41,7 @@ final class S3RenewalTests: Sendable {
             if tokenRejections.subtract(1, ordering: .relaxed).oldValue > 0 {
                 return (400, "<Code>InvalidIdentityToken</Code>")
             }
-            issued.add(1, ordering: .relaxed)
+            issuedCount.add(1, ordering: .relaxed)
             let fields = [
                 "AccessKeyId": key, "SecretAccessKey": "s", "Expiration": (Date() + 3_600).ISO8601Format(),
             ]
@@ -87,7 +87,7 @@ final class S3RenewalTests: Sendable {
                 try rotate(to: key)
                 try await store.write([1], to: "f")
             }
-            let count = issued.load(ordering: .relaxed)
+            let count = issuedCount.load(ordering: .relaxed)
             #expect(count == (source == "file" ? 0 : 2))
             try rotate(to: "third")
             #expect(try await store.credentials.current(at: Date() + 3_000).keyID == "third")
@@ -101,13 +101,13 @@ final class S3RenewalTests: Sendable {
         try await withStore("web") { (store) async throws in
             tokenRejections.store(2, ordering: .relaxed)
             try await store.write([1], to: "f")
-            let count = issued.load(ordering: .relaxed)
+            let count = issuedCount.load(ordering: .relaxed)
             #expect(count == 1)
         }
     }
 
     @Test("A request is retried after SlowDown errors, up to a limit")
-    func slowDown() async throws {
+    func slowDownIsRetriedUpToLimit() async throws {
         try await withStore("file") { (store) async throws in
             slowDowns.store(12, ordering: .relaxed)
             try await store.write([1], to: "f")

@@ -11,13 +11,13 @@ import Testing
 /// None of these tests sends a request.
 @Suite("S3 URLs, credentials and listings")
 struct S3SettingsTests {
-    private static let key = ["AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret\n"]
+    private static let credentialVariables = ["AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret\n"]
 
     private func request(
         _ url: String, _ environment: [String: String], _ options: [String] = []
     ) async throws -> HTTPCall {
         let folder = try S3Options.parse(options).folder(
-            at: url, environment: environment.merging(Self.key) { $1 })
+            at: url, environment: environment.merging(Self.credentialVariables) { $1 })
         let store = try #require(folder.store as? S3Store)
         return store.signer.request(
             "GET", key: store.folder.key("f"), as: try await store.credentials.current(),
@@ -47,7 +47,7 @@ struct S3SettingsTests {
     }
 
     @Test("The bucket can be part of an endpoint's host name")
-    func virtualHosts() async throws {
+    func bucketCanBeInHostName() async throws {
         let call = try await request(
             "s3://bucket", [:], ["--s3-endpoint", "https://s3.test", "--s3-virtual-hosted"])
         #expect(call.url == "https://bucket.s3.test/f")
@@ -63,18 +63,18 @@ struct S3SettingsTests {
     @Test(
         "Invalid settings are rejected",
         arguments: [
-            ("s3://", key, "no valid bucket"), ("s3://id:password@bucket", key, "no valid bucket"),
-            ("s3://localhost:9000/bucket", key, "--s3-endpoint"), ("s3://bucket/../a", key, "segments"),
+            ("s3://", credentialVariables, "no valid bucket"), ("s3://id:password@bucket", credentialVariables, "no valid bucket"),
+            ("s3://localhost:9000/bucket", credentialVariables, "--s3-endpoint"), ("s3://bucket/../a", credentialVariables, "segments"),
             ("s3://bucket", [:], "no S3 credentials"),
             (
                 "s3://bucket", ["AWS_WEB_IDENTITY_TOKEN_FILE": "t", "AWS_ROLE_ARN": "r"],
                 "AWS_ENDPOINT_URL_STS"
             ),
             ("s3://bucket", ["AWS_ACCESS_KEY_ID": "id"], "AWS_SECRET_ACCESS_KEY is not"),
-            ("s3://bucket", key.merging(["AWS_ENDPOINT_URL": "localhost:9000"]) { $1 }, "http://HOST:PORT"),
-            ("s3://bucket", key.merging(["AWS_REGION": "a.test/"]) { $1 }, "not a valid S3 region"),
+            ("s3://bucket", credentialVariables.merging(["AWS_ENDPOINT_URL": "localhost:9000"]) { $1 }, "http://HOST:PORT"),
+            ("s3://bucket", credentialVariables.merging(["AWS_REGION": "a.test/"]) { $1 }, "not a valid S3 region"),
         ] as [(String, [String: String], String)])
-    func invalidSettings(location: String, environment: [String: String], cause: String) throws {
+    func rejectsInvalidSettings(location: String, environment: [String: String], cause: String) throws {
         let options = try S3Options.parse([])
         let failure = #expect(throws: OperatorFailure.self) {
             try options.folder(at: location, environment: environment)
@@ -93,7 +93,7 @@ struct S3SettingsTests {
         ]
         try Data(lines.joined(separator: "\r\n").utf8).write(to: URL(filePath: file))
         #expect(
-            try S3CredentialSource.select(file: file, environment: Self.key)
+            try S3CredentialSource.select(file: file, environment: Self.credentialVariables)
                 == .key(.init(keyID: "a", secret: "b=")))
         let environment = ["AWS_SHARED_CREDENTIALS_FILE": file, "AWS_PROFILE": "backup"]
         #expect(

@@ -17,7 +17,7 @@ struct LoadModelTests {
         return model
     }
 
-    private func verdict(_ model: LoadModel, _ totals: [Int: Int], of counters: Int = 2) -> LoadFindings {
+    private func finalFindings(_ model: LoadModel, _ totals: [Int: Int], of counters: Int = 2) -> LoadFindings {
         var model = model
         model.judge(counters: 0..<counters, totals)
         return model.violations
@@ -25,61 +25,61 @@ struct LoadModelTests {
 
     @Test("A13: contiguous increments pass in any order of responses")
     func contiguousIncrementsPass() {
-        let verdict = verdict(model([(0, 3, 8), (1, 4, 4), (0, 5, 5), (0, 1, 9)]), [0: 9, 1: 4])
+        let verdict = finalFindings(model([(0, 3, 8), (1, 4, 4), (0, 5, 5), (0, 1, 9)]), [0: 9, 1: 4])
         #expect(verdict == LoadFindings())
         #expect(verdict.isClean)
     }
 
     @Test("R17: a missing increment is reported as lost, even if the final sum matches")
-    func lost() {
-        #expect(verdict(model([(0, 3, 3), (0, 5, 8)]), [0: 3]).lostCount == 1)
-        #expect(verdict(model([(0, 3, 3)]), [:]).lostCount == 1)
+    func lostIncrementIsReported() {
+        #expect(finalFindings(model([(0, 3, 3), (0, 5, 8)]), [0: 3]).lostCount == 1)
+        #expect(finalFindings(model([(0, 3, 3)]), [:]).lostCount == 1)
         // The +5 was lost before the +2, and applied again afterwards.
-        let hidden = verdict(model([(0, 3, 3), (0, 5, 8), (0, 2, 5)]), [0: 10])
+        let hidden = finalFindings(model([(0, 3, 3), (0, 5, 8), (0, 2, 5)]), [0: 10])
         #expect(hidden.lostCount == 1)
         #expect(hidden.duplicateCount == 1)
     }
 
     @Test("A13: an increment that was applied twice is reported as doubled")
-    func doubled() {
-        #expect(verdict(model([(0, 3, 3), (0, 5, 13)]), [0: 13]).duplicateCount == 1)
-        #expect(verdict(model([(0, 3, 3)]), [0: 6]).duplicateCount == 1)
+    func doubledIncrementIsReported() {
+        #expect(finalFindings(model([(0, 3, 3), (0, 5, 13)]), [0: 13]).duplicateCount == 1)
+        #expect(finalFindings(model([(0, 3, 3)]), [0: 6]).duplicateCount == 1)
         // This counter received no requests.
-        #expect(verdict(model([(0, 3, 3)]), [0: 3, 1: 2]).duplicateCount == 1)
+        #expect(finalFindings(model([(0, 3, 3)]), [0: 3, 1: 2]).duplicateCount == 1)
     }
 
     @Test("A parked actor applies no rejected action, and a queued message at most once")
-    func halted() {
+    func parkedActorAppliesNoRejectedAction() {
         var model = model([(0, 3, 3)])
         model.record(.increment(counter: 0, by: 4), .halted, latency: .zero)
-        #expect(verdict(model, [0: 3]) == LoadFindings())
-        #expect(verdict(model, [0: 7]).duplicateCount == 1)
+        #expect(finalFindings(model, [0: 3]) == LoadFindings())
+        #expect(finalFindings(model, [0: 7]).duplicateCount == 1)
         model.record(.request(counter: 0, by: 5), .halted, latency: .zero)
-        #expect(verdict(model, [0: 3]) == LoadFindings())
-        #expect(verdict(model, [0: 8]) == LoadFindings())
-        #expect(verdict(model, [0: 13]).duplicateCount == 1)
+        #expect(finalFindings(model, [0: 3]) == LoadFindings())
+        #expect(finalFindings(model, [0: 8]) == LoadFindings())
+        #expect(finalFindings(model, [0: 13]).duplicateCount == 1)
         #expect(model.haltedCount == 2 && model.callCount == 3 && model.firstRejection == nil)
     }
 
     @Test("An increment with an unknown outcome may be applied at most once")
-    func unknown() {
+    func unknownOutcomeAppliesAtMostOnce() {
         for (end, changes) in [(3, [(0, 3, 3)]), (7, [(0, 3, 3)]), (7, [(0, 3, 7)])] {
-            #expect(verdict(model(changes, unknown: [4]), [0: end]) == LoadFindings())
+            #expect(finalFindings(model(changes, unknown: [4]), [0: end]) == LoadFindings())
         }
-        #expect(verdict(model([(0, 3, 3)], unknown: [4]), [0: 11]).duplicateCount == 1)
-        #expect(verdict(model([(0, 3, 3)], unknown: [4]), [0: 2]).lostCount == 1)
+        #expect(finalFindings(model([(0, 3, 3)], unknown: [4]), [0: 11]).duplicateCount == 1)
+        #expect(finalFindings(model([(0, 3, 3)], unknown: [4]), [0: 2]).lostCount == 1)
         // The counter's excess is less than the sum of the increments with unknown outcomes, but no subset of
         // those increments adds up to it.
-        #expect(verdict(model([(0, 3, 3)], unknown: [4, 8]), [0: 9]).duplicateCount == 1)
-        #expect(verdict(model([(0, 3, 3)], unknown: [4, 8]), [0: 11]) == LoadFindings())
+        #expect(finalFindings(model([(0, 3, 3)], unknown: [4, 8]), [0: 9]).duplicateCount == 1)
+        #expect(finalFindings(model([(0, 3, 3)], unknown: [4, 8]), [0: 11]) == LoadFindings())
     }
 
     @Test("A12: a rejected increment must have no effect")
-    func refused() {
+    func rejectedIncrementHasNoEffect() {
         var model = LoadModel()
         model.record(.increment(counter: 1, by: 2), .refused("no"), latency: .zero)
-        #expect(verdict(model, [:]) == LoadFindings())
-        #expect(verdict(model, [1: 2]).duplicateCount == 1)
+        #expect(finalFindings(model, [:]) == LoadFindings())
+        #expect(finalFindings(model, [1: 2]).duplicateCount == 1)
     }
 
     @Test("A10: a response that misses an earlier acknowledged increment is not linearizable")
@@ -97,23 +97,23 @@ struct LoadModelTests {
         // Concurrent requests can apply in any order. A later request must see the earlier one.
         concurrent.record(
             .increment(counter: 0, by: 1), .acknowledged(total: 1), latency: .zero, lowerBound: lowerBound)
-        #expect(verdict(concurrent, [0: 5]) == LoadFindings())
+        #expect(finalFindings(concurrent, [0: 5]) == LoadFindings())
         add(1, total: 1, lowerBound: 5)
-        let stale = verdict(model, [0: 5])
+        let stale = finalFindings(model, [0: 5])
         #expect(!stale.isLinearizable && !stale.isClean && stale.nonlinearizableCount == 1)
         #expect(stale.lostCount == 0 && stale.duplicateCount == 0)
     }
 
     @Test("The first ten findings are kept, with the actor and the expected and actual values")
-    func findings() {
+    func firstTenFindingsAreKept() {
         let changes = (0..<30).map { (counter: $0, delta: 3, total: 3) }
-        let verdict = verdict(model(changes), [:], of: 30)
+        let verdict = finalFindings(model(changes), [:], of: 30)
         #expect(verdict.lostCount == 30 && verdict.findings.count == 10)
         #expect(verdict.findings[7] == "lost: counter/load/7: expected 3 or more, found nothing")
     }
 
     @Test("W31: an order's decision and its effects must apply exactly once")
-    func orders() {
+    func orderEffectsApplyOnce() {
         var model = LoadModel()
         model.record(.decide(order: 0, isApproved: true), .acknowledged(total: 0), latency: .zero)
         func verdict(

@@ -24,7 +24,7 @@ private final class FaultyService: ActorService {
     private let wrappedService = FakeActorService()
     private let fault: Fault
     private let count = Atomic<Int>(0)
-    private let keyed = Atomic<Int>(0)
+    private let keyedRequestCount = Atomic<Int>(0)
 
     init(_ fault: Fault) { self.fault = fault }
 
@@ -34,7 +34,7 @@ private final class FaultyService: ActorService {
         _ request: ActorRequest, reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) -> RequestToken {
         if fault == .dropsResponses, case .key = request.identity,
-            keyed.add(1, ordering: .relaxed).newValue % 2 == 1
+            keyedRequestCount.add(1, ordering: .relaxed).newValue % 2 == 1
         {
             return wrappedService.submit(request) { _ in reply(.failure(.moved)) }
         }
@@ -66,7 +66,7 @@ private final class FaultyService: ActorService {
 
 @Suite("A load on a real socket")
 struct LoadRunTests {
-    private var quiet: Logger {
+    private var quietLogger: Logger {
         var logger = Logger(label: "test")
         logger.logLevel = .critical
         return logger
@@ -88,7 +88,7 @@ struct LoadRunTests {
         let outside = NodeLocation(host: "127.0.0.1", port: world.port)
         let node = try await Node.start(
             AnnouncedRegistry(services: Services(baseURL: outside.description)),
-            configuration: NodeConfiguration(dataDirectory: directory, port: 0), logger: quiet
+            configuration: NodeConfiguration(dataDirectory: directory, port: 0), logger: quietLogger
         ) { error in Issue.record("the journal failed: \(error)") }
         var settings = settings
         settings.operationsMax = 600
@@ -119,7 +119,7 @@ struct LoadRunTests {
     func aFaultIsFound(number: Int) async throws {
         let fault = [FaultyService.Fault.none, .doubles, .loses][number]
         let gateway = try await ClientGateway.start(
-            service: FaultyService(fault), host: "127.0.0.1", port: 0, logger: quiet)
+            service: FaultyService(fault), host: "127.0.0.1", port: 0, logger: quietLogger)
         var settings = settings
         settings.requestsPercent = 0
         let report = try await LoadRun(settings, host: "127.0.0.1", port: gateway.port).run()
@@ -134,7 +134,7 @@ struct LoadRunTests {
     @Test("A13: a request without a response is retried with the same key and applied once")
     func unansweredRequestIsAppliedOnce() async throws {
         let gateway = try await ClientGateway.start(
-            service: FaultyService(.dropsResponses), host: "127.0.0.1", port: 0, logger: quiet)
+            service: FaultyService(.dropsResponses), host: "127.0.0.1", port: 0, logger: quietLogger)
         var settings = settings
         settings.operationsMax = 150
         settings.requestsPercent = 0
@@ -149,7 +149,7 @@ struct LoadRunTests {
     @Test("The report lists findings")
     func theReportListsFindings() async throws {
         let gateway = try await ClientGateway.start(
-            service: FaultyService(.doubles), host: "127.0.0.1", port: 0, logger: quiet)
+            service: FaultyService(.doubles), host: "127.0.0.1", port: 0, logger: quietLogger)
         var settings = settings
         settings.requestsPercent = 0
         var report = try await LoadRun(settings, host: "127.0.0.1", port: gateway.port).run()

@@ -15,7 +15,7 @@ struct TransferModelTests {
     }
 
     /// Returns the findings for transfer 0. `ledgers` contains the amounts of each account's entries.
-    private func verdict(
+    private func finalFindings(
         _ outcome: TransferModel.Outcome, _ ledgers: [[Int]], balances: [Int]? = nil
     ) -> LoadFindings {
         var model = model(outcome)
@@ -35,39 +35,39 @@ struct TransferModelTests {
     }
 
     @Test("I20: a paid transfer is in both ledgers, any other in none, an unknown one in both or none")
-    func clean() {
-        #expect(verdict(.paid, [[-30], [30]]) == LoadFindings())
-        #expect(verdict(.overdrawn, [[], []]) == LoadFindings())
-        #expect(verdict(.refused, []) == LoadFindings())
-        #expect(verdict(.unknown, [[-30], [30]]) == LoadFindings())
-        #expect(verdict(.unknown, [[], []]) == LoadFindings())
+    func consistentLedgersPass() {
+        #expect(finalFindings(.paid, [[-30], [30]]) == LoadFindings())
+        #expect(finalFindings(.overdrawn, [[], []]) == LoadFindings())
+        #expect(finalFindings(.refused, []) == LoadFindings())
+        #expect(finalFindings(.unknown, [[-30], [30]]) == LoadFindings())
+        #expect(finalFindings(.unknown, [[], []]) == LoadFindings())
     }
 
     @Test("I20: a paid transfer that is missing from a ledger is reported as lost")
-    func lost() {
-        #expect(verdict(.paid, [[], []]).lostCount == 1)
-        #expect(verdict(.paid, [[-30], []]).lostCount == 1)
-        #expect(verdict(.paid, []).lostCount == 1)
-        #expect(verdict(.unknown, [[-30], []]).lostCount == 1)
+    func lostTransferIsReported() {
+        #expect(finalFindings(.paid, [[], []]).lostCount == 1)
+        #expect(finalFindings(.paid, [[-30], []]).lostCount == 1)
+        #expect(finalFindings(.paid, []).lostCount == 1)
+        #expect(finalFindings(.unknown, [[-30], []]).lostCount == 1)
     }
 
     @Test("I20: a duplicated or unpaid transfer in a ledger is reported as doubled")
-    func doubled() {
-        #expect(verdict(.paid, [[-30], [30, 30]]).duplicateCount == 1)
-        #expect(verdict(.paid, [[-30, -30], [30]]).duplicateCount == 1)
-        #expect(verdict(.overdrawn, [[-30], [30]]).duplicateCount == 1)
-        #expect(verdict(.refused, [[-30], [30]]).duplicateCount == 1)
-        #expect(verdict(.unknown, [[], [30]]).duplicateCount == 1)
+    func doubledTransferIsReported() {
+        #expect(finalFindings(.paid, [[-30], [30, 30]]).duplicateCount == 1)
+        #expect(finalFindings(.paid, [[-30, -30], [30]]).duplicateCount == 1)
+        #expect(finalFindings(.overdrawn, [[-30], [30]]).duplicateCount == 1)
+        #expect(finalFindings(.refused, [[-30], [30]]).duplicateCount == 1)
+        #expect(finalFindings(.unknown, [[], [30]]).duplicateCount == 1)
         // The amount does not match the transfer.
-        #expect(verdict(.overdrawn, [[-20], []]).duplicateCount == 1)
+        #expect(finalFindings(.overdrawn, [[-20], []]).duplicateCount == 1)
     }
 
     @Test("A balance that does not match its ledger is reported")
-    func balances() {
-        #expect(verdict(.paid, [[-30], [30]], balances: [70, 131]).duplicateCount == 1)
-        #expect(verdict(.paid, [[-30], [30]], balances: [69, 130]).lostCount == 1)
+    func wrongBalanceIsReported() {
+        #expect(finalFindings(.paid, [[-30], [30]], balances: [70, 131]).duplicateCount == 1)
+        #expect(finalFindings(.paid, [[-30], [30]], balances: [69, 130]).lostCount == 1)
         // The two errors cancel out in the total.
-        #expect(verdict(.paid, [[-30], [30]], balances: [69, 131]).isClean == false)
+        #expect(finalFindings(.paid, [[-30], [30]], balances: [69, 131]).isClean == false)
         var model = model(.paid, amount: 120)
         var verdict = LoadFindings()
         model.judge(0, accounts([[-120], [120]]), bankName: "load", &verdict)
@@ -115,7 +115,7 @@ struct TransferModelTests {
 @Suite("Verifying timers")
 struct AlarmModelTests {
     /// Checks a one-second timer that was set at second 1.
-    private func judged(
+    private func checkTimer(
         _ outcome: AlarmModel.Outcome = .set, firedAt: [UInt64]?, dueAt: UInt64 = 2_000_000
     ) -> (model: AlarmModel, verdict: LoadFindings) {
         var model = AlarmModel()
@@ -127,37 +127,37 @@ struct AlarmModelTests {
     }
 
     @Test("W30: a timer that fires once and late passes, and its delay is recorded")
-    func clean() {
-        let (model, verdict) = judged(firedAt: [2_000_700])
+    func lateTimerPasses() {
+        let (model, verdict) = checkTimer(firedAt: [2_000_700])
         #expect(verdict == LoadFindings())
         #expect(model.firedCount == 1 && model.missingCount == 0 && model.lateness == [700])
-        #expect(judged(firedAt: [2_000_000]).verdict == LoadFindings())
-        #expect(judged(.unknown, firedAt: nil).verdict == LoadFindings())
+        #expect(checkTimer(firedAt: [2_000_000]).verdict == LoadFindings())
+        #expect(checkTimer(.unknown, firedAt: nil).verdict == LoadFindings())
     }
 
     @Test("W30: a timer that fires early is reported")
-    func early() {
-        let (model, verdict) = judged(firedAt: [1_999_999])
+    func earlyTimerIsReported() {
+        let (model, verdict) = checkTimer(firedAt: [1_999_999])
         #expect(verdict.earlyCount == 1 && !verdict.isClean)
         #expect(model.lateness == [])
     }
 
     @Test("W30: a missing or unfired timer is reported as lost")
-    func missing() {
-        #expect(judged(firedAt: []).verdict.lostCount == 1)
-        #expect(judged(firedAt: nil).verdict.lostCount == 1)
-        #expect(judged(firedAt: nil).model.missingCount == 1)
+    func missingTimerIsReported() {
+        #expect(checkTimer(firedAt: []).verdict.lostCount == 1)
+        #expect(checkTimer(firedAt: nil).verdict.lostCount == 1)
+        #expect(checkTimer(firedAt: nil).model.missingCount == 1)
     }
 
     @Test("W30: a timer that fires twice, or exists despite a rejection, is reported as doubled")
-    func doubled() {
-        #expect(judged(firedAt: [2_000_000, 2_000_001]).verdict.duplicateCount == 1)
-        #expect(judged(.refused, firedAt: [2_000_000]).verdict.duplicateCount == 1)
+    func doubledTimerIsReported() {
+        #expect(checkTimer(firedAt: [2_000_000, 2_000_001]).verdict.duplicateCount == 1)
+        #expect(checkTimer(.refused, firedAt: [2_000_000]).verdict.duplicateCount == 1)
     }
 
     @Test("A wrong due time is reported")
     func wrongDueTimeIsReported() {
-        #expect(judged(firedAt: [3_000_000], dueAt: 3_000_000).verdict.lostCount == 1)
+        #expect(checkTimer(firedAt: [3_000_000], dueAt: 3_000_000).verdict.lostCount == 1)
     }
 
     @Test("Effects are counted by distinct idempotency keys of successful calls")

@@ -32,7 +32,7 @@ struct ActorTextTests {
     }
 
     @Test("An empty list prints an explanatory message")
-    func anEmptyListIsASentence() throws {
+    func emptyListPrintsMessage() throws {
         let list: ListDocument = try decode(#"{"actors":[],"more":false}"#)
         var filter = ActorFilter()
         filter.kinds = ["counter"]

@@ -13,7 +13,7 @@ import Testing
     }
 
     @Test("The cluster summary lists the leader, nodes and partitions")
-    func aClusterIsAShortList() {
+    func summaryListsLeaderAndNodes() {
         var document = ClusterDocument(member: true)
         (document.isOutdated, document.nodes, document.nodesUp, document.partitionsOffline) = (true, 3, 3, 0)
         document.partitions = 256
@@ -136,7 +136,7 @@ import Testing
     }
 
     @Test("D29: bootstrapping is rejected if a seed already belongs to a cluster")
-    func foundingIsRefused() {
+    func secondBootstrapIsRejected() {
         let here = NodeLocation(host: "a", port: 1)
         let there = NodeLocation(host: "b", port: 2)
         let (none, member) = (ClusterDocument(member: false), Self.member("c-9"))

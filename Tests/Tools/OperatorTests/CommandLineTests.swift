@@ -135,7 +135,7 @@ struct CommandLineTests {
     }
 
     @Test("Each failure has a message and an exit code")
-    func failuresAreSentencesWithAnExitCode() {
+    func failuresHaveMessageAndExitCode() {
         let away = OperatorFailure.unreachable(.localDefault, .unreachable("connection refused"))
         #expect(away.exitCode == 69)
         #expect(

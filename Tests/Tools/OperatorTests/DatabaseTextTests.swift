@@ -12,7 +12,7 @@ struct DatabaseTextTests {
     ])
 
     @Test("A table right-aligns numbers and escapes control characters")
-    func table() {
+    func tableAlignsAndEscapesValues() {
         #expect(
             DatabaseText.table(Self.rows, .plain) == [
                 "                 id  =name          photo",
@@ -26,7 +26,7 @@ struct DatabaseTextTests {
     }
 
     @Test("In CSV a formula stays text, a number stays a number, and quotes are doubled")
-    func csv() {
+    func csvEscapesFormulasAndQuotes() {
         #expect(
             DatabaseText.csv(Self.rows)
                 == "id,'=name,photo\r\n9223372036854775807,\"a\u{1B}[2J\nb\",\r\n-1,'=1+1,x'00ff'\r\n"

@@ -31,7 +31,7 @@ struct NewProjectTests {
     }
 
     @Test("Special characters in names and paths are escaped")
-    func aPathStaysText() throws {
+    func specialCharactersAreEscaped() throws {
         let files = try ProjectTemplate(name: #"my "shop""#, apus: .path(#"/it's/$HOME/\(x)"#)).files
         #expect(files["Package.swift"]?.contains(#"name: "my \"shop\"""#) == true)
         #expect(files["Package.swift"]?.contains(#"$HOME/\\(x)", traits: [])"#) == true)

@@ -23,7 +23,7 @@ struct RunTextTests {
             history: try JSONDecoder().decode(HistoryDocument.self, from: Data(history.utf8)))
     }
 
-    private static let waiting = """
+    private static let waitingRun = """
         "status":"waiting","since":"2026-11-23T03:43:26.424Z","startedAt":"2026-11-23T03:43:25.717Z",
         "waitingFor":"a message in \\"approval\\""
         """
@@ -35,7 +35,7 @@ struct RunTextTests {
 
     @Test("A waiting run shows its wait and history")
     func aWaitingRunShowsItsWaitAndHistory() throws {
-        let runText = try Self.runText(run: Self.waiting, entries: Self.retriedStep, queues: #""approval":2"#)
+        let runText = try Self.runText(run: Self.waitingRun, entries: Self.retriedStep, queues: #""approval":2"#)
         #expect(
             runText.lines(now: Self.now, .plain) == [
                 "order/o-1/a%20b  waiting for 1m 34s",
@@ -50,9 +50,9 @@ struct RunTextTests {
             ])
     }
 
-    @Test("W60: sends and calls show their target actors") func messagesToOthers() throws {
+    @Test("W60: sends and calls show their target actors") func sendsShowTargets() throws {
         let runText = try Self.runText(
-            run: Self.waiting,
+            run: Self.waitingRun,
             entries: """
                 {"sequence":1,"path":"tell","kind":"send","at":"2026-11-23T03:43:26.417Z",
                 "status":"completed","to":"order/b"},
@@ -73,7 +73,7 @@ struct RunTextTests {
     @Test("An interrupted step shows its idempotency key")
     func anInterruptedStepShowsItsIdempotencyKey() throws {
         let runText = try Self.runText(
-            run: Self.waiting,
+            run: Self.waitingRun,
             entries: """
                 {"sequence":1,"path":"charge","kind":"step","at":"2026-11-23T03:43:26.417Z",
                 "attempts":1,"status":"cancelled","outcome":"unknown","idempotencyKey":"k-7"}
@@ -85,7 +85,7 @@ struct RunTextTests {
     @Test("Joins and races show branch results")
     func joinsAndRacesShowBranchResults() throws {
         let runText = try Self.runText(
-            run: Self.waiting,
+            run: Self.waitingRun,
             entries: """
                 {"sequence":1,"path":"all","kind":"join","at":"2026-11-23T03:43:26.417Z","status":"failed",
                 "branches":[{"name":"a","status":"completed","value":1},
@@ -105,7 +105,7 @@ struct RunTextTests {
     @Test("Operations are nested by scope")
     func operationsAreNestedByScope() throws {
         let runText = try Self.runText(
-            run: Self.waiting,
+            run: Self.waitingRun,
             entries: """
                 {"sequence":1,"path":"tasks","kind":"loop","at":"2026-11-23T03:43:26.417Z","status":"running",
                 "iteration":7},
@@ -187,7 +187,7 @@ struct RunTextTests {
     @Test("A watched run prints one line per change")
     func aWatchedRunPrintsOneLinePerChange() throws {
         var changes = RunChanges()
-        let first = try Self.runText(run: Self.waiting, entries: Self.retriedStep)
+        let first = try Self.runText(run: Self.waitingRun, entries: Self.retriedStep)
         #expect(
             changes.take(first, now: Self.now, .plain) == [
                 "03:43:26.417  validate-order  step completed in 700 ms, 3 attempts"
@@ -206,14 +206,14 @@ struct RunTextTests {
         let entry =
             #"{"sequence":1,"path":"a\u001b[2J","kind":"turn","at":"2026-11-23T03:43:26.417Z","#
             + #""status":"completed","value":"x\u001b[2J\u009b"}"#
-        let text = try Self.runText(run: Self.waiting, entries: entry).lines(now: Self.now, .plain).joined()
+        let text = try Self.runText(run: Self.waitingRun, entries: entry).lines(now: Self.now, .plain).joined()
         #expect(!text.unicodeScalars.contains { $0.properties.generalCategory == .control })
         #expect(text.contains(#""x\u001b[2J\u009b""#))
     }
 
     @Test("Colours appear only when asked")
     func coloursAppearOnlyWhenAsked() throws {
-        let runText = try Self.runText(run: Self.waiting, entries: Self.retriedStep)
+        let runText = try Self.runText(run: Self.waitingRun, entries: Self.retriedStep)
         #expect(!runText.lines(now: Self.now, .plain).joined().contains("\u{1B}"))
         let coloured = runText.lines(now: Self.now, Style(isColoured: true)).joined()
         #expect(coloured.contains("\u{1B}[32mcompleted\u{1B}[0m"))

@@ -9,7 +9,7 @@ struct StuckRunsTests {
     private static let now = Instant(seconds: 1_800_000_000)
 
     /// Returns the stuck runs among `runs`, whose ages are in seconds.
-    private func found(_ runs: [(status: String, age: Double, waitingFor: String)]) throws -> [String] {
+    private func stuckRuns(_ runs: [(status: String, age: Double, waitingFor: String)]) throws -> [String] {
         var stuck = StuckRuns(now: Self.now)
         for (number, run) in runs.enumerated() {
             let since = Date(timeIntervalSince1970: Self.now.seconds - run.age)
@@ -29,7 +29,7 @@ struct StuckRunsTests {
     @Test("Runs that wait unusually long for their kind are stuck")
     func runsThatWaitUnusuallyLongForTheirKindAreStuck() throws {
         #expect(
-            try found([
+            try stuckRuns([
                 ("waiting", 100, "approval"), ("waiting", 15_000, "approval"), ("waiting", 90, "approval"),
                 ("waiting", 1_900, "approval"), ("retrying", 3_000, "charge"), ("retrying", 4_000, "refund"),
             ]) == ["order/1", "order/5"])
@@ -38,7 +38,7 @@ struct StuckRunsTests {
     @Test("Runs that all retry one step during an outage are stuck")
     func runsThatAllRetryOneStepDuringOutageAreStuck() throws {
         #expect(
-            try found([
+            try stuckRuns([
                 ("retrying", 9_000, "charge"), ("retrying", 8_000, "charge"), ("retrying", 3_000, "charge"),
                 ("waiting", 9_000, "approval"), ("waiting", 8_000, "approval"),
             ]) == ["order/0", "order/1"])
@@ -63,7 +63,7 @@ struct StuckRunsTests {
     @Test("Blocked runs are stuck")
     func blockedRunsAreStuck() throws {
         #expect(
-            try found([
+            try stuckRuns([
                 ("stalled", 5, ""), ("quarantined", 9, ""), ("paused", 90_000, ""), ("parked", 3, ""),
                 ("sleeping", 9_000_000, "its time"), ("running", 30, "step"),
             ]) == ["order/1", "order/0", "order/3"])

@@ -21,10 +21,10 @@ extension ProcessTests {
                 let client = HTTPClient()
                 try await fixture.waitUntilBalanced(client)
                 let owner = try await Self.owner(fixture)
-                let others = fixture.all.filter { $0.index != owner }
+                let others = fixture.allMembers.filter { $0.index != owner }
                 func call(_ action: String, _ input: String) async throws -> RawJSON? {
                     let path = "\(Self.actor)/actions/\(action)"
-                    let answer = try await fixture.settle(
+                    let answer = try await fixture.sendRetrying(
                         client, .POST, path, input, key: nil, at: [others[1].index])
                     return RawJSON(bytes: answer.body)?["output"]
                 }
@@ -40,7 +40,7 @@ extension ProcessTests {
                 try await fixture.kill(owner)
 
                 let next = #"{"body":{"content":"Hello"},"wait":true}"#
-                _ = try await fixture.settle(client, .POST, "\(Self.actor)/queues/prompts", next, key: "next")
+                _ = try await fixture.sendRetrying(client, .POST, "\(Self.actor)/queues/prompts", next, key: "next")
                 let answers =
                     try await call("transcript", "null")?.elements?.compactMap { $0["answer"] } ?? []
                 #expect(answers.map { $0["status"]?.string } == ["stopped", "completed"])
@@ -53,11 +53,11 @@ extension ProcessTests {
         }
 
         private static func owner(_ fixture: ClusterFixture) async throws -> Int {
-            let answer = try await HTTPClient().send(.GET, "/cluster/map", port: fixture.all[0].port)
+            let answer = try await HTTPClient().send(.GET, "/cluster/map", port: fixture.allMembers[0].port)
             let map = try RoutingMap.decode(Payload(answer.text))
             let address = ActorAddress(kind: try ActorKind("chat"), key: try ActorKey(["a"]))
             let owner = map.entries[Int(map.ring.partition(of: address).rawValue)].owner
-            return try #require(fixture.all.firstIndex { UInt64($0.node) == owner?.rawValue })
+            return try #require(fixture.allMembers.firstIndex { UInt64($0.node) == owner?.rawValue })
         }
     }
 }

@@ -2,7 +2,7 @@ import Foundation
 import Synchronization
 
 /// How a process ended.
-enum ProcessEnd: Hashable, Sendable {
+enum ProcessExit: Hashable, Sendable {
     case exited(Int32)
     case signalled(Int32)
 }
@@ -14,7 +14,7 @@ final class ChildProcess: Sendable {
     let name: String
     let pid: pid_t
     let output = ProcessOutput()
-    private let end = Promise<ProcessEnd>()
+    private let exitStatus = Promise<ProcessExit>()
     private let isReaped = Mutex(false)
 
     /// Starts a program with standard output and error combined. `environment` overrides inherited variables.
@@ -35,8 +35,8 @@ final class ChildProcess: Sendable {
         }
         pid = pipe[0]
         ChildProcessCleanup.shared.add(pid)
-        Self.thread { [output] in output.drain(reader) }
-        Self.thread { [self] in reap() }
+        Self.startThread { [output] in output.drain(reader) }
+        Self.startThread { [self] in reap() }
     }
 
     private static func spawn(
@@ -88,7 +88,7 @@ final class ChildProcess: Sendable {
     }
     #endif
 
-    private static func thread(_ body: @escaping @Sendable () -> Void) { Thread(block: body).start() }
+    private static func startThread(_ body: @escaping @Sendable () -> Void) { Thread(block: body).start() }
 
     private func reap() {
         var info = siginfo_t()
@@ -102,25 +102,25 @@ final class ChildProcess: Sendable {
         }
         ChildProcessCleanup.shared.remove(pid)
         let signal = status & 0x7f
-        end.fulfil(signal == 0 ? .exited(status >> 8 & 0xff) : .signalled(signal))
+        exitStatus.fulfil(signal == 0 ? .exited(status >> 8 & 0xff) : .signalled(signal))
     }
 
-    var isRunning: Bool { end.current == nil }
+    var isRunning: Bool { exitStatus.current == nil }
 
     func send(_ signal: Int32) { isReaped.withLock { if !$0 { kill(pid, signal) } } }
 
     /// Waits until the process has exited and all its output has been read.
     @discardableResult
-    func waitForEnd(within limit: Duration = .seconds(20)) async throws -> ProcessEnd {
-        let end = try await end.value(within: limit, "the end of \(name)")
-        _ = try await output.end.value(within: limit, "the end of the output of \(name)")
+    func waitForExit(within limit: Duration = .seconds(20)) async throws -> ProcessExit {
+        let end = try await exitStatus.value(within: limit, "the end of \(name)")
+        _ = try await output.endOfOutput.value(within: limit, "the end of the output of \(name)")
         return end
     }
 
     /// Sends SIGKILL and waits for the process to exit.
     func terminateAtOnce() async throws {
         send(SIGKILL)
-        try await waitForEnd()
+        try await waitForExit()
     }
 
     /// Waits for the first output line that contains the text.
@@ -143,14 +143,14 @@ final class ProcessOutput: Sendable {
     static let linesMax = 500
     private struct State {
         var lines: [String] = []
-        var rest: [UInt8] = []
+        var partialLine: [UInt8] = []
         var isAtEnd = false
         var watchers: [(text: String, promise: Promise<String?>)] = []
     }
 
     private let state = Mutex(State())
     /// A promise that is fulfilled when the process closes its output.
-    let end = Promise<Bool>()
+    let endOfOutput = Promise<Bool>()
 
     var text: String { state.withLock { $0.lines.joined(separator: "\n") } }
 
@@ -177,24 +177,24 @@ final class ProcessOutput: Sendable {
             let count = read(descriptor, &buffer, buffer.count)
             if count < 0, errno == EINTR { continue }
             guard count > 0 else { break }
-            take(buffer[..<count])
+            consume(buffer[..<count])
         }
         close(descriptor)
         state.withLock { state in
-            if !state.rest.isEmpty { Self.add(String(decoding: state.rest, as: UTF8.self), &state) }
+            if !state.partialLine.isEmpty { Self.add(String(decoding: state.partialLine, as: UTF8.self), &state) }
             state.isAtEnd = true
             for watcher in state.watchers { watcher.promise.fulfil(nil) }
             state.watchers = []
         }
-        end.fulfil(true)
+        endOfOutput.fulfil(true)
     }
 
-    private func take(_ bytes: ArraySlice<UInt8>) {
+    private func consume(_ bytes: ArraySlice<UInt8>) {
         state.withLock { state in
-            state.rest += bytes
-            while let end = state.rest.firstIndex(of: UInt8(ascii: "\n")) {
-                Self.add(String(decoding: state.rest[..<end], as: UTF8.self), &state)
-                state.rest.removeSubrange(...end)
+            state.partialLine += bytes
+            while let end = state.partialLine.firstIndex(of: UInt8(ascii: "\n")) {
+                Self.add(String(decoding: state.partialLine[..<end], as: UTF8.self), &state)
+                state.partialLine.removeSubrange(...end)
             }
         }
     }

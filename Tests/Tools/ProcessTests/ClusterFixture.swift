@@ -10,7 +10,7 @@ import TestAids
 final class ClusterFixture: LoadTarget {
     struct Member: Sendable {
         let index: Int
-        let data: String
+        let dataDirectory: String
         let port: Int
         let meshPort: Int
         /// The node ID, or 0 before the node has joined.
@@ -21,14 +21,14 @@ final class ClusterFixture: LoadTarget {
     struct Setup: Sendable {
         var size = 3
         /// Whether mesh traffic passes through a fault-injecting proxy.
-        var hasNetwork = false
+        var usesFaultProxy = false
         /// Whether the cluster is bootstrapped and joined before the test body runs.
-        var isFormed = true
+        var isBootstrapped = true
         /// The body of `/cluster/init`.
-        var founding = "{}"
+        var bootstrapBody = "{}"
         /// Additional arguments for each node.
         var arguments: [String] = []
-        var log = "notice"
+        var logLevel = "notice"
         /// The node executable.
         var program = "announced"
         /// Additional environment variables for each node.
@@ -39,11 +39,11 @@ final class ClusterFixture: LoadTarget {
     let setup: Setup
     /// The fault-injecting proxy, or nil if the nodes connect to each other directly.
     let network: ClusterNetwork?
-    private let world: MockServicesProcess
+    private let mocks: MockServicesProcess
     private let members: Mutex<[Member]>
-    private let next = Atomic<Int>(0)
+    private let nextIndex = Atomic<Int>(0)
 
-    var outsidePort: Int { world.port }
+    var servicesPort: Int { mocks.port }
 
     private init(directory: String, _ setup: Setup) async throws {
         self.directory = directory
@@ -51,13 +51,13 @@ final class ClusterFixture: LoadTarget {
         let size = setup.size
         let ports = try (0..<2 * size).map { _ in try FreePorts.take() }
         network =
-            setup.hasNetwork
+            setup.usesFaultProxy
             ? try await ClusterNetwork(ports: (0..<size).map { ports[2 * $0 + 1] }) : nil
-        world = try await MockServicesProcess()
+        mocks = try await MockServicesProcess()
         members = Mutex(
             (0..<size).map {
                 Member(
-                    index: $0, data: directory + "/node\($0)", port: ports[2 * $0],
+                    index: $0, dataDirectory: directory + "/node\($0)", port: ports[2 * $0],
                     meshPort: ports[2 * $0 + 1])
             })
     }
@@ -71,30 +71,30 @@ final class ClusterFixture: LoadTarget {
         let fixture = try await ClusterFixture(directory: directory, setup)
         do {
             try await fixture.startAll()
-            if setup.isFormed { try await fixture.form() }
+            if setup.isBootstrapped { try await fixture.bootstrapCluster() }
             let value = try await body(fixture)
-            try await fixture.end()
+            try await fixture.tearDown()
             try FileManager.default.removeItem(atPath: directory)
             return value
         } catch {
             print("the test's files are in \(directory)")
-            for member in fixture.all {
+            for member in fixture.allMembers {
                 print("node \(member.index)'s last words:\n\(member.process?.output.text ?? "")")
             }
-            try await fixture.end()
+            try await fixture.tearDown()
             throw error
         }
     }
 
-    private func end() async throws {
-        for member in all { try await member.process?.terminateAtOnce() }
-        try await world.process.terminateAtOnce()
-        await network?.end()
+    private func tearDown() async throws {
+        for member in allMembers { try await member.process?.terminateAtOnce() }
+        try await mocks.process.terminateAtOnce()
+        await network?.tearDown()
     }
 
     // MARK: Nodes
 
-    var all: [Member] { members.withLock { $0 } }
+    var allMembers: [Member] { members.withLock { $0 } }
 
     /// Starts a node and waits until it listens.
     func start(_ index: Int) async throws {
@@ -106,13 +106,13 @@ final class ClusterFixture: LoadTarget {
     /// Starts all nodes concurrently and waits until they listen.
     func startAll() async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
-            for member in all { group.addTask { [self] in try await start(member.index) } }
+            for member in allMembers { group.addTask { [self] in try await start(member.index) } }
             try await group.waitForAll()
         }
     }
 
     /// Restarts a node and waits until the cluster reports its new incarnation as up.
-    func startAgain(_ index: Int, within limit: Duration = .seconds(60)) async throws {
+    func restart(_ index: Int, within limit: Duration = .seconds(60)) async throws {
         let before = try await incarnation(index)?.number ?? .max
         try await start(index)
         let deadline = ContinuousClock.now + limit
@@ -120,33 +120,33 @@ final class ClusterFixture: LoadTarget {
             if let now = try await incarnation(index), now.isUp, now.number > before { return }
             try await Task.sleep(for: .milliseconds(20))
         }
-        throw DeadlineExceeded(what: "the next incarnation of node \(index)", limit: limit)
+        throw DeadlineExceeded(expectation: "the next incarnation of node \(index)", limit: limit)
     }
 
     /// Returns a node's incarnation and whether it is up, according to the first node.
     private func incarnation(_ index: Int) async throws -> (number: Int, isUp: Bool)? {
-        let answer = try await HTTPClient().send(.GET, "/cluster/nodes", port: all[0].port)
+        let answer = try await HTTPClient().send(.GET, "/cluster/nodes", port: allMembers[0].port)
         let nodes = answer.json["nodes"] as? [[String: Any]] ?? []
-        let node = nodes.first { $0["node"] as? Int == all[index].node }
+        let node = nodes.first { $0["node"] as? Int == allMembers[index].node }
         return (node?["incarnation"] as? Int).map { ($0, node?["state"] as? String == "up") }
     }
 
     /// Starts a node process without waiting. `data` overrides the data directory, and `ports` overrides the
     /// client and mesh ports, so that a second process can run beside the node.
     func spawn(_ index: Int, data: String? = nil, ports: (Int, Int)? = nil) throws -> ChildProcess {
-        let member = all[index]
+        let member = allMembers[index]
         let (port, meshPort) = ports ?? (member.port, member.meshPort)
         let host = network == nil ? "127.0.0.1" : ClusterNetwork.host(index)
         var arguments = [
-            "serve", "--data", data ?? member.data, "--listen", "127.0.0.1:\(port)", "--mesh",
+            "serve", "--data", data ?? member.dataDirectory, "--listen", "127.0.0.1:\(port)", "--mesh",
             "\(host):\(meshPort)",
         ]
         if let network {
-            arguments += ["--advertise", network.advertised[index], "--dial-from", host]
+            arguments += ["--advertise", network.advertisedAddresses[index], "--dial-from", host]
         }
         return try ChildProcess(
             try Programs.path(setup.program), arguments + setup.arguments,
-            environment: world.environment.merging(["APUS_LOG": setup.log]) { $1 }
+            environment: mocks.environment.merging(["APUS_LOG": setup.logLevel]) { $1 }
                 .merging(setup.environment) { $1 })
     }
 
@@ -160,7 +160,7 @@ final class ClusterFixture: LoadTarget {
             return members[index].process
         }
         process?.send(SIGTERM)
-        try await process?.waitForEnd()
+        try await process?.waitForExit()
     }
 
     /// Sends SIGKILL to all nodes at once.
@@ -171,7 +171,7 @@ final class ClusterFixture: LoadTarget {
             return processes
         }
         for process in processes { process.send(SIGKILL) }
-        for process in processes { try await process.waitForEnd() }
+        for process in processes { try await process.waitForExit() }
     }
 
     /// Sends SIGKILL and waits for the process to exit.
@@ -181,36 +181,36 @@ final class ClusterFixture: LoadTarget {
             return members[index].process
         }
         process?.send(SIGKILL)
-        try await process?.waitForEnd()
+        try await process?.waitForExit()
     }
 
     // MARK: The cluster
 
     /// Bootstraps the cluster on the first node, joins the others, and waits for full replication.
-    private func form() async throws {
+    private func bootstrapCluster() async throws {
         let client = HTTPClient()
-        let first = all[0]
-        try await order(client, first, "/cluster/init", setup.founding)
-        let token = try await token(client)
-        for member in all.dropFirst() { try await join(client, member, with: token) }
+        let first = allMembers[0]
+        try await postCommand(client, first, "/cluster/init", setup.bootstrapBody)
+        let token = try await createJoinToken(client)
+        for member in allMembers.dropFirst() { try await join(client, member, with: token) }
         try await waitUntilFullyReplicated(client)
-        try await learnNodes(client)
+        try await loadNodeIDs(client)
     }
 
     /// Creates a join token on the first node.
-    func token(_ client: HTTPClient) async throws -> String {
-        try await order(client, all[0], "/cluster/tokens", #"{"uses": 9}"#).json["token"] as? String ?? ""
+    func createJoinToken(_ client: HTTPClient) async throws -> String {
+        try await postCommand(client, allMembers[0], "/cluster/tokens", #"{"uses": 9}"#).json["token"] as? String ?? ""
     }
 
     /// Joins a node to the first node's cluster.
     func join(_ client: HTTPClient, _ member: Member, with token: String) async throws {
-        let body = #"{"seed": "127.0.0.1:\#(all[0].port)", "token": "\#(token)"}"#
-        try await order(client, member, "/cluster/join", body)
+        let body = #"{"seed": "127.0.0.1:\#(allMembers[0].port)", "token": "\#(token)"}"#
+        try await postCommand(client, member, "/cluster/join", body)
     }
 
     /// Reads the ID of each node.
-    private func learnNodes(_ client: HTTPClient) async throws {
-        for member in all {
+    private func loadNodeIDs(_ client: HTTPClient) async throws {
+        for member in allMembers {
             let answer = try await client.send(.GET, "/cluster", port: member.port)
             members.withLock { $0[member.index].node = answer.json["node"] as? Int ?? 0 }
         }
@@ -218,10 +218,10 @@ final class ClusterFixture: LoadTarget {
 
     /// Sends a command to one node, and retries until it succeeds.
     @discardableResult
-    func order(
+    func postCommand(
         _ client: HTTPClient, _ member: Member, _ path: String, _ body: String,
         within limit: Duration = .seconds(60)
-    ) async throws -> Answer {
+    ) async throws -> TestResponse {
         let deadline = ContinuousClock.now + limit
         var last = "nothing"
         while ContinuousClock.now < deadline {
@@ -232,7 +232,7 @@ final class ClusterFixture: LoadTarget {
             } catch { last = "\(error)" }
             try await Task.sleep(for: .milliseconds(50))
         }
-        throw DeadlineExceeded(what: "\(path) at node \(member.index) (last: \(last))", limit: limit)
+        throw DeadlineExceeded(expectation: "\(path) at node \(member.index) (last: \(last))", limit: limit)
     }
 
     /// Waits until every partition has an owner and all its in-sync replicas.
@@ -245,12 +245,12 @@ final class ClusterFixture: LoadTarget {
         let deadline = ContinuousClock.now + limit
         var last = "nothing"
         while ContinuousClock.now < deadline {
-            for member in all where isSupervised && member.process?.isRunning == false {
+            for member in allMembers where isSupervised && member.process?.isRunning == false {
                 try await start(member.index)
             }
-            let running = all.filter { $0.process != nil }
+            let running = allMembers.filter { $0.process != nil }
             var isWhole = !running.isEmpty
-            for member in isSupervised ? all : Array(running.prefix(1)) where isWhole {
+            for member in isSupervised ? allMembers : Array(running.prefix(1)) where isWhole {
                 let answer = try? await client.send(.GET, "/cluster", port: member.port)
                 last = answer?.text ?? "no answer of node \(member.index)"
                 isWhole = answer.map { reportsHealthy($0) } ?? false
@@ -258,12 +258,12 @@ final class ClusterFixture: LoadTarget {
             if isWhole { return }
             try await Task.sleep(for: .milliseconds(50))
         }
-        throw DeadlineExceeded(what: "a whole cluster (last: \(last))", limit: limit)
+        throw DeadlineExceeded(expectation: "a whole cluster (last: \(last))", limit: limit)
     }
 
-    private func reportsHealthy(_ answer: Answer) -> Bool {
+    private func reportsHealthy(_ answer: TestResponse) -> Bool {
         let json = answer.json
-        return json["nodesUp"] as? Int == all.count && (json["voters"] as? [Int])?.count == 3
+        return json["nodesUp"] as? Int == allMembers.count && (json["voters"] as? [Int])?.count == 3
             && json["partitionsWithoutOwner"] as? Int == 0 && json["partitionsAtRisk"] as? Int == 0
     }
 
@@ -272,7 +272,7 @@ final class ClusterFixture: LoadTarget {
         try await waitUntilFullyReplicated(client)
         let deadline = ContinuousClock.now + limit
         while ContinuousClock.now < deadline {
-            let answer = try await client.send(.GET, "/cluster/partitions", port: all[0].port)
+            let answer = try await client.send(.GET, "/cluster/partitions", port: allMembers[0].port)
             let partitions = answer.json["partitions"] as? [[String: Any]] ?? []
             let isBalanced = partitions.allSatisfy { partition in
                 let targets = partition["targets"] as? [Int] ?? []
@@ -281,15 +281,15 @@ final class ClusterFixture: LoadTarget {
             if isBalanced, !partitions.isEmpty { return }
             try await Task.sleep(for: .milliseconds(50))
         }
-        throw DeadlineExceeded(what: "a balanced cluster", limit: limit)
+        throw DeadlineExceeded(expectation: "a balanced cluster", limit: limit)
     }
 
     /// Declares a node down through another running node.
     func declareDown(_ client: HTTPClient, _ index: Int) async throws {
-        let members = all
+        let members = allMembers
         guard let other = members.first(where: { $0.index != index && $0.process != nil }) else { return }
         let wanted = #"{"node": \#(members[index].node), "onlyVoter": true}"#
-        try await order(client, other, "/cluster/down", wanted)
+        try await postCommand(client, other, "/cluster/down", wanted)
     }
 
     /// Waits until the cluster has detected that a node is down.
@@ -298,7 +298,7 @@ final class ClusterFixture: LoadTarget {
     ) async throws {
         let deadline = ContinuousClock.now + limit
         while ContinuousClock.now < deadline {
-            let members = all
+            let members = allMembers
             if let other = members.first(where: { $0.index != index && $0.process != nil }),
                 let answer = try? await client.send(.GET, "/cluster/nodes", port: other.port),
                 let nodes = answer.json["nodes"] as? [[String: Any]],
@@ -309,28 +309,28 @@ final class ClusterFixture: LoadTarget {
             }
             try await Task.sleep(for: .milliseconds(20))
         }
-        throw DeadlineExceeded(what: "node \(index) being found down", limit: limit)
+        throw DeadlineExceeded(expectation: "node \(index) being found down", limit: limit)
     }
 
-    func settle(
+    func sendRetrying(
         _ client: HTTPClient, _ method: HTTPMethod, _ path: String, _ body: String, key: String?
-    ) async throws -> Answer {
-        try await settle(client, method, path, body, key: key, at: Array(all.indices))
+    ) async throws -> TestResponse {
+        try await sendRetrying(client, method, path, body, key: key, at: Array(allMembers.indices))
     }
 
     /// Retries a request on `nodes` in turn until it gets a final response. `attempt` is the timeout per try.
-    func settle(
+    func sendRetrying(
         _ client: HTTPClient, _ method: HTTPMethod, _ path: String, _ body: String, key: String?,
         at nodes: [Int], attempt: TimeAmount = .seconds(10)
-    ) async throws -> Answer {
+    ) async throws -> TestResponse {
         let limit = Duration.seconds(90)
         let deadline = ContinuousClock.now + limit
         var last = "nothing"
         while ContinuousClock.now < deadline {
-            let up = all.filter { $0.process != nil && nodes.contains($0.index) }
+            let up = allMembers.filter { $0.process != nil && nodes.contains($0.index) }
             if !up.isEmpty {
                 // Any node serves any client (A60).
-                let member = up[next.add(1, ordering: .relaxed).oldValue % up.count]
+                let member = up[nextIndex.add(1, ordering: .relaxed).oldValue % up.count]
                 do {
                     let answer = try await client.send(
                         method, path, body, key: key, port: member.port, within: attempt)
@@ -341,6 +341,6 @@ final class ClusterFixture: LoadTarget {
             // Avoid a busy loop while a node is down.
             try await Task.sleep(for: .milliseconds(5))
         }
-        throw DeadlineExceeded(what: "an answer to \(method) \(path) (last: \(last))", limit: limit)
+        throw DeadlineExceeded(expectation: "an answer to \(method) \(path) (last: \(last))", limit: limit)
     }
 }

@@ -7,7 +7,7 @@ import FaultProxy
 final class ClusterNetwork: Sendable {
     private let proxy: ProxyServer
     /// The proxy address that each node advertises.
-    let advertised: [String]
+    let advertisedAddresses: [String]
 
     static func host(_ index: Int) -> String { "127.0.0.\(11 + index)" }
     static func name(_ index: Int) -> String { "n\(index)" }
@@ -22,13 +22,13 @@ final class ClusterNetwork: Sendable {
         }
         proxy = try ProxyServer(routes, control: nil, seed: 1, on: EventLoop(name: "test-network"))
         let addresses = try await proxy.start()
-        advertised = routes.map { "\(addresses.nodes[$0.name] ?? $0.listen)" }
+        advertisedAddresses = routes.map { "\(addresses.nodes[$0.name] ?? $0.listen)" }
     }
 
     /// Applies `FaultTable` commands in order.
     func sendCommand(_ commands: String...) async throws {
-        for command in commands { try await proxy.follow(command) }
+        for command in commands { try await proxy.execute(command) }
     }
 
-    func end() async { await proxy.close() }
+    func tearDown() async { await proxy.close() }
 }

@@ -20,7 +20,7 @@ enum CounterHistory: SequentialModel {
         let operations = replies.enumerated().map { index, reply in
             Operation<CounterHistory>(
                 actor: reply.counter, client: index, reply.delta.map { .add($0) } ?? .read,
-                call: UInt64(reply.began), .returned(reply.total, at: UInt64(reply.ended)))
+                call: UInt64(reply.startTime), .returned(reply.total, at: UInt64(reply.endTime)))
         }
         let verdict = LinearizabilityChecker.check(operations)
         if verdict.isLinearizable { return nil }

@@ -8,26 +8,26 @@ extension ProcessTests {
     @Suite("A node with damaged files", .serialized, .timeLimit(.minutes(5)))
     struct DamageProcessTests {
         private let client = HTTPClient()
-        private static let agents = 4
+        private static let agentCount = 4
         /// A prompt that is large enough that random damage is likely to affect it.
         private static let prompt = String(repeating: "All work and no play. ", count: 120)
 
         @Test("D15 R13: a flipped bit or truncation in the journal is reported or loses no data")
-        func damagedJournal() async throws {
+        func journalDamageIsNeverSilent() async throws {
             try await ProcessFixture.with { fixture in
                 let expectedStates = try await fill(fixture)
-                try FileManager.default.moveItem(atPath: fixture.data, toPath: fixture.directory + "/kept")
-                #expect(try await serves(fixture, expectedStates, rollBack: false) { _ in })
+                try FileManager.default.moveItem(atPath: fixture.dataDirectory, toPath: fixture.directory + "/kept")
+                #expect(try await servesAfterDamage(fixture, expectedStates, rollBack: false) { _ in })
                 // The journal alone restores the state store changes that a power failure lost.
-                #expect(try await serves(fixture, expectedStates, rollBack: true) { _ in })
+                #expect(try await servesAfterDamage(fixture, expectedStates, rollBack: true) { _ in })
                 var random = SplitMix64(seed: 15)
                 var refused = 0
                 for file in ["journal.db-wal", "journal.db"] {
                     for number in 0..<16 {
                         let place = UInt64.random(in: 0 ... .max, using: &random)
-                        let isServed = try await serves(fixture, expectedStates, rollBack: number % 4 > 0) {
+                        let isServed = try await servesAfterDamage(fixture, expectedStates, rollBack: number % 4 > 0) {
                             lane in
-                            try Self.change(lane + "/" + file) { bytes in
+                            try Self.modifyFile(lane + "/" + file) { bytes in
                                 let bit = place % (UInt64(bytes.count) * 8)
                                 bytes[Int(bit / 8)] ^= 1 << UInt8(bit % 8)
                             }
@@ -35,8 +35,8 @@ extension ProcessTests {
                         if !isServed { refused += 1 }
                     }
                     for share in [0.0, 0.3, 0.6, 0.9] {
-                        let isServed = try await serves(fixture, expectedStates, rollBack: false) { lane in
-                            try Self.change(lane + "/" + file) { bytes in
+                        let isServed = try await servesAfterDamage(fixture, expectedStates, rollBack: false) { lane in
+                            try Self.modifyFile(lane + "/" + file) { bytes in
                                 bytes.removeLast(bytes.count - Int(Double(bytes.count) * share))
                             }
                         }
@@ -53,10 +53,10 @@ extension ProcessTests {
             var expectedStates: [String: String] = [:]
             for round in 0..<2 {
                 try await fixture.startNode()
-                for number in 0..<Self.agents {
+                for number in 0..<Self.agentCount {
                     let path = "/actors/agent/\(round)-\(number)"
                     let body = #"{"body": {"content": "\#(round) \#(number) \#(Self.prompt)"}}"#
-                    let sent = try await fixture.settle(
+                    let sent = try await fixture.sendRetrying(
                         client, .POST, path + "/queues/prompts", body, key: "1")
                     #expect(sent.status == 200, "\(sent.text)")
                     let answer = try await fixture.poll(client, path) {
@@ -64,16 +64,16 @@ extension ProcessTests {
                     }
                     expectedStates[path] = state(answer)
                     let counter = "/actors/counter/\(round)-\(number)"
-                    _ = try await fixture.settle(
+                    _ = try await fixture.sendRetrying(
                         client, .POST, counter + "/actions/increment", "\(number + 1)")
-                    expectedStates[counter] = state(try await fixture.settle(client, .GET, counter))
+                    expectedStates[counter] = state(try await fixture.sendRetrying(client, .GET, counter))
                 }
                 try await fixture.killNode()
             }
             return expectedStates
         }
 
-        private func state(_ answer: Answer) -> String {
+        private func state(_ answer: TestResponse) -> String {
             let state = answer.json["state"] as? [String: Any] ?? [:]
             let bytes = try? JSONSerialization.data(withJSONObject: state, options: .sortedKeys)
             return String(decoding: bytes ?? Data(), as: UTF8.self)
@@ -81,23 +81,23 @@ extension ProcessTests {
 
         /// Damages a copy of the saved directory and starts a node on it.
         /// - Returns: `true` if the node serves all data, and `false` if it reports damage and exits.
-        private func serves(
+        private func servesAfterDamage(
             _ fixture: ProcessFixture, _ expectedStates: [String: String], rollBack: Bool,
             _ damage: (_ lane: String) throws -> Void
         ) async throws -> Bool {
             let files = FileManager.default
-            if files.fileExists(atPath: fixture.data) { try files.removeItem(atPath: fixture.data) }
-            try files.copyItem(atPath: fixture.directory + "/kept", toPath: fixture.data)
+            if files.fileExists(atPath: fixture.dataDirectory) { try files.removeItem(atPath: fixture.dataDirectory) }
+            try files.copyItem(atPath: fixture.directory + "/kept", toPath: fixture.dataDirectory)
             if rollBack {
-                for name in try files.contentsOfDirectory(atPath: fixture.data + "/parts") {
-                    try files.removeItem(atPath: fixture.data + "/parts/" + name)
+                for name in try files.contentsOfDirectory(atPath: fixture.dataDirectory + "/parts") {
+                    try files.removeItem(atPath: fixture.dataDirectory + "/parts/" + name)
                 }
             }
-            try damage(fixture.data + "/lanes/0")
+            try damage(fixture.dataDirectory + "/lanes/0")
             let process: ChildProcess
             do { process = try await fixture.startNode() } catch let error as ProcessEndedEarly {
                 #expect(error.output.contains("damaged"), "\(error)")
-                let end = try await fixture.process?.waitForEnd()
+                let end = try await fixture.process?.waitForExit()
                 #expect(end == .exited(1))
                 fixture.forgetNode()
                 return false
@@ -111,7 +111,7 @@ extension ProcessTests {
             return true
         }
 
-        private static func change(_ path: String, _ body: (inout [UInt8]) -> Void) throws {
+        private static func modifyFile(_ path: String, _ body: (inout [UInt8]) -> Void) throws {
             var bytes = Array(try Data(contentsOf: URL(fileURLWithPath: path)))
             // Ignore the unused zeros at the end of the log.
             bytes.removeLast(bytes.count - (bytes.lastIndex { $0 != 0 } ?? -1) - 1)

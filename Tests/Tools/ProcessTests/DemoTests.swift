@@ -9,7 +9,7 @@ extension ProcessTests {
             let demo = try ChildProcess(try Programs.path("demo"), [])
             // SIGKILL would leave the demo's servers running.
             defer { demo.send(SIGTERM) }
-            let end = try await demo.waitForEnd(within: .seconds(240))
+            let end = try await demo.waitForExit(within: .seconds(240))
             #expect(end == .exited(0), "\(demo.output.text)")
             for text in ["killed the node", "all 550 runs completed", "Nothing was lost", "/demo node &"] {
                 #expect(demo.output.text.contains(text))

@@ -7,19 +7,19 @@ import Synchronization
 
 /// Follows one actor over server-sent events, as `curl` would.
 final class EventListener: Sendable {
-    struct Received: Sendable {
+    struct StreamState: Sendable {
         var status = 0
         var actor = ActorMirror()
         /// The `id` of each event.
         var ids: [String] = []
         /// Whether the response or its connection has ended.
-        var isOver = false
+        var hasEnded = false
     }
 
-    private let state = Mutex(Received())
+    private let state = Mutex(StreamState())
     private let channel: any Channel
 
-    var received: Received { state.withLock { $0 } }
+    var snapshot: StreamState { state.withLock { $0 } }
 
     init(_ path: String, port: Int) async throws {
         channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
@@ -44,31 +44,31 @@ final class EventListener: Sendable {
     private final class Reader: ChannelInboundHandler {
         typealias InboundIn = HTTPClientResponsePart
 
-        private let note: ((inout Received) -> Void) -> Void
+        private let updateState: ((inout StreamState) -> Void) -> Void
         private var text = ""
 
-        init(_ note: @escaping ((inout Received) -> Void) -> Void) { self.note = note }
+        init(_ note: @escaping ((inout StreamState) -> Void) -> Void) { self.updateState = note }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             switch unwrapInboundIn(data) {
-            case .head(let head): note { $0.status = Int(head.status.code) }
+            case .head(let head): updateState { $0.status = Int(head.status.code) }
             case .body(let part):
                 text += String(buffer: part)
                 while let end = text.range(of: "\n\n") {
-                    take(text[..<end.lowerBound])
+                    handleEvent(text[..<end.lowerBound])
                     text.removeSubrange(..<end.upperBound)
                 }
-            case .end: note { $0.isOver = true }
+            case .end: updateState { $0.hasEnded = true }
             }
         }
 
-        func channelInactive(context: ChannelHandlerContext) { note { $0.isOver = true } }
+        func channelInactive(context: ChannelHandlerContext) { updateState { $0.hasEnded = true } }
 
-        private func take(_ event: Substring) {
+        private func handleEvent(_ event: Substring) {
             let lines = event.split(separator: "\n")
             let data = lines.filter { $0.hasPrefix("data: ") }.map { $0.dropFirst(6) }
             guard !data.isEmpty else { return }
-            note { received in
+            updateState { received in
                 received.ids += lines.filter { $0.hasPrefix("id: ") }.map { String($0.dropFirst(4)) }
                 try? received.actor.applyChange(Payload(data.joined(separator: "\n")))
             }

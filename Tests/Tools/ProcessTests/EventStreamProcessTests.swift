@@ -10,9 +10,9 @@ extension ProcessTests {
 
         /// Failure detection and reconnection must be automatic, so the test triggers neither.
         @Test("A41: event streams continue without gaps or duplicates when the owner is killed")
-        func ownerKilled() async throws {
+        func streamSurvivesOwnerKill() async throws {
             try await ClusterFixture.with { fixture in
-                let (client, port) = (HTTPClient(), fixture.all[0].port)
+                let (client, port) = (HTTPClient(), fixture.allMembers[0].port)
                 var listeners: [(key: String, listener: EventListener)] = []
                 for key in Self.keys {
                     listeners.append(
@@ -23,14 +23,14 @@ extension ProcessTests {
                 // With this many orders, the killed node very likely owns at least one.
                 try await fixture.kill(1)
                 for key in Self.keys {
-                    try await fixture.order(
-                        client, fixture.all[0], "/actors/order/\(key)/queues/approval",
+                    try await fixture.postCommand(
+                        client, fixture.allMembers[0], "/actors/order/\(key)/queues/approval",
                         #"{"body": {"approved": true}, "dedupKey": "only"}"#)
                 }
                 try await Self.wait(for: listeners, "completed")
                 for (key, listener) in listeners {
-                    let received = listener.received
-                    #expect(received.status == 200 && !received.isOver, "\(key)")
+                    let received = listener.snapshot
+                    #expect(received.status == 200 && !received.hasEnded, "\(key)")
                     #expect(Set(received.ids).count > 1, "\(key)")
                     let history = try await client.send(.GET, "/actors/order/\(key)/history", port: port)
                     let known = received.actor.history.map(\.text).joined(separator: ",")
@@ -46,14 +46,14 @@ extension ProcessTests {
             let deadline = ContinuousClock.now + .seconds(60)
             for (key, listener) in listeners {
                 func hasStatus() -> Bool {
-                    listener.received.actor.document?.text.contains("\"status\":\"\(status)\"") == true
+                    listener.snapshot.actor.document?.text.contains("\"status\":\"\(status)\"") == true
                 }
                 await eventually(within: deadline - ContinuousClock.now, every: .milliseconds(10)) {
-                    hasStatus() || listener.received.isOver
+                    hasStatus() || listener.snapshot.hasEnded
                 }
                 guard hasStatus() else {
                     throw DeadlineExceeded(
-                        what: "\(status) of \(key), of which is known \(listener.received)",
+                        expectation: "\(status) of \(key), of which is known \(listener.snapshot)",
                         limit: .seconds(60))
                 }
             }

@@ -1,14 +1,14 @@
 /// The client responses and mock service calls that a crash test recorded.
 struct Evidence: Sendable {
-    /// An acknowledged increment or read. `began` and `ended` are positions in a global order of client
+    /// An acknowledged increment or read. `startTime` and `endTime` are positions in a global order of client
     /// events.
     struct CounterReply: Sendable {
         var counter: String
         /// The increment, which also identifies the request, or `nil` for a read.
         var delta: Int?
         var total: Int
-        var began: Int
-        var ended: Int
+        var startTime: Int
+        var endTime: Int
     }
 
     /// A step in the final history.
@@ -34,17 +34,17 @@ struct Evidence: Sendable {
         var state = ""
         var expectedState = ""
         /// The number of messages left in the actor's queues.
-        var leftMessages = 0
+        var queuedMessages = 0
     }
 
     /// The jobs that were sent to one worker in order, identified by the paths that they call.
     struct Jobs: Sendable {
         var worker: String
-        var sent: [String]
-        var processed: Int
+        var sentPaths: [String]
+        var processedCount: Int
         /// The number of attempts allowed for each job.
         var attemptsMax = 6
-        var leftMessages = 0
+        var queuedMessages = 0
         /// The step that ended the worker's run, if it failed.
         var failedStep: Step?
     }

@@ -12,27 +12,27 @@ extension ProcessTests {
         @Test(
             "R1 R4 R5 R17 A12 A13 W2: failovers after kills and stops lose and duplicate nothing",
             .timeLimit(.minutes(10 + rounds / 2)))
-        func killedAndPromoted() async throws {
+        func failoverLosesNothing() async throws {
             let environment = ProcessInfo.processInfo.environment
             let rounds = Self.rounds
             let seed = environment["APUS_SEED"].flatMap { UInt64($0) } ?? UInt64.random(in: 0..<1_000_000)
-            let again = "APUS_SEED=\(seed) APUS_ROUNDS=\(rounds) swift test --filter killedAndPromoted"
+            let again = "APUS_SEED=\(seed) APUS_ROUNDS=\(rounds) swift test --filter FailoverTests"
             do {
                 let verdict = try await ClusterFixture.with { fixture in
                     try await Self.runScenario(fixture, rounds: rounds, seed: seed)
                 }
                 print(
                     """
-                    \(rounds) rounds of kill and failover, \(verdict.runs) runs (\(verdict.exhausted) out of \
-                    attempts), \(verdict.changes) counter changes, \(verdict.effects) effects, \
-                    \(verdict.repeated) repeated, \(verdict.lost) lost, \(verdict.doubled) doubled \
+                    \(rounds) rounds of kill and failover, \(verdict.runCount) runs (\(verdict.exhaustedRunCount) out of \
+                    attempts), \(verdict.changeCount) counter changes, \(verdict.distinctEffectCount) effects, \
+                    \(verdict.repeatCount) repeated, \(verdict.lostCount) lost, \(verdict.duplicateCount) doubled \
                     (seed \(seed))
                     """)
-                for fault in verdict.faults.prefix(20) { Issue.record("\(fault.sentence); again: \(again)") }
+                for fault in verdict.faults.prefix(20) { Issue.record("\(fault.message); again: \(again)") }
                 #expect(verdict.faults.isEmpty, "again: \(again)")
                 #expect(verdict.contradictions.isEmpty, "again: \(again)")
-                #expect(verdict.changes > rounds)
-                #expect(verdict.runs > rounds / 2)
+                #expect(verdict.changeCount > rounds)
+                #expect(verdict.runCount > rounds / 2)
             } catch {
                 Issue.record("\(error); again: \(again)")
             }
@@ -50,7 +50,7 @@ extension ProcessTests {
                     let client = HTTPClient()
                     var random = SplitMix64(seed: seed)
                     for number in 1...max(1, rounds) {
-                        let victim = Int.random(in: 0..<fixture.all.count, using: &random)
+                        let victim = Int.random(in: 0..<fixture.allMembers.count, using: &random)
                         // This sleep randomizes the timing. It does not wait for a condition.
                         try await Task.sleep(for: .milliseconds(Int.random(in: 100...400, using: &random)))
                         switch Int.random(in: 0..<4, using: &random) {

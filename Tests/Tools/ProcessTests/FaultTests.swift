@@ -10,41 +10,41 @@ extension ProcessTests {
         private let client = HTTPClient()
 
         @Test("D30: a second node on the same directory is rejected without affecting the first")
-        func twoNodesOnOneDirectory() async throws {
+        func rejectsSecondNodeOnDirectory() async throws {
             try await ProcessFixture.with { fixture in
                 try await fixture.startNode()
                 let before = try await increment(fixture, key: "1")
                 let second = try fixture.spawnNode()
-                #expect(try await second.waitForEnd() == .exited(1))
+                #expect(try await second.waitForExit() == .exited(1))
                 #expect(
                     second.output.text.contains(
-                        "data directory \(fixture.data) is in use by another process"),
+                        "data directory \(fixture.dataDirectory) is in use by another process"),
                     "\(second.output.text)")
                 #expect(try await increment(fixture, key: "2") == before + 1)
             }
         }
 
         @Test("A1 A7 W13: after SIGTERM, the next start wakes no actor early and counts no crash")
-        func orderlyStop() async throws {
+        func gracefulStopCountsNoCrash() async throws {
             try await ProcessFixture.with { fixture in
                 try await fixture.startNode(environment: ["APUS_EXAMPLE_DAY_SECONDS": "3600"])
-                let waiting = try await untilWaiting(fixture)
+                let waiting = try await startWaitingRuns(fixture)
                 // The mock services hold one attempt open while the node stops.
                 let slow = #"{"path": "/v1/customers", "times": 1, "status": 200, "delayMs": 600000}"#
-                _ = try await fixture.outside(client, .POST, "/_fail", slow)
-                _ = try await fixture.settle(client, .PUT, "/actors/onboarding/held")
-                try await untilCalled(fixture, "/v1/customers")
+                _ = try await fixture.callServices(client, .POST, "/_fail", slow)
+                _ = try await fixture.sendRetrying(client, .PUT, "/actors/onboarding/held")
+                try await waitForCall(fixture, "/v1/customers")
 
                 #expect(try await fixture.stopNode() == .exited(0))
                 #expect(fixture.nodeOutput.contains("stopped"))
                 try await fixture.startNode(environment: ["APUS_EXAMPLE_DAY_SECONDS": "3600"])
                 for (path, before) in waiting {
-                    let after = try await fixture.settle(client, .GET, path)
+                    let after = try await fixture.sendRetrying(client, .GET, path)
                     #expect(status(after) == status(before))
                     #expect(after.json["awake"] as? Bool == false, "\(path) was woken")
                 }
                 _ = try await fixture.poll(client, "/actors/onboarding/held") { status($0) == "completed" }
-                let history = try await fixture.settle(client, .GET, "/actors/onboarding/held/history")
+                let history = try await fixture.sendRetrying(client, .GET, "/actors/onboarding/held/history")
                 let entries = history.json["entries"] as? [[String: Any]] ?? []
                 // The first step was attempted twice, which the history must show.
                 #expect(entries.compactMap { $0["attempts"] as? Int } == [2, 1, 1], "\(history.text)")
@@ -57,7 +57,7 @@ extension ProcessTests {
                 try await fixture.startNode()
                 let path = "/actors/checkout/shop"
                 func order(_ id: String) async throws {
-                    _ = try await fixture.settle(
+                    _ = try await fixture.sendRetrying(
                         client, .POST, path + "/queues/orders", #"{"body": {"id": "\#(id)"}}"#, key: id)
                 }
                 try await order("good")
@@ -67,14 +67,14 @@ extension ProcessTests {
                 for fault in [
                     #"{"path": "/v1/charges", "times": -1, "status": 402, "delayMs": 0}"#,
                     #"{"path": "/inventory/release", "times": 1, "status": 200, "delayMs": 600000}"#,
-                ] { _ = try await fixture.outside(client, .POST, "/_fail", fault) }
+                ] { _ = try await fixture.callServices(client, .POST, "/_fail", fault) }
                 try await order("bad")
-                try await untilCalled(fixture, "/inventory/release")
-                #expect(status(try await fixture.settle(client, .GET, path)) == "rollingBack")
+                try await waitForCall(fixture, "/inventory/release")
+                #expect(status(try await fixture.sendRetrying(client, .GET, path)) == "rollingBack")
                 try await fixture.killNode()
                 try await fixture.startNode()
                 _ = try await fixture.poll(client, path) { status($0) == "failed" }
-                let calls = try await fixture.outside(client, .GET, "/_calls").text
+                let calls = try await fixture.callServices(client, .GET, "/_calls").text
                 #expect(calls.components(separatedBy: "/inventory/release").count == 3, "\(calls)")
                 #expect(
                     !calls.contains("/v1/refunds"), "the card was not charged, and the first order is paid")
@@ -82,13 +82,13 @@ extension ProcessTests {
         }
 
         @Test("A port conflict is reported, and the directory stays usable")
-        func portInUse() async throws {
+        func portConflictIsReported() async throws {
             try await ProcessFixture.with { fixture in
                 try await fixture.startNode()
                 let other = fixture.directory + "/other"
                 let port = try await fixture.port()
                 let second = try fixture.spawnNode(data: other, listen: "127.0.0.1:\(port)")
-                #expect(try await second.waitForEnd() == .exited(1))
+                #expect(try await second.waitForExit() == .exited(1))
                 let words = second.output.text
                 #expect(words.contains("cannot start") && words.contains("\(port)"), "\(words)")
                 #expect(words.lowercased().contains("in use"), "\(words)")
@@ -99,7 +99,7 @@ extension ProcessTests {
         }
 
         @Test("Invalid flags and environment variables exit with 64 and print the usage")
-        func wrongFlags() async throws {
+        func invalidFlagsPrintUsage() async throws {
             try await ProcessFixture.with { fixture in
                 let cases: [(arguments: [String], environment: [String: String], words: String)] = [
                     (["serve", "--dta", "x"], [:], "--dta"),
@@ -114,32 +114,32 @@ extension ProcessTests {
                     ([], ["APUS_JOURNAL_MIB": "much"], "APUS_JOURNAL_MIB"),
                 ]
                 for (arguments, environment, words) in cases {
-                    let base = fixture.environment.merging(["APUS_DATA": fixture.data]) { $1 }
+                    let base = fixture.environment.merging(["APUS_DATA": fixture.dataDirectory]) { $1 }
                     let process = try ChildProcess(
                         try Programs.path("announced"), arguments,
                         environment: base.merging(environment) { $1 })
-                    #expect(try await process.waitForEnd() == .exited(64), "\(arguments) \(environment)")
+                    #expect(try await process.waitForExit() == .exited(64), "\(arguments) \(environment)")
                     #expect(process.output.text.contains(words), "\(process.output.text)")
                 }
-                #expect(!FileManager.default.fileExists(atPath: fixture.data))
+                #expect(!FileManager.default.fileExists(atPath: fixture.dataDirectory))
             }
         }
 
         @Test("An unusable directory is reported with a clear message")
-        func unusableDirectory() async throws {
+        func unusableDirectoryIsReported() async throws {
             try await ProcessFixture.with { fixture in
                 let file = fixture.directory + "/file"
                 try Data("x".utf8).write(to: URL(fileURLWithPath: file))
                 let onFile = try fixture.spawnNode(data: file)
-                #expect(try await onFile.waitForEnd() == .exited(1))
+                #expect(try await onFile.waitForExit() == .exited(1))
                 #expect(onFile.output.text.contains("a file with that name exists"), "\(onFile.output.text)")
                 let nowhere = try fixture.spawnNode(data: fixture.directory + "/no/such/parent")
-                #expect(try await nowhere.waitForEnd() == .exited(1))
+                #expect(try await nowhere.waitForExit() == .exited(1))
                 #expect(nowhere.output.text.contains("no/such/parent"), "\(nowhere.output.text)")
 
                 try await SmallDisk.with(fixture.directory + "/ro", options: "size=1m,ro") { disk in
                     let readOnly = try fixture.spawnNode(data: disk + "/data")
-                    #expect(try await readOnly.waitForEnd() == .exited(1))
+                    #expect(try await readOnly.waitForExit() == .exited(1))
                     #expect(
                         readOnly.output.text.contains("cannot write to \(disk)/data"),
                         "\(readOnly.output.text)")
@@ -149,7 +149,7 @@ extension ProcessTests {
 
         @Test(
             "R14: on a full disk nothing more is acknowledged, the process ends with 74, and nothing is lost")
-        func fullDisk() async throws {
+        func fullDiskExitsWithoutLoss() async throws {
             try await ProcessFixture.with { fixture in
                 try await SmallDisk.with(fixture.directory + "/disk", options: "size=24m") { disk in
                     let data = disk + "/data"
@@ -173,11 +173,11 @@ extension ProcessTests {
                         } catch { break }
                         if acknowledged > 100_000 { break }
                     }
-                    #expect(try await process.waitForEnd() == .exited(74))
+                    #expect(try await process.waitForExit() == .exited(74))
                     #expect(process.output.text.contains("no disk space left"), "\(process.output.text)")
                     // While the disk is full, a restart fails with the same message.
                     let again = try fixture.spawnNode(data: data)
-                    let end = try await again.waitForEnd()
+                    let end = try await again.waitForExit()
                     #expect(end == .exited(1) || end == .exited(74))
                     #expect(again.output.text.contains("no disk space left"), "\(again.output.text)")
 
@@ -193,7 +193,7 @@ extension ProcessTests {
 
         @Test(
             "A nearly full disk rejects new data, and deleting an actor larger than the free space fixes it")
-        func nearlyFullDisk() async throws {
+        func nearlyFullDiskRejectsNewData() async throws {
             try await ProcessFixture.with { fixture in
                 try await SmallDisk.with(fixture.directory + "/disk", options: "size=256m") { disk in
                     try await fixture.startNode(
@@ -240,30 +240,30 @@ extension ProcessTests {
         /// Increments the counter `c` by one with the given idempotency key, and returns the total.
         private func increment(_ fixture: ProcessFixture, key: String) async throws -> Int {
             let path = "/actors/counter/c/actions/increment"
-            let answer = try await fixture.settle(client, .POST, path, "1", key: key)
+            let answer = try await fixture.sendRetrying(client, .POST, path, "1", key: key)
             return try #require(answer.json["output"] as? Int, "\(answer.text)")
         }
 
-        private func status(_ answer: Answer) -> String? {
+        private func status(_ answer: TestResponse) -> String? {
             (answer.json["run"] as? [String: Any])?["status"] as? String
         }
 
         /// Starts runs that wait for a message and for a timer, and returns their descriptions.
-        private func untilWaiting(_ fixture: ProcessFixture) async throws -> [(path: String, before: Answer)]
+        private func startWaitingRuns(_ fixture: ProcessFixture) async throws -> [(path: String, before: TestResponse)]
         {
-            var waiting: [(path: String, before: Answer)] = []
+            var waiting: [(path: String, before: TestResponse)] = []
             for (path, wanted) in [("/actors/order/o", "waiting"), ("/actors/emailDrip/e", "sleeping")] {
-                _ = try await fixture.settle(client, .PUT, path)
+                _ = try await fixture.sendRetrying(client, .PUT, path)
                 waiting.append((path, try await fixture.poll(client, path) { status($0) == wanted }))
             }
             return waiting
         }
 
-        private func untilCalled(_ fixture: ProcessFixture, _ path: String) async throws {
+        private func waitForCall(_ fixture: ProcessFixture, _ path: String) async throws {
             let deadline = ContinuousClock.now + .seconds(20)
-            while !(try await fixture.outside(client, .GET, "/_calls")).text.contains("\"\(path)\"") {
+            while !(try await fixture.callServices(client, .GET, "/_calls")).text.contains("\"\(path)\"") {
                 guard ContinuousClock.now < deadline else {
-                    throw DeadlineExceeded(what: "a call of \(path)", limit: .seconds(20))
+                    throw DeadlineExceeded(expectation: "a call of \(path)", limit: .seconds(20))
                 }
                 try await Task.sleep(for: .milliseconds(5))
             }
@@ -280,10 +280,10 @@ enum SmallDisk {
             return print("no small disk here: there is no mount")
         }
         let mounting = try ChildProcess(mount, ["-t", "tmpfs", "-o", options, "tmpfs", path])
-        guard try await mounting.waitForEnd() == .exited(0) else {
+        guard try await mounting.waitForExit() == .exited(0) else {
             return print("no small disk here: \(mounting.output.text)")
         }
-        func unmount() async throws { try await ChildProcess(umount, ["-l", path]).waitForEnd() }
+        func unmount() async throws { try await ChildProcess(umount, ["-l", path]).waitForExit() }
         do { try await body(path) } catch {
             try await unmount()
             throw error

@@ -5,7 +5,7 @@ import NIOPosix
 import Synchronization
 
 /// An HTTP response.
-struct Answer: Sendable {
+struct TestResponse: Sendable {
     var status: Int
     var body: [UInt8]
 
@@ -27,17 +27,17 @@ final class HTTPClient: Sendable {
     func send(
         _ method: HTTPMethod, _ path: String, _ body: String = "", key: String? = nil, port: Int,
         within limit: TimeAmount = .seconds(10)
-    ) async throws -> Answer {
+    ) async throws -> TestResponse {
         let channel = try await channel(to: port, limit)
         var head = HTTPRequestHead(version: .http1_1, method: method, uri: path)
         head.headers.add(name: "Host", value: "127.0.0.1:\(port)")
         head.headers.add(name: "Content-Length", value: "\(body.utf8.count)")
         if let key { head.headers.add(name: "Idempotency-Key", value: key) }
-        let promise = channel.eventLoop.makePromise(of: Answer.self)
+        let promise = channel.eventLoop.makePromise(of: TestResponse.self)
         let exchange = Exchange(head: head, body: body, promise: promise)
         let timer = channel.eventLoop.scheduleTask(in: limit) {
             let duration = Duration.nanoseconds(limit.nanoseconds)
-            promise.fail(DeadlineExceeded(what: "\(method) \(path)", limit: duration))
+            promise.fail(DeadlineExceeded(expectation: "\(method) \(path)", limit: duration))
         }
         channel.writeAndFlush(exchange).whenFailure { promise.fail($0) }
         defer { timer.cancel() }
@@ -75,7 +75,7 @@ final class HTTPClient: Sendable {
 private struct Exchange: Sendable {
     var head: HTTPRequestHead
     var body: String
-    var promise: EventLoopPromise<Answer>
+    var promise: EventLoopPromise<TestResponse>
 }
 
 private struct ConnectionLost: Error {}
@@ -85,8 +85,8 @@ private final class ExchangeHandler: ChannelDuplexHandler {
     typealias OutboundIn = Exchange
     typealias OutboundOut = HTTPClientRequestPart
 
-    private var promise: EventLoopPromise<Answer>?
-    private var answer = Answer(status: 0, body: [])
+    private var promise: EventLoopPromise<TestResponse>?
+    private var response = TestResponse(status: 0, body: [])
 
     func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
         let exchange = unwrapOutboundIn(data)
@@ -102,12 +102,12 @@ private final class ExchangeHandler: ChannelDuplexHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch unwrapInboundIn(data) {
         case .head(let head):
-            answer = Answer(status: Int(head.status.code), body: [])
+            response = TestResponse(status: Int(head.status.code), body: [])
         case .body(let part):
-            answer.body += part.readableBytesView
+            response.body += part.readableBytesView
         case .end:
             // Only a complete response counts as an acknowledgement.
-            promise?.succeed(answer)
+            promise?.succeed(response)
             promise = nil
         }
     }

@@ -5,11 +5,11 @@ import Testing
 extension ProcessTests {
     @Suite("Many connections", .serialized, .timeLimit(.minutes(3)))
     struct IdleConnectionTests {
-        static let connections = 10_000
+        static let connectionCount = 10_000
 
         @Test("A71: ten thousand idle connections do not affect other clients")
         func tenThousandIdleConnections() async throws {
-            guard OpenFileLimit.raise(to: Self.connections + 1_000) else {
+            guard OpenFileLimit.raise(to: Self.connectionCount + 1_000) else {
                 return print("no ten thousand connections here: the system allows fewer open files")
             }
             try await ProcessFixture.with { fixture in
@@ -17,19 +17,19 @@ extension ProcessTests {
                 let port = try await fixture.port()
                 let client = HTTPClient()
                 var sockets: [Int32] = []
-                defer { for socket in sockets { Self.drop(socket) } }
-                for number in 0..<Self.connections {
+                defer { for socket in sockets { Self.closeWithReset(socket) } }
+                for number in 0..<Self.connectionCount {
                     sockets.append(try Self.connect(to: port))
                     guard number % 100 == 0 else { continue }
                     try await expectIncrement(fixture, client, to: number / 100 + 1)
                 }
                 if let held = Self.openFiles(of: node.pid) {
-                    #expect(held > Self.connections / 2, "the node holds \(held) files")
+                    #expect(held > Self.connectionCount / 2, "the node holds \(held) files")
                 }
                 for number in 0..<200 {
-                    try await expectIncrement(fixture, client, to: Self.connections / 100 + number + 1)
+                    try await expectIncrement(fixture, client, to: Self.connectionCount / 100 + number + 1)
                 }
-                try await expectIncrement(fixture, HTTPClient(), to: Self.connections / 100 + 201)
+                try await expectIncrement(fixture, HTTPClient(), to: Self.connectionCount / 100 + 201)
                 #expect(node.isRunning)
             }
         }
@@ -37,7 +37,7 @@ extension ProcessTests {
         private func expectIncrement(
             _ fixture: ProcessFixture, _ client: HTTPClient, to total: Int
         ) async throws {
-            let answer = try await fixture.settle(
+            let answer = try await fixture.sendRetrying(
                 client, .POST, "/actors/counter/c/actions/increment", "1", key: "\(total)")
             #expect(answer.json["output"] as? Int == total, "\(answer.text)")
         }
@@ -75,7 +75,7 @@ extension ProcessTests {
         }
 
         /// Closes with a reset, so that no port stays behind in TIME_WAIT.
-        private static func drop(_ descriptor: Int32) {
+        private static func closeWithReset(_ descriptor: Int32) {
             var linger = linger(l_onoff: 1, l_linger: 0)
             setsockopt(
                 descriptor, SOL_SOCKET, SO_LINGER, &linger, socklen_t(MemoryLayout.size(ofValue: linger)))

@@ -5,37 +5,37 @@ import Testing
 
 /// The target of a load: nodes that can be killed, and mock services that keep running.
 protocol LoadTarget: Sendable {
-    var outsidePort: Int { get }
+    var servicesPort: Int { get }
 
     /// Retries a request with the same key until it gets a final response. Overload, shutdown and
     /// unavailability errors are retried.
-    func settle(
+    func sendRetrying(
         _ client: HTTPClient, _ method: HTTPMethod, _ path: String, _ body: String, key: String?
-    ) async throws -> Answer
+    ) async throws -> TestResponse
 }
 
 extension LoadTarget {
-    func settle(
+    func sendRetrying(
         _ client: HTTPClient, _ method: HTTPMethod, _ path: String, _ body: String = ""
-    ) async throws -> Answer { try await settle(client, method, path, body, key: nil) }
+    ) async throws -> TestResponse { try await sendRetrying(client, method, path, body, key: nil) }
 
     /// Sends a request to the mock services.
-    func outside(
+    func callServices(
         _ client: HTTPClient, _ method: HTTPMethod, _ path: String, _ body: String = ""
-    ) async throws -> Answer {
-        try await client.send(method, path, body, port: outsidePort, within: .seconds(30))
+    ) async throws -> TestResponse {
+        try await client.send(method, path, body, port: servicesPort, within: .seconds(30))
     }
 
     /// Polls a path until the response satisfies the predicate.
     func poll(
         _ client: HTTPClient, _ path: String, within limit: Duration = .seconds(60),
-        until isWanted: (Answer) -> Bool
-    ) async throws -> Answer {
-        var last: Answer?
+        until isWanted: (TestResponse) -> Bool
+    ) async throws -> TestResponse {
+        var last: TestResponse?
         try await waitUntil(
             "a change of \(path), which is \(last?.text ?? "")", within: limit, every: .milliseconds(20)
         ) {
-            let response = try await settle(client, .GET, path)
+            let response = try await sendRetrying(client, .GET, path)
             last = response
             return isWanted(response)
         }

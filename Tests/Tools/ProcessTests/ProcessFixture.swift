@@ -8,19 +8,19 @@ final class ProcessFixture: LoadTarget {
     /// The root of the fixture's files.
     let directory: String
     /// The node's data directory.
-    let data: String
+    let dataDirectory: String
     /// The node executable.
     private let program: String
-    private let world: MockServicesProcess
-    var outside: ChildProcess { world.process }
-    var outsidePort: Int { world.port }
+    private let mocks: MockServicesProcess
+    var servicesProcess: ChildProcess { mocks.process }
+    var servicesPort: Int { mocks.port }
     private let node = Mutex<RunningNode?>(nil)
     /// A promise of the node's port. It is fulfilled when the node starts, and replaced when the node stops.
     private let portWhenUp = Mutex(Promise<Int>())
 
     /// The duration of each start, for the test's output.
-    private let starts = Mutex<[Duration]>([])
-    var meanStart: Duration { starts.withLock { $0.reduce(.zero, +) / max(1, $0.count) } }
+    private let startupTimes = Mutex<[Duration]>([])
+    var meanStartupTime: Duration { startupTimes.withLock { $0.reduce(.zero, +) / max(1, $0.count) } }
 
     private struct RunningNode {
         var process: ChildProcess
@@ -29,8 +29,8 @@ final class ProcessFixture: LoadTarget {
 
     private init(directory: String, program: String) async throws {
         (self.directory, self.program) = (directory, program)
-        data = directory + "/data"
-        world = try await MockServicesProcess()
+        dataDirectory = directory + "/data"
+        mocks = try await MockServicesProcess()
     }
 
     /// Runs `body` with the mock services, and then stops all processes. After a failure, the directory is
@@ -43,19 +43,19 @@ final class ProcessFixture: LoadTarget {
         let fixture = try await ProcessFixture(directory: directory, program: program)
         do {
             let value = try await body(fixture)
-            try await fixture.end()
+            try await fixture.tearDown()
             try FileManager.default.removeItem(atPath: directory)
             return value
         } catch {
             print("the test's files are in \(directory); the node's last words:\n\(fixture.nodeOutput)")
-            try await fixture.end()
+            try await fixture.tearDown()
             throw error
         }
     }
 
-    private func end() async throws {
+    private func tearDown() async throws {
         if let process = node.withLock({ $0?.process }) { try await process.terminateAtOnce() }
-        try await outside.terminateAtOnce()
+        try await servicesProcess.terminateAtOnce()
     }
 
     // MARK: The node
@@ -63,7 +63,7 @@ final class ProcessFixture: LoadTarget {
     var nodeOutput: String { node.withLock { $0?.process.output.text } ?? "" }
     var process: ChildProcess? { node.withLock { $0?.process } }
 
-    var environment: [String: String] { world.environment }
+    var environment: [String: String] { mocks.environment }
 
     /// Starts a node process and does not wait until it is ready.
     func spawnNode(
@@ -72,7 +72,7 @@ final class ProcessFixture: LoadTarget {
     ) throws -> ChildProcess {
         try ChildProcess(
             try Programs.path(program),
-            ["serve", "--data", data ?? self.data, "--listen", listen] + more,
+            ["serve", "--data", data ?? self.dataDirectory, "--listen", listen] + more,
             environment: environment.merging(extra) { $1 })
     }
 
@@ -84,7 +84,7 @@ final class ProcessFixture: LoadTarget {
         node.withLock { $0 = RunningNode(process: process, port: 0) }
         let port = try process.port(in: try await process.line(containing: "listening on "))
         node.withLock { $0 = RunningNode(process: process, port: port) }
-        starts.withLock { $0.append(ContinuousClock.now - began) }
+        startupTimes.withLock { $0.append(ContinuousClock.now - began) }
         portWhenUp.withLock { $0 }.fulfil(port)
         return process
     }
@@ -94,18 +94,18 @@ final class ProcessFixture: LoadTarget {
         guard let process else { return }
         process.send(SIGKILL)
         portWhenUp.withLock { $0 = Promise() }
-        try await process.waitForEnd()
+        try await process.waitForExit()
     }
 
     /// Records that the node has exited without a signal from the test.
     func forgetNode() { portWhenUp.withLock { $0 = Promise() } }
 
     /// Sends SIGTERM and waits for the graceful exit.
-    func stopNode() async throws -> ProcessEnd {
+    func stopNode() async throws -> ProcessExit {
         guard let process else { return .exited(0) }
         process.send(SIGTERM)
         portWhenUp.withLock { $0 = Promise() }
-        return try await process.waitForEnd()
+        return try await process.waitForExit()
     }
 
     /// Returns the node's port, and waits if the node is down.
@@ -115,9 +115,9 @@ final class ProcessFixture: LoadTarget {
 
     // MARK: Requests
 
-    func settle(
+    func sendRetrying(
         _ client: HTTPClient, _ method: HTTPMethod, _ path: String, _ body: String, key: String?
-    ) async throws -> Answer {
+    ) async throws -> TestResponse {
         let deadline = ContinuousClock.now + .seconds(90)
         var last = "nothing"
         while ContinuousClock.now < deadline {
@@ -129,7 +129,7 @@ final class ProcessFixture: LoadTarget {
             // Avoid a busy loop while the node is down.
             try await Task.sleep(for: .milliseconds(5))
         }
-        throw DeadlineExceeded(what: "an answer to \(method) \(path) (last: \(last))", limit: .seconds(90))
+        throw DeadlineExceeded(expectation: "an answer to \(method) \(path) (last: \(last))", limit: .seconds(90))
     }
 }
 

@@ -2,9 +2,9 @@ import Synchronization
 
 /// The error that is thrown when a wait times out.
 struct DeadlineExceeded: Error, CustomStringConvertible {
-    var what: String
+    var expectation: String
     var limit: Duration
-    var description: String { "\(what) did not happen within \(limit)" }
+    var description: String { "\(expectation) did not happen within \(limit)" }
 }
 
 /// A value that is set once, and that any number of tasks can await with a timeout.
@@ -12,7 +12,7 @@ final class Promise<Value: Sendable>: Sendable {
     private struct State {
         var value: Value?
         var waiters: [Int: CheckedContinuation<Value, any Error>] = [:]
-        var next = 0
+        var nextWaiterID = 0
     }
 
     private let state = Mutex(State())
@@ -34,14 +34,14 @@ final class Promise<Value: Sendable>: Sendable {
     /// error.
     func value(within limit: Duration, _ what: String) async throws -> Value {
         let number = state.withLock { state in
-            state.next += 1
-            return state.next
+            state.nextWaiterID += 1
+            return state.nextWaiterID
         }
         let timer = Task { [self] in
             // The sleep is cancelled if the value arrives before the timeout.
             guard (try? await Task.sleep(for: limit)) != nil else { return }
             state.withLock { $0.waiters.removeValue(forKey: number) }?
-                .resume(throwing: DeadlineExceeded(what: what, limit: limit))
+                .resume(throwing: DeadlineExceeded(expectation: what, limit: limit))
         }
         defer { timer.cancel() }
         return try await withTaskCancellationHandler {

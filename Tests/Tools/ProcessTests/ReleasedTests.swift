@@ -15,18 +15,18 @@ extension ProcessTests {
         private static func run(_ name: String, _ arguments: [String]) async throws -> String {
             let program = try ChildProcess(try Programs.path(name), arguments)
             #expect(
-                try await program.waitForEnd(within: .seconds(60)) == .exited(0), "\(program.output.text)")
+                try await program.waitForExit(within: .seconds(60)) == .exited(0), "\(program.output.text)")
             return program.output.text
         }
 
         @Test("Data stored by a released program is fully readable", arguments: releases)
-        func data(commit: String, program: String) async throws {
+        func releasedDataIsReadable(commit: String, program: String) async throws {
             try await ProcessFixture.with(program: program) { fixture in
                 let archive = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
                     .deletingLastPathComponent().deletingLastPathComponent()
                     .appendingPathComponent("Released/\(commit)/data.tar.gz")
                 let tar = try ChildProcess("/bin/tar", ["-xzf", archive.path, "-C", fixture.directory])
-                try #require(try await tar.waitForEnd() == .exited(0), "\(tar.output.text)")
+                try #require(try await tar.waitForExit() == .exited(0), "\(tar.output.text)")
                 try await fixture.startNode(data: fixture.directory + "/base-data")
                 let url = "http://127.0.0.1:\(try await fixture.port())"
                 let output = try await Self.run(program, ["check", url])
@@ -36,7 +36,7 @@ extension ProcessTests {
         }
 
         @Test("The program compiles and works with data of its own", arguments: releases.map(\.program))
-        func program(name: String) async throws {
+        func releasedProgramWorks(name: String) async throws {
             try await ProcessFixture.with(program: name) { fixture in
                 try await fixture.startNode()
                 _ = try await Self.run(name, ["fill", "http://127.0.0.1:\(try await fixture.port())"])

@@ -11,7 +11,7 @@ struct RogueCell: Sendable, CustomStringConvertible {
     static let all = Entrance.allCases.flatMap { place in Misdeed.survived.map { RogueCell(place, $0) } }
 
     /// A subset that covers every type of fault and most entry points.
-    static let some = [
+    static let smokeSubset = [
         RogueCell(.body, .endless), RogueCell(.body, .growingRecursion), RogueCell(.action, .overflow),
         RogueCell(.action, .blocking), RogueCell(.turn, .missing), RogueCell(.effect, .index),
         RogueCell(.commit, .cast), RogueCell(.onWake, .recursion), RogueCell(.decodedMessage, .endless),
@@ -35,7 +35,7 @@ struct RogueCell: Sendable, CustomStringConvertible {
     }
 
     /// The expected final status. Effects and asynchronous actions that block their thread end by timing out.
-    var status: String {
+    var expectedStatus: String {
         guard bug.deed.isHold else { return "quarantined" }
         return switch bug.place {
         case .effect, .effectGroup: "failed"
@@ -46,7 +46,7 @@ struct RogueCell: Sendable, CustomStringConvertible {
     }
 
     /// A substring of the expected quarantine reason that identifies the faulting code.
-    var place: String {
+    var expectedLocation: String {
         switch bug.place {
         case .onCreate, .onWake, .onSleep, .onDestroy: bug.place.rawValue
         case .action: #"the action "act""#

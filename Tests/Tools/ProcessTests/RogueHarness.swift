@@ -9,12 +9,12 @@ import Testing
 final class RogueHarness: Sendable {
     /// The maximum response time of healthy actors while the bugs are active.
     static let responseTimeMax = Duration.seconds(5)
-    private static let bystanders = 6
+    private static let healthyActorCount = 6
 
     /// The folder of marker files, which tell the nodes to behave as if the code were fixed.
-    let marks: String
+    let markerFolder: String
     /// The number of acknowledged changes of each faulty actor.
-    private let changes: Mutex<[String: Int]>
+    private let changeCounts: Mutex<[String: Int]>
     /// The actors that were parked before they received the message that their run waits for.
     private let awaitingMessage: Mutex<Set<String>>
     private let port: @Sendable (Int) -> Int
@@ -24,23 +24,23 @@ final class RogueHarness: Sendable {
         marks: String, changes: [String: Int] = [:], awaitingMessage: Set<String> = [],
         port: @escaping @Sendable (Int) -> Int
     ) {
-        (self.marks, self.port) = (marks, port)
-        self.changes = Mutex(changes)
+        (self.markerFolder, self.port) = (marks, port)
+        self.changeCounts = Mutex(changes)
         self.awaitingMessage = Mutex(awaitingMessage)
     }
 
     /// Returns a harness for the same actors on other ports.
     func moved(to port: @escaping @Sendable (Int) -> Int) -> RogueHarness {
         RogueHarness(
-            marks: marks, changes: changes.withLock { $0 }, awaitingMessage: awaitingMessage.withLock { $0 },
+            marks: markerFolder, changes: changeCounts.withLock { $0 }, awaitingMessage: awaitingMessage.withLock { $0 },
             port: port)
     }
 
-    func mark(_ name: String) throws { try Data().write(to: URL(fileURLWithPath: marks + "/" + name)) }
+    func writeMarker(_ name: String) throws { try Data().write(to: URL(fileURLWithPath: markerFolder + "/" + name)) }
 
     private func sendRequest(
         _ client: HTTPClient, _ method: HTTPMethod, _ path: String, _ body: String = "", at number: Int = 0
-    ) async throws -> Answer {
+    ) async throws -> TestResponse {
         try await client.send(method, path, body, port: port(number), within: .seconds(30))
     }
 
@@ -51,17 +51,17 @@ final class RogueHarness: Sendable {
         try await forEach(cells, atOnce: 16) { [self] cell, client in
             try await triggerBugs(cell, client)
             guard cell.bug.place != .onCreate else { return }
-            let reported = try await settle(cell, client, [cell.status])
+            let reported = try await pollForStatus(cell, client, [cell.expectedStatus])
             let run = reported["run"] as? [String: Any] ?? [:]
-            #expect(run["status"] as? String == cell.status, "\(cell): \(run)")
-            guard cell.status == "quarantined" else { return }
+            #expect(run["status"] as? String == cell.expectedStatus, "\(cell): \(run)")
+            guard cell.expectedStatus == "quarantined" else { return }
             let reason = run["reason"] as? String ?? ""
-            #expect(reason.contains(cell.place) && reason.contains("rogue/\(cell.key)"), "\(cell): \(reason)")
+            #expect(reason.contains(cell.expectedLocation) && reason.contains("rogue/\(cell.key)"), "\(cell): \(reason)")
         }
     }
 
     /// Triggers the bugs without waiting for the requests that they block.
-    func begin(_ cells: [RogueCell]) async throws {
+    func startBugs(_ cells: [RogueCell]) async throws {
         try await forEach(cells, atOnce: cells.count) { [self] cell, client in
             let input = String(decoding: try JSONEncoder().encode(cell.bug), as: UTF8.self)
             let made = try await sendRequest(client, .PUT, cell.path, input)
@@ -102,7 +102,7 @@ final class RogueHarness: Sendable {
         } else if cell.bug.place == .onWake {
             // After its first hibernation, every attempt to wake the actor fails.
             while try await sendRequest(client, .POST, cell.path + "/actions/act", "1").status == 200 {
-                changes.withLock { $0[cell.key, default: 0] += 1 }
+                changeCounts.withLock { $0[cell.key, default: 0] += 1 }
                 try await Task.sleep(for: .milliseconds(150))
             }
         } else {
@@ -120,7 +120,7 @@ final class RogueHarness: Sendable {
     }
 
     /// Returns the actor's description when its run has a wanted status, or after a timeout.
-    private func settle(
+    private func pollForStatus(
         _ cell: RogueCell, _ client: HTTPClient, _ wanted: Set<String>
     ) async throws -> [String: Any] {
         let deadline = ContinuousClock.now + .seconds(40)
@@ -154,12 +154,12 @@ final class RogueHarness: Sendable {
             if awaitingMessage.withLock({ $0.remove(cell.key) }) != nil {
                 try await sendStartMessage(cell, client)
             }
-            let reported = try await settle(cell, client, ["completed", "failed"])
+            let reported = try await pollForStatus(cell, client, ["completed", "failed"])
             let status = (reported["run"] as? [String: Any])?["status"] as? String
             #expect(status == (cell.bug.place == .rollback ? "failed" : "completed"), "\(cell): \(reported)")
             // The run increments the count five times: three times in branches, once in its own turn, and
             // once in a step's commit.
-            let count = 5 + (wasAsked ? 10 : 0) + (changes.withLock { $0[cell.key] } ?? 0)
+            let count = 5 + (wasAsked ? 10 : 0) + (changeCounts.withLock { $0[cell.key] } ?? 0)
             #expect((reported["state"] as? [String: Any])?["count"] as? Int == count, "\(cell): \(reported)")
         }
     }
@@ -190,15 +190,15 @@ final class RogueHarness: Sendable {
 
     /// Sends requests to the healthy actors and the node while `body` runs.
     func withHealthyTraffic(_ body: () async throws -> Void) async throws {
-        let watch = Watch()
+        let watch = TrafficState()
         let clock = ContinuousClock()
         try await withThrowingTaskGroup(of: Void.self) { group in
-            for number in 0..<Self.bystanders {
+            for number in 0..<Self.healthyActorCount {
                 let path = "/actors/bystander/\(number)"
                 group.addTask { [self] in
                     let client = HTTPClient()
                     var count = 0
-                    while !watch.isOver.load(ordering: .relaxed) {
+                    while !watch.shouldFinish.load(ordering: .relaxed) {
                         let began = clock.now
                         let answer = try await sendRequest(
                             client, .POST, path + "/actions/add", "1", at: number)
@@ -206,17 +206,17 @@ final class RogueHarness: Sendable {
                         #expect(answer.json["output"] as? Int == count, "\(answer.text)")
                         let health = try await sendRequest(client, .GET, "/healthz", at: number)
                         #expect(health.status == 200, "\(health.text)")
-                        watch.slowest.withLock { $0 = max($0, clock.now - began) }
+                        watch.slowestResponse.withLock { $0 = max($0, clock.now - began) }
                         try await Task.sleep(for: .milliseconds(20))
                     }
                 }
             }
-            defer { watch.isOver.store(true, ordering: .relaxed) }
+            defer { watch.shouldFinish.store(true, ordering: .relaxed) }
             try await body()
-            watch.isOver.store(true, ordering: .relaxed)
+            watch.shouldFinish.store(true, ordering: .relaxed)
             try await group.waitForAll()
         }
-        let time = watch.slowest.withLock { $0 }
+        let time = watch.slowestResponse.withLock { $0 }
         print("the slowest answer beside the bugs took \(time)")
         #expect(time < Self.responseTimeMax)
         try await checkSteps()
@@ -224,9 +224,9 @@ final class RogueHarness: Sendable {
 
     /// Checks the healthy actors' steps, which ran throughout the test. One of them allows only one attempt.
     private func checkSteps() async throws {
-        try mark("open")
+        try writeMarker("open")
         let client = HTTPClient()
-        for number in 0..<Self.bystanders {
+        for number in 0..<Self.healthyActorCount {
             let path = "/actors/bystander/\(number)"
             var reported: [String: Any] = [:]
             let deadline = ContinuousClock.now + .seconds(20)
@@ -245,7 +245,7 @@ final class RogueHarness: Sendable {
 }
 
 /// The shared state of the tasks that call healthy actors.
-private final class Watch: Sendable {
-    let isOver = Atomic<Bool>(false)
-    let slowest = Mutex(Duration.zero)
+private final class TrafficState: Sendable {
+    let shouldFinish = Atomic<Bool>(false)
+    let slowestResponse = Mutex(Duration.zero)
 }

@@ -7,7 +7,7 @@ extension ProcessTests {
     @Suite("Containing bugs in user code", .serialized, .timeLimit(.minutes(5)))
     struct RogueTests {
         /// Whether the cluster test also covers every bug.
-        private static let isLong = ProcessInfo.processInfo.environment["APUS_ALL_BUGS"] != nil
+        private static let coversAllBugs = ProcessInfo.processInfo.environment["APUS_ALL_BUGS"] != nil
 
         private static func withCluster(
             _ body: (ClusterFixture, RogueHarness) async throws -> Void
@@ -16,17 +16,17 @@ extension ProcessTests {
             try FileManager.default.createDirectory(atPath: marks, withIntermediateDirectories: true)
             defer { try? FileManager.default.removeItem(atPath: marks) }
             var setup = ClusterFixture.Setup()
-            (setup.program, setup.environment, setup.log) = ("RogueNode", ["ROGUE_MARKS": marks], "warning")
-            setup.founding = #"{"partitions": 32}"#
+            (setup.program, setup.environment, setup.logLevel) = ("RogueNode", ["ROGUE_MARKS": marks], "warning")
+            setup.bootstrapBody = #"{"partitions": 32}"#
             try await ClusterFixture.with(setup) { fixture in
                 try await fixture.waitUntilBalanced(HTTPClient())
-                let ports = fixture.all.map(\.port)
+                let ports = fixture.allMembers.map(\.port)
                 try await body(fixture, RogueHarness(marks: marks) { ports[$0 % ports.count] })
             }
         }
 
         @Test("Every bug affects only its actor, which recovers fully after the code is fixed")
-        func wholeTable() async throws {
+        func everyBugIsContained() async throws {
             try await ProcessFixture.with(program: "RogueNode") { fixture in
                 let environment = ["ROGUE_MARKS": fixture.directory]
                 let node = try await fixture.startNode(environment: environment)
@@ -35,36 +35,36 @@ extension ProcessTests {
                 try await harness.withHealthyTraffic { try await harness.triggerBugs(RogueCell.all) }
                 #expect(node.isRunning)
                 #expect(try await fixture.stopNode() == .exited(0))
-                try harness.mark("fixed")
+                try harness.writeMarker("fixed")
                 try await fixture.startNode(environment: environment)
                 let again = try await fixture.port()
-                let count = RogueCell.all.count { $0.status == "quarantined" && $0.bug.place != .onCreate }
-                let reported = try await Self.apus(
+                let count = RogueCell.all.count { $0.expectedStatus == "quarantined" && $0.bug.place != .onCreate }
+                let reported = try await Self.runCommand(
                     ["runs", "recover", "--kind", "rogue", "--status", "quarantined", "--by", "ada"],
                     at: again)
                 #expect(reported.contains("\(count) changed, 0 unchanged, 0 rejected"), "\(reported)")
                 try await harness.moved(to: { _ in again }).recover(RogueCell.all)
-                let one = try await Self.apus(["runs", "show", "rogue", "body-overflow"], at: again)
+                let one = try await Self.runCommand(["runs", "show", "rogue", "body-overflow"], at: again)
                 #expect(one.contains("completed for") && one.contains(" by ada: "), "\(one)")
             }
         }
 
         /// Runs `apus` and returns its output.
-        private static func apus(_ arguments: [String], at port: Int) async throws -> String {
+        private static func runCommand(_ arguments: [String], at port: Int) async throws -> String {
             let tool = try ChildProcess(
                 try Programs.path("apus"), arguments + ["--node", "http://127.0.0.1:\(port)"])
-            #expect(try await tool.waitForEnd() == .exited(0))
+            #expect(try await tool.waitForExit() == .exited(0))
             return tool.output.text
         }
 
         @Test("A bug does not spread between the nodes of a cluster")
         func bugDoesNotSpreadBetweenNodes() async throws {
-            let cells = Self.isLong ? RogueCell.all : RogueCell.some
+            let cells = Self.coversAllBugs ? RogueCell.all : RogueCell.smokeSubset
             try await Self.withCluster { fixture, harness in
                 try await harness.withHealthyTraffic { try await harness.triggerBugs(cells) }
-                for member in fixture.all { #expect(member.process?.isRunning ?? false) }
-                try harness.mark("fixed")
-                for index in fixture.all.indices {
+                for member in fixture.allMembers { #expect(member.process?.isRunning ?? false) }
+                try harness.writeMarker("fixed")
+                for index in fixture.allMembers.indices {
                     try await fixture.stop(index)
                     try await fixture.start(index)
                     try await fixture.waitUntilFullyReplicated(HTTPClient())
@@ -76,15 +76,15 @@ extension ProcessTests {
         /// Ignores exits whose cause could not be recorded (I21), because the actor was moving or its
         /// partition could not commit for five seconds.
         @Test("Memory corruption ends at most three processes, and each names the faulting actor")
-        func damagedMemory() async throws {
+        func memoryCorruptionIsContained() async throws {
             let cell = RogueCell(.body, .wild)
             try await Self.withCluster { fixture, harness in
-                try await harness.begin([cell])
+                try await harness.startBugs([cell])
                 var ends = 0
                 let deadline = ContinuousClock.now + .seconds(60)
                 while await harness.status(of: cell) != "quarantined", ContinuousClock.now < deadline {
-                    for member in fixture.all where member.process?.isRunning == false {
-                        let end = try await member.process?.waitForEnd()
+                    for member in fixture.allMembers where member.process?.isRunning == false {
+                        let end = try await member.process?.waitForExit()
                         let words = member.process?.output.text ?? ""
                         if end != .signalled(SIGALRM), !words.contains("not count toward") { ends += 1 }
                         #expect(words.contains("the code of the run of rogue/\(cell.key)"), "\(words)")
@@ -114,15 +114,15 @@ extension ProcessTests {
                 let (first, others) = (
                     cells.filter { $0.bug.place == .onSleep }, cells.filter { $0.bug.place != .onSleep }
                 )
-                try await harness.begin(first)
-                try await harness.withHealthyTraffic { try await harness.begin(others) }
+                try await harness.startBugs(first)
+                try await harness.withHealthyTraffic { try await harness.startBugs(others) }
                 let began = ContinuousClock.now
                 #expect(try await fixture.stopNode() == .exited(0))
                 let time = ContinuousClock.now - began
                 print("the stop took \(time)")
                 // Shutdown allows five seconds for running steps and ten for pending requests.
                 #expect(time < .seconds(17))
-                try harness.mark("fixed")
+                try harness.writeMarker("fixed")
                 try await fixture.startNode(environment: environment)
                 let again = try await fixture.port()
                 try await harness.moved(to: { _ in again }).recover(cells)

@@ -10,36 +10,36 @@ import Testing
 extension ProcessTests {
     @Suite("A client of a cluster", .serialized, .timeLimit(.minutes(3)))
     struct RoutedClientTests {
-        private static let counters = 4
+        private static let counterCount = 4
 
         /// The acknowledged totals and the stop flags.
         private final class Tally: Sendable {
-            let totals = Mutex(Array(repeating: 0, count: RoutedClientTests.counters))
-            let isOver = Atomic<Bool>(false)
+            let totals = Mutex(Array(repeating: 0, count: RoutedClientTests.counterCount))
+            let shouldFinish = Atomic<Bool>(false)
             let isReceived = Atomic<Bool>(false)
         }
 
         /// Failure detection, rerouting and retries must all happen without the test's help.
         @Test("A13, A40, A60, A63: calls, a waiting request and events survive the owner being killed")
-        func ownerKilled() async throws {
+        func clientSurvivesOwnerKill() async throws {
             try await ClusterFixture.with { fixture in
                 let client = try ApusConnection(
-                    nodes: fixture.all.map { "http://127.0.0.1:\($0.port)" })
+                    nodes: fixture.allMembers.map { "http://127.0.0.1:\($0.port)" })
                 let tally = Tally()
                 let waiter = try Self.actor("counter", "waiter")
                 let agent = try await Self.agent(beside: waiter, fixture)
                 try await withThrowingTaskGroup(of: Void.self) { group in
-                    for number in 0..<Self.counters {
+                    for number in 0..<Self.counterCount {
                         group.addTask {
                             let counter = try Self.actor("counter", "c\(number)")
-                            while !tally.isOver.load(ordering: .relaxed) {
+                            while !tally.shouldFinish.load(ordering: .relaxed) {
                                 _ = try await client.call(counter, "increment", Payload("1"))
                                 tally.totals.withLock { $0[number] += 1 }
                             }
                         }
                     }
                     group.addTask {
-                        defer { tally.isOver.store(true, ordering: .relaxed) }
+                        defer { tally.shouldFinish.store(true, ordering: .relaxed) }
                         try await Self.killOwner(of: waiter, agent, client, fixture)
                     }
                     try await group.waitForAll()
@@ -95,7 +95,7 @@ extension ProcessTests {
         }
 
         private static func map(_ fixture: ClusterFixture) async throws -> RoutingMap {
-            let answer = try await HTTPClient().send(.GET, "/cluster/map", port: fixture.all[0].port)
+            let answer = try await HTTPClient().send(.GET, "/cluster/map", port: fixture.allMembers[0].port)
             return try RoutingMap.decode(Payload(answer.text))
         }
 
@@ -109,13 +109,13 @@ extension ProcessTests {
                 let agent = try actor("agent", "a\(number)")
                 if map.entries[Int(map.ring.partition(of: agent).rawValue)].owner == owner { return agent }
             }
-            throw DeadlineExceeded(what: "an agent beside \(other)", limit: .zero)
+            throw DeadlineExceeded(expectation: "an agent beside \(other)", limit: .zero)
         }
 
         private static func owner(of actor: ActorAddress, _ fixture: ClusterFixture) async throws -> Int {
             let map = try await map(fixture)
             let owner = map.entries[Int(map.ring.partition(of: actor).rawValue)].owner
-            return try #require(fixture.all.firstIndex { UInt64($0.node) == owner?.rawValue })
+            return try #require(fixture.allMembers.firstIndex { UInt64($0.node) == owner?.rawValue })
         }
     }
 }

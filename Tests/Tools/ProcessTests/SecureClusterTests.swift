@@ -12,16 +12,16 @@ extension ProcessTests {
     final class SecureClusterTests {
         private static let token = String(repeating: "0123456789abcdef", count: 2)
 
-        private let place = NSTemporaryDirectory() + "apus-secure-\(UUID().uuidString.prefix(8))"
+        private let scratchDirectory = NSTemporaryDirectory() + "apus-secure-\(UUID().uuidString.prefix(8))"
         private var nodes: [ChildProcess] = []
 
         init() throws {
-            try FileManager.default.createDirectory(atPath: place, withIntermediateDirectories: true)
+            try FileManager.default.createDirectory(atPath: scratchDirectory, withIntermediateDirectories: true)
         }
 
         deinit {
             for node in nodes { node.send(SIGKILL) }
-            try? FileManager.default.removeItem(atPath: place)
+            try? FileManager.default.removeItem(atPath: scratchDirectory)
         }
 
         /// Starts a node, and returns its port.
@@ -29,7 +29,7 @@ extension ProcessTests {
             let node = try ChildProcess(
                 try Programs.path("announced"),
                 [
-                    "--data", "\(place)/node\(nodes.count)", "--listen", "none", "--listen-tls",
+                    "--data", "\(scratchDirectory)/node\(nodes.count)", "--listen", "none", "--listen-tls",
                     "127.0.0.1:0",
                     "--tls-certificate", identity.file, "--tls-key", identity.keyFile,
                 ] + arguments, environment: ["APUS_OPERATOR_TOKEN": Self.token])
@@ -38,10 +38,10 @@ extension ProcessTests {
         }
 
         @discardableResult
-        private func apus(_ arguments: [String], exitCode: Int32 = 0) async throws -> String {
+        private func runCommand(_ arguments: [String], exitCode: Int32 = 0) async throws -> String {
             let process = try ChildProcess(
                 try Programs.path("apus"), arguments, environment: ["APUS_ACCESS_TOKEN": Self.token])
-            let end = try await process.waitForEnd(within: .seconds(90))
+            let end = try await process.waitForExit(within: .seconds(90))
             try #require(end == .exited(exitCode), "\(arguments): \(process.output.text)")
             return process.output.text
         }
@@ -57,22 +57,22 @@ extension ProcessTests {
         }
 
         @Test("A cluster forms, serves, is backed up and fails over with TLS only")
-        func cluster() async throws {
+        func clusterWorksWithTLSOnly() async throws {
             let identity = try TestCertificate()
-            defer { identity.end() }
+            defer { identity.deleteFiles() }
             func member(_ arguments: [String] = []) async throws -> String {
                 let cluster = ["--mesh", "127.0.0.1:\(try FreePorts.take())", "--ca-file", identity.file]
                 return "https://127.0.0.1:\(try await start(identity, cluster + arguments))"
             }
-            let (first, tokenFile) = (try await member(), place + "/join-token")
+            let (first, tokenFile) = (try await member(), scratchDirectory + "/join-token")
             let second = try await member()
             let third = try await member(["--join", first, "--token-file", tokenFile])
             let trust = ["--ca-file", identity.file, "--node"]
-            try await apus(["cluster", "init", "--partitions", "4", "--seed", second] + trust + [first])
-            try await apus(["cluster", "token", "--uses", "2", "--file", tokenFile] + trust + [first])
-            try await apus(["cluster", "join", first, "--token-file", tokenFile] + trust + [second])
+            try await runCommand(["cluster", "init", "--partitions", "4", "--seed", second] + trust + [first])
+            try await runCommand(["cluster", "token", "--uses", "2", "--file", tokenFile] + trust + [first])
+            try await runCommand(["cluster", "join", first, "--token-file", tokenFile] + trust + [second])
             let isWhole = try await eventually {
-                let text = try await apus(["cluster", "show", "--json"] + trust + [first])
+                let text = try await runCommand(["cluster", "show", "--json"] + trust + [first])
                 let json = try JSONSerialization.jsonObject(with: Data(text.utf8)) as? [String: Any] ?? [:]
                 return (json["voters"] as? [Int])?.count == 3 && json["partitionsAtRisk"] as? Int == 0
                     && json["partitionsWithoutOwner"] as? Int == 0
@@ -81,7 +81,7 @@ extension ProcessTests {
 
             let client = try connect(third, caFile: identity.file)
             #expect(try await increment(client) == "1")
-            try await apus(["backup", "create", "--to", place + "/backups"] + trust + [second])
+            try await runCommand(["backup", "create", "--to", scratchDirectory + "/backups"] + trust + [second])
             #expect(try await increment(client) == "2")
             // The client knows the other nodes only from the partition map.
             try await nodes[2].terminateAtOnce()
@@ -92,7 +92,7 @@ extension ProcessTests {
         @Test("Both clients verify the authority and the host name, and report the cause")
         func clientsVerifyCertificates() async throws {
             let (identity, other) = (try TestCertificate(), try TestCertificate(names: "DNS:localhost"))
-            defer { for identity in [identity, other] { identity.end() } }
+            defer { for identity in [identity, other] { identity.deleteFiles() } }
             let (port, named) = (try await start(identity), try await start(other))
             for (url, caFile, cause) in [
                 ("https://127.0.0.1:\(port)", other.file, "authority is not trusted"),
@@ -101,7 +101,7 @@ extension ProcessTests {
                 ("https://127.0.0.1:\(named)", other.file, "not valid for this host"),
             ] {
                 #expect(
-                    try await apus(["status", "--node", url, "--ca-file", caFile], exitCode: 69).contains(
+                    try await runCommand(["status", "--node", url, "--ca-file", caFile], exitCode: 69).contains(
                         cause))
                 let client = try connect(url, caFile: caFile)
                 let error = await #expect(throws: ClientError.self) { try await self.increment(client) }
@@ -113,10 +113,10 @@ extension ProcessTests {
             #expect(try await increment(client) == "1")
             await client.close()
             #expect(throws: ClientConfigurationError.self) { try self.connect(url, caFile: other.keyFile) }
-            let unreadable = try await apus(
+            let unreadable = try await runCommand(
                 ["status", "--node", url, "--ca-file", other.keyFile], exitCode: 69)
             #expect(unreadable.contains(other.keyFile))
-            let plain = try await apus(["status", "--node", "127.0.0.1:\(port)"], exitCode: 69)
+            let plain = try await runCommand(["status", "--node", "127.0.0.1:\(port)"], exitCode: 69)
             #expect(plain.contains("https://127.0.0.1:\(port)"))
         }
     }

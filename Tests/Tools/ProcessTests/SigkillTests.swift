@@ -15,11 +15,11 @@ extension ProcessTests {
         @Test(
             "W2 W3 W10 W13 W31 W33 A12 A13 R6: repeated kills lose and duplicate nothing",
             .timeLimit(.minutes(10)))
-        func killedUnderLoad() async throws {
+        func killsUnderLoadLoseNothing() async throws {
             let environment = ProcessInfo.processInfo.environment
             let kills = environment["APUS_KILLS"].flatMap { Int($0) } ?? 100
             let seed = environment["APUS_SEED"].flatMap { UInt64($0) } ?? UInt64.random(in: 0..<1_000_000)
-            let again = "APUS_SEED=\(seed) APUS_KILLS=\(kills) swift test --filter killedUnderLoad"
+            let again = "APUS_SEED=\(seed) APUS_KILLS=\(kills) swift test --filter SigkillTests"
             do {
                 // Restarts dominate the time, so split the kills between two concurrent nodes.
                 let halves = [kills - kills / 2, kills / 2].filter { $0 > 0 }
@@ -29,7 +29,7 @@ extension ProcessTests {
                             let (verdict, starting) = try await ProcessFixture.with { fixture in
                                 try await Self.runScenario(fixture, kills: kills, seed: seed &+ UInt64(index))
                             }
-                            Self.judge(verdict, kills: kills, starting, again: again)
+                            Self.expectNoFaults(verdict, kills: kills, starting, again: again)
                         }
                     }
                     try await group.waitForAll()
@@ -39,21 +39,21 @@ extension ProcessTests {
             }
         }
 
-        private static func judge(_ verdict: Verdict, kills: Int, _ starting: Duration, again: String) {
+        private static func expectNoFaults(_ verdict: Verdict, kills: Int, _ starting: Duration, again: String) {
             print(
                 """
-                \(kills) kills, \(verdict.runs) runs (\(verdict.exhausted) out of attempts), \
-                \(verdict.changes) counter changes, \(verdict.effects) effects, \
-                \(verdict.repeated) repeated, \(verdict.lost) lost, \(verdict.doubled) doubled; \
+                \(kills) kills, \(verdict.runCount) runs (\(verdict.exhaustedRunCount) out of attempts), \
+                \(verdict.changeCount) counter changes, \(verdict.distinctEffectCount) effects, \
+                \(verdict.repeatCount) repeated, \(verdict.lostCount) lost, \(verdict.duplicateCount) doubled; \
                 a start took \(starting) (\(again))
                 """)
-            for fault in verdict.faults.prefix(20) { Issue.record("\(fault.sentence); again: \(again)") }
+            for fault in verdict.faults.prefix(20) { Issue.record("\(fault.message); again: \(again)") }
             #expect(verdict.faults.isEmpty, "again: \(again)")
             #expect(verdict.contradictions.isEmpty, "again: \(again)")
-            #expect(verdict.changes > kills)
-            #expect(verdict.runs > kills / 2)
-            #expect(verdict.repeated > 0 || kills < 50, "no kill met an effect in flight")
-            #expect(verdict.exhausted <= verdict.runs / 20)
+            #expect(verdict.changeCount > kills)
+            #expect(verdict.runCount > kills / 2)
+            #expect(verdict.repeatCount > 0 || kills < 50, "no kill met an effect in flight")
+            #expect(verdict.exhaustedRunCount <= verdict.runCount / 20)
         }
 
         /// Returns the check results and the mean startup time.
@@ -86,7 +86,7 @@ extension ProcessTests {
             // All observed state must survive one more restart.
             try await fixture.killNode()
             try await fixture.startNode()
-            return (Verdict(try await load.evidence()), fixture.meanStart)
+            return (Verdict(try await load.evidence()), fixture.meanStartupTime)
         }
     }
 }

@@ -18,11 +18,11 @@ struct SteeringPageTests {
         defer { terminal.close() }
         for command in transcript.commands {
             let expected = Transcript.removingTimes(command.output)
-            var printed = try await terminal.type(command.text)
+            var printed = try await terminal.execute(command.text)
             // The page shows settled results, so poll read-only commands.
             if command.isReadOnly {
                 try await eventually {
-                    printed = try await terminal.type(command.text)
+                    printed = try await terminal.execute(command.text)
                     return Transcript.removingTimes(printed) == expected
                 }
             }
@@ -31,47 +31,47 @@ struct SteeringPageTests {
     }
 
     @Test("apus verify checks a running node and a backup, and groups equal problems")
-    func deployCheck() async throws {
+    func verifyChecksNodeAndBackup() async throws {
         let terminal = try Terminal()
         defer { terminal.close() }
-        _ = try await terminal.type("outside-world --listen 127.0.0.1:7500 &")
-        _ = try await terminal.type("steered-shop &")
-        _ = try await terminal.type("curl -s -X PUT 'localhost:7420/actors/order/[1-5]'")
-        try await eventually { try await terminal.type("apus actors list").ranges(of: "waiting").count == 5 }
+        _ = try await terminal.execute("outside-world --listen 127.0.0.1:7500 &")
+        _ = try await terminal.execute("steered-shop &")
+        _ = try await terminal.execute("curl -s -X PUT 'localhost:7420/actors/order/[1-5]'")
+        try await eventually { try await terminal.execute("apus actors list").ranges(of: "waiting").count == 5 }
         let verify = "apus verify --with $(which steered-shop)"
-        let report = try await terminal.type("RELEASE=2 \(verify)")
+        let report = try await terminal.execute("RELEASE=2 \(verify)")
         #expect(report.contains(#"and 2 more: at "check""#) && report.hasSuffix("5 checked: 5 incompatible"))
-        _ = try await terminal.type("apus backup create --to backups")
-        _ = try await terminal.type("kill %2; wait %2")
+        _ = try await terminal.execute("apus backup create --to backups")
+        _ = try await terminal.execute("kill %2; wait %2")
         #expect(
-            try await terminal.type("RELEASE=3 \(verify) --from backups").hasSuffix(
+            try await terminal.execute("RELEASE=3 \(verify) --from backups").hasSuffix(
                 "5 checked: all compatible"))
-        #expect(try await terminal.type("apus verify --with /bin/true").contains("reported no result"))
+        #expect(try await terminal.execute("apus verify --with /bin/true").contains("reported no result"))
     }
 
     @Test("watch and await authenticate, and await survives a node restart")
-    func closedNode() async throws {
+    func watchAndAwaitAuthenticate() async throws {
         let terminal = try Terminal()
         defer { terminal.close() }
         let serve = "steered-shop --listen 127.0.0.1:7420 --operator-token-file token &"
         let runs = "APUS_ACCESS_TOKEN_FILE=token apus runs"
-        _ = try await terminal.type("echo a-token-that-is-long-enough-for-an-operator > token")
-        _ = try await terminal.type("outside-world --listen 127.0.0.1:7500 &")
-        _ = try await terminal.type(serve)
-        let early = try await terminal.type("\(runs) await order o --input null --timeout 1s")
+        _ = try await terminal.execute("echo a-token-that-is-long-enough-for-an-operator > token")
+        _ = try await terminal.execute("outside-world --listen 127.0.0.1:7500 &")
+        _ = try await terminal.execute(serve)
+        let early = try await terminal.execute("\(runs) await order o --input null --timeout 1s")
         #expect(early == "apus: timed out")
         let watching = try terminal.start("\(runs) watch order o")
         let waiting = try terminal.start("\(runs) await --kind order")
         _ = try await watching.line(containing: "packed")
-        _ = try await terminal.type("\(runs) await order o --timeout 2s")
-        _ = try await terminal.type("kill %2; wait %2")
-        _ = try await terminal.type(serve)
+        _ = try await terminal.execute("\(runs) await order o --timeout 2s")
+        _ = try await terminal.execute("kill %2; wait %2")
+        _ = try await terminal.execute(serve)
         let queue = "localhost:7420/actors/order/o/queues/packed?access_token=$(cat token)"
-        _ = try await terminal.type(
+        _ = try await terminal.execute(
             #"curl -s \#(queue) -d '{"body":"a box"}'"#
         )
-        #expect(try await watching.waitForEnd() == .exited(0), "\(watching.output.text)")
-        #expect(try await waiting.waitForEnd() == .exited(0))
+        #expect(try await watching.waitForExit() == .exited(0), "\(watching.output.text)")
+        #expect(try await waiting.waitForExit() == .exited(0))
         #expect(
             waiting.output.text
                 == "order/o  \"1000 cents, shipped in a box\"\n1 completed, 0 did not complete"
@@ -114,7 +114,7 @@ private final class Terminal {
     private let folder = NSTemporaryDirectory() + "apus-terminal-\(UUID().uuidString.prefix(8))"
     private let ports: (node: Int, services: Int)
     private var jobs: [ChildProcess] = []
-    private var started: [ChildProcess] = []
+    private var startedProcesses: [ChildProcess] = []
 
     init() throws {
         ports = (try FreePorts.take(), try FreePorts.take())
@@ -122,7 +122,7 @@ private final class Terminal {
     }
 
     func close() {
-        for process in started { process.send(SIGKILL) }
+        for process in startedProcesses { process.send(SIGKILL) }
         try? FileManager.default.removeItem(atPath: folder)
     }
 
@@ -138,24 +138,24 @@ private final class Terminal {
                 "APUS_NODE": "127.0.0.1:\(ports.node)", "APUS_LISTEN": "127.0.0.1:\(ports.node)",
                 "APUS_OUTSIDE_URL": "http://127.0.0.1:\(ports.services)",
             ])
-        started.append(process)
+        startedProcesses.append(process)
         return process
     }
 
     /// Runs a command and returns its output. For a background job, returns its `listening` line.
-    func type(_ command: String) async throws -> String {
+    func execute(_ command: String) async throws -> String {
         var printed = ""
         if let job = command.wholeMatch(of: /kill %(\d); wait %\d/).flatMap({ Int($0.1) }) {
             let process = jobs.remove(at: job - 1)
             process.send(SIGTERM)
-            try await process.waitForEnd()
+            try await process.waitForExit()
             printed = String(process.output.text.drop { $0 != "\n" })
         } else if command.hasSuffix(" &") {
             jobs.append(try start(String(command.dropLast(2))))
             printed = try await jobs[jobs.count - 1].line(containing: "listening on")
         } else {
             let process = try start(command)
-            try await process.waitForEnd(within: .seconds(60))
+            try await process.waitForExit(within: .seconds(60))
             printed = process.output.text
         }
         return printed.replacing(":\(ports.node)", with: ":7420").replacing(

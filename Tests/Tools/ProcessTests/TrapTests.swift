@@ -10,7 +10,7 @@ extension ProcessTests {
         @discardableResult
         private func call(
             _ action: String, _ input: String? = nil, on key: String, port: Int
-        ) async throws -> Answer {
+        ) async throws -> TestResponse {
             try await HTTPClient().send(
                 .POST, "/actors/hazard/\(key)/actions/\(action)", input.map { "\"\($0)\"" } ?? "", port: port,
                 within: .seconds(30))
@@ -48,7 +48,7 @@ extension ProcessTests {
         @Test(
             "A lock that a trap leaves held ends the process, and only the actor that trapped is blamed",
             arguments: [Hazard.Lock.staticLet, .mutex, .semaphore])
-        func abandonedLock(_ lock: Hazard.Lock) async throws {
+        func abandonedLockEndsProcess(_ lock: Hazard.Lock) async throws {
             try await ProcessFixture.with(program: "RogueNode") { fixture in
                 let node = try await fixture.startNode()
                 var port = try await fixture.port()
@@ -56,7 +56,7 @@ extension ProcessTests {
                 #expect(try await call("trapHolding", lock.rawValue, on: "culprit", port: port).status == 500)
                 let blocked = try? await call("use", lock.rawValue, on: "victim", port: port)
                 #expect(blocked == nil)
-                #expect(try await node.waitForEnd() == .exited(70))
+                #expect(try await node.waitForExit() == .exited(70))
                 fixture.forgetNode()
                 try await fixture.startNode()
                 port = try await fixture.port()
@@ -67,7 +67,7 @@ extension ProcessTests {
         }
 
         @Test("After a trap inside print, other actors can print and SIGTERM stops the node")
-        func standardOutput() async throws {
+        func trapInPrintKeepsOutputUsable() async throws {
             try await ProcessFixture.with(program: "RogueNode") { fixture in
                 try await fixture.startNode()
                 let port = try await fixture.port()
@@ -84,21 +84,21 @@ extension ProcessTests {
         @Test(
             "As process 1, the node exits after memory corruption even if its allocator is locked",
             .enabled("needs a PID namespace") {
-                (try? await ChildProcess(unshare, namespace + ["true"]).waitForEnd()) == .exited(0)
+                (try? await ChildProcess(unshare, namespace + ["true"]).waitForExit()) == .exited(0)
             })
-        func firstProcess() async throws {
+        func exitsAsPID1AfterCorruption() async throws {
             try await ProcessFixture.with(program: "RogueNode") { fixture in
                 let node = try ChildProcess(
                     Self.unshare,
                     Self.namespace + [
-                        try Programs.path("RogueNode"), "--data", fixture.data, "--listen", "127.0.0.1:0",
+                        try Programs.path("RogueNode"), "--data", fixture.dataDirectory, "--listen", "127.0.0.1:0",
                     ],
                     environment: ["MALLOC_ARENA_MAX": "1"])
                 defer { node.send(SIGKILL) }
                 let port = try node.port(in: try await node.line(containing: "listening on "))
                 async let _ = try? call("freeTwice", on: "a", port: port)
                 #expect(
-                    [.exited(128 + SIGALRM), .exited(128 + SIGABRT)].contains(try await node.waitForEnd()))
+                    [.exited(128 + SIGALRM), .exited(128 + SIGABRT)].contains(try await node.waitForExit()))
             }
         }
 
@@ -121,7 +121,7 @@ extension ProcessTests {
                 let port = try await fixture.port()
                 #expect(try await HTTPClient().send(.GET, "/api/openapi.json", port: port).status == 200)
                 _ = try? await call("trap", "overflow", on: "a", port: port)
-                #expect([.signalled(SIGILL), .signalled(SIGTRAP)].contains(try await node.waitForEnd()))
+                #expect([.signalled(SIGILL), .signalled(SIGTRAP)].contains(try await node.waitForExit()))
             }
         }
     }

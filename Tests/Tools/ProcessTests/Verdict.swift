@@ -10,7 +10,7 @@ struct Verdict: Sendable {
         /// A run's result does not match its program and messages.
         case wrong(String)
 
-        var sentence: String {
+        var message: String {
             switch self {
             case .lost(let text): "lost: \(text)"
             case .doubled(let text): "doubled: \(text)"
@@ -23,36 +23,36 @@ struct Verdict: Sendable {
     private(set) var faults: [Fault] = []
     /// The violations that the independent linearizability checker found.
     private(set) var contradictions: [String] = []
-    private(set) var changes = 0
-    private(set) var runs = 0
+    private(set) var changeCount = 0
+    private(set) var runCount = 0
     /// The number of runs that failed by exhausting a step's attempts, which kills also consume (W13).
-    private(set) var exhausted = 0
-    /// The number of effects that were called at least once. `repeated` counts the additional calls.
-    private(set) var effects = 0
-    private(set) var repeated = 0
+    private(set) var exhaustedRunCount = 0
+    /// The number of effects that were called at least once. `repeatCount` counts the additional calls.
+    private(set) var distinctEffectCount = 0
+    private(set) var repeatCount = 0
 
-    var lost: Int { faults.count { if case .lost = $0 { true } else { false } } }
-    var doubled: Int { faults.count { if case .doubled = $0 { true } else { false } } }
+    var lostCount: Int { faults.count { if case .lost = $0 { true } else { false } } }
+    var duplicateCount: Int { faults.count { if case .doubled = $0 { true } else { false } } }
 
     init(_ evidence: Evidence) {
-        let record = Record(evidence.lines)
-        changes = evidence.replies.count { $0.delta != nil }
-        runs = evidence.runs.count + evidence.jobs.count
-        effects = record.calls.count
-        repeated = record.calls.values.reduce(0) { $0 + $1.count - 1 }
-        judgeCounters(evidence)
-        for run in evidence.runs { judge(run, record) }
-        for jobs in evidence.jobs { judge(jobs, record) }
-        judgeOrigins(evidence, record)
+        let record = ServiceLog(evidence.lines)
+        changeCount = evidence.replies.count { $0.delta != nil }
+        runCount = evidence.runs.count + evidence.jobs.count
+        distinctEffectCount = record.calls.count
+        repeatCount = record.calls.values.reduce(0) { $0 + $1.count - 1 }
+        checkCounters(evidence)
+        for run in evidence.runs { check(run, record) }
+        for jobs in evidence.jobs { check(jobs, record) }
+        checkOrigins(evidence, record)
     }
 
     // MARK: Counters
 
-    private mutating func judgeCounters(_ evidence: Evidence) {
+    private mutating func checkCounters(_ evidence: Evidence) {
         let byCounter = Dictionary(grouping: evidence.replies, by: \.counter)
         for (counter, replies) in byCounter.sorted(by: { $0.key < $1.key }) {
-            judgeChain(counter, replies, final: evidence.finalCounts[counter])
-            judgeRealTime(counter, replies)
+            checkContiguity(counter, replies, final: evidence.finalCounts[counter])
+            checkRealTimeOrder(counter, replies)
             if let contradiction = CounterHistory.contradiction(in: replies) {
                 contradictions.append(contradiction)
             }
@@ -60,7 +60,7 @@ struct Verdict: Sendable {
     }
 
     /// Each increment returns the new total, so the increments must be contiguous when sorted by total.
-    private mutating func judgeChain(_ counter: String, _ replies: [Evidence.CounterReply], final: Int?) {
+    private mutating func checkContiguity(_ counter: String, _ replies: [Evidence.CounterReply], final: Int?) {
         var totals: Set<Int> = [0]
         var total = 0
         for reply in replies.filter({ $0.delta != nil }).sorted(by: { $0.total < $1.total }) {
@@ -91,12 +91,12 @@ struct Verdict: Sendable {
     }
 
     /// Checks linearizability: a request must see every total that was returned before it started.
-    private mutating func judgeRealTime(_ counter: String, _ replies: [Evidence.CounterReply]) {
-        let byEnd = replies.sorted { $0.ended < $1.ended }
+    private mutating func checkRealTimeOrder(_ counter: String, _ replies: [Evidence.CounterReply]) {
+        let byEnd = replies.sorted { $0.endTime < $1.endTime }
         var index = 0
         var highest = 0
-        for reply in replies.sorted(by: { $0.began < $1.began }) {
-            while index < byEnd.count, byEnd[index].ended < reply.began {
+        for reply in replies.sorted(by: { $0.startTime < $1.startTime }) {
+            while index < byEnd.count, byEnd[index].endTime < reply.startTime {
                 highest = max(highest, byEnd[index].total)
                 index += 1
             }
@@ -109,13 +109,13 @@ struct Verdict: Sendable {
 
     // MARK: Runs
 
-    private mutating func judge(_ run: Evidence.Run, _ record: Record) {
+    private mutating func check(_ run: Evidence.Run, _ record: ServiceLog) {
         guard run.status == "completed" || run.status == "failed" else {
             return faults.append(.lost("\(run.name) ends as \(run.status)"))
         }
         let done = run.steps.filter { $0.status == "completed" }
         if run.status == "failed" {
-            exhausted += 1
+            exhaustedRunCount += 1
             let failed = run.steps.filter { $0.status == "failed" }
             if failed.isEmpty || failed.contains(where: { $0.attempts < $0.attemptsMax }) {
                 faults.append(.wrong("\(run.name) failed with tries left: \(run.steps)"))
@@ -129,19 +129,19 @@ struct Verdict: Sendable {
             if run.state != run.expectedState {
                 faults.append(.wrong("\(run.name) has the state \(run.state), not \(run.expectedState)"))
             }
-            if run.leftMessages > 0 {
-                faults.append(.doubled("\(run.name) has \(run.leftMessages) messages left"))
+            if run.queuedMessages > 0 {
+                faults.append(.doubled("\(run.name) has \(run.queuedMessages) messages left"))
             }
         }
-        for step in run.steps { judge(step, of: run, record) }
-        judgeOrder(
+        for step in run.steps { check(step, of: run, record) }
+        checkOrder(
             run.steps.filter { !$0.isInBranch }.map { ($0.path, $0.key) }, of: run.name, record)
         for step in run.steps where step.isInBranch {
-            judgeOrder([(step.path, step.key)], of: run.name, record)
+            checkOrder([(step.path, step.key)], of: run.name, record)
         }
     }
 
-    private mutating func judge(_ step: Evidence.Step, of run: Evidence.Run, _ record: Record) {
+    private mutating func check(_ step: Evidence.Step, of run: Evidence.Run, _ record: ServiceLog) {
         let calls = record.calls[step.key] ?? []
         if step.status == "completed", !calls.contains(where: { $0.status == 200 }) {
             faults.append(.wrong("\(run.name): \(step.path) completed without its effect"))
@@ -153,8 +153,8 @@ struct Verdict: Sendable {
     }
 
     /// Checks that a step is never called after a client saw it complete, or after the run moved on (W2).
-    private mutating func judgeOrder(
-        _ steps: [(path: String, key: String)], of name: String, _ record: Record
+    private mutating func checkOrder(
+        _ steps: [(path: String, key: String)], of name: String, _ record: ServiceLog
     ) {
         var before: (path: String, last: Int)?
         for (path, key) in steps {
@@ -164,7 +164,7 @@ struct Verdict: Sendable {
             if let before, before.last > first.place {
                 faults.append(.doubled("\(name): \(before.path) was called again after \(path)"))
             }
-            if let seen = record.seen[key], last.place > seen {
+            if let seen = record.completionPositions[key], last.place > seen {
                 faults.append(.doubled("\(name): \(path) was called again after it was seen completed"))
             }
             before = (path, last.place)
@@ -173,28 +173,28 @@ struct Verdict: Sendable {
 
     // MARK: Jobs
 
-    private mutating func judge(_ jobs: Evidence.Jobs, _ record: Record) {
-        var due = jobs.sent
+    private mutating func check(_ jobs: Evidence.Jobs, _ record: ServiceLog) {
+        var due = jobs.sentPaths
         if let failed = jobs.failedStep {
-            exhausted += 1
-            let end = jobs.sent.firstIndex { record.keys[$0] == [failed.key] }
+            exhaustedRunCount += 1
+            let end = jobs.sentPaths.firstIndex { record.keys[$0] == [failed.key] }
             guard let end, failed.attempts >= jobs.attemptsMax else {
                 return faults.append(.wrong("\(jobs.worker) failed with tries left: \(failed)"))
             }
-            due = Array(jobs.sent[..<end])
+            due = Array(jobs.sentPaths[..<end])
         }
         // A failed run receives no more messages, but they must stay queued.
-        let left = jobs.failedStep == nil ? 0 : jobs.sent.count - due.count - 1
-        if jobs.processed < due.count || jobs.leftMessages < left {
+        let left = jobs.failedStep == nil ? 0 : jobs.sentPaths.count - due.count - 1
+        if jobs.processedCount < due.count || jobs.queuedMessages < left {
             faults.append(
                 .lost(
-                    "\(jobs.worker): \(jobs.processed) of \(due.count) jobs, left \(jobs.leftMessages)"
+                    "\(jobs.worker): \(jobs.processedCount) of \(due.count) jobs, left \(jobs.queuedMessages)"
                 ))
         }
-        if jobs.processed > due.count || jobs.leftMessages > left {
+        if jobs.processedCount > due.count || jobs.queuedMessages > left {
             faults.append(
                 .doubled(
-                    "\(jobs.worker): \(jobs.processed) of \(due.count) jobs, left \(jobs.leftMessages)"
+                    "\(jobs.worker): \(jobs.processedCount) of \(due.count) jobs, left \(jobs.queuedMessages)"
                 ))
         }
         var steps: [(path: String, key: String)] = []
@@ -210,13 +210,13 @@ struct Verdict: Sendable {
             }
             steps.append((path, key))
         }
-        judgeOrder(steps, of: jobs.worker, record)
+        checkOrder(steps, of: jobs.worker, record)
     }
 
     /// Checks that every call belongs to a known step.
-    private mutating func judgeOrigins(_ evidence: Evidence, _ record: Record) {
+    private mutating func checkOrigins(_ evidence: Evidence, _ record: ServiceLog) {
         var known = Set(evidence.runs.flatMap { $0.steps.map(\.key) })
-        for path in evidence.jobs.flatMap(\.sent) { known.formUnion(record.keys[path] ?? []) }
+        for path in evidence.jobs.flatMap(\.sentPaths) { known.formUnion(record.keys[path] ?? []) }
         for (key, calls) in record.calls where !known.contains(key) {
             faults.append(
                 .lost("\(calls.first?.path ?? "") was called by a step (\(key)) that no history has"))
@@ -225,10 +225,10 @@ struct Verdict: Sendable {
 }
 
 /// The log of the mock services, indexed by idempotency key.
-private struct Record {
+private struct ServiceLog {
     var calls: [String: [(place: Int, path: String, status: Int)]] = [:]
     /// The position of each step's first completion marker.
-    var seen: [String: Int] = [:]
+    var completionPositions: [String: Int] = [:]
     /// The idempotency keys of the calls to each path.
     var keys: [String: [String]] = [:]
 
@@ -239,7 +239,7 @@ private struct Record {
                 if calls[key] == nil { keys[path, default: []].append(key) }
                 calls[key, default: []].append((place, path, status))
             case .seen(let key):
-                if seen[key] == nil { seen[key] = place }
+                if completionPositions[key] == nil { completionPositions[key] = place }
             }
         }
     }

@@ -8,10 +8,10 @@ extension ProcessTests {
         private static func correctHistory() -> Evidence {
             var evidence = Evidence()
             evidence.replies = [
-                .init(counter: "c", delta: 2, total: 2, began: 0, ended: 2),
-                .init(counter: "c", delta: 3, total: 5, began: 1, ended: 4),
-                .init(counter: "c", delta: nil, total: 2, began: 3, ended: 5),
-                .init(counter: "c", delta: 1, total: 6, began: 6, ended: 7),
+                .init(counter: "c", delta: 2, total: 2, startTime: 0, endTime: 2),
+                .init(counter: "c", delta: 3, total: 5, startTime: 1, endTime: 4),
+                .init(counter: "c", delta: nil, total: 2, startTime: 3, endTime: 5),
+                .init(counter: "c", delta: 1, total: 6, startTime: 6, endTime: 7),
             ]
             evidence.finalCounts = ["c": 6]
             evidence.runs = [
@@ -26,7 +26,7 @@ extension ProcessTests {
                     steps: [.init(path: "a", key: "kx", status: "failed", attempts: 4)],
                     expectedSteps: ["a", "b"]),
             ]
-            evidence.jobs = [.init(worker: "w", sent: ["/j/0", "/j/1"], processed: 2)]
+            evidence.jobs = [.init(worker: "w", sentPaths: ["/j/0", "/j/1"], processedCount: 2)]
             evidence.lines = [
                 .call(key: "ka", path: "/a", status: 200), .call(key: "kx", path: "/a", status: 200),
                 .call(key: "ka", path: "/a", status: 200), .seen(key: "ka"),
@@ -41,7 +41,7 @@ extension ProcessTests {
         private func faults(_ change: (inout Evidence) -> Void) -> [String] {
             var evidence = Self.correctHistory()
             change(&evidence)
-            return Verdict(evidence).faults.map(\.sentence)
+            return Verdict(evidence).faults.map(\.message)
         }
 
         @Test("A correct history passes")
@@ -49,15 +49,15 @@ extension ProcessTests {
             let verdict = Verdict(Self.correctHistory())
             #expect(verdict.faults.isEmpty)
             #expect(verdict.contradictions.isEmpty)
-            #expect(verdict.changes == 3)
-            #expect(verdict.runs == 3)
-            #expect(verdict.exhausted == 1)
-            #expect(verdict.effects == 5)
-            #expect(verdict.repeated == 3)
+            #expect(verdict.changeCount == 3)
+            #expect(verdict.runCount == 3)
+            #expect(verdict.exhaustedRunCount == 1)
+            #expect(verdict.distinctEffectCount == 5)
+            #expect(verdict.repeatCount == 3)
         }
 
         @Test("An acknowledged change that is lost is detected")
-        func anAcknowledgedChangeThatIsLost() {
+        func detectsLostChange() {
             #expect(faults { $0.finalCounts["c"] = 5 } == ["lost: c ends with 5, 6 was acknowledged"])
             #expect(faults { $0.finalCounts = [:] } == ["lost: c is gone"])
             // Two increments start from the same total, so the first was lost.
@@ -71,7 +71,7 @@ extension ProcessTests {
         }
 
         @Test("A turn that happened twice is detected")
-        func aTurnThatHappenedTwice() {
+        func detectsDuplicateTurn() {
             #expect(faults { $0.finalCounts["c"] = 7 } == ["doubled: c ends with 7, acknowledged was 6"])
             #expect(
                 faults {
@@ -84,7 +84,7 @@ extension ProcessTests {
         func theLinearizabilityCheckerAgrees() {
             // A stale read, a lost increment and a duplicated increment.
             let wrongs: [@Sendable (inout Evidence) -> Void] = [
-                { ($0.replies[2].began, $0.replies[2].ended) = (6, 8) }, { $0.replies[3].total = 5 },
+                { ($0.replies[2].startTime, $0.replies[2].endTime) = (6, 8) }, { $0.replies[3].total = 5 },
                 { $0.replies[3].total = 7 },
             ]
             for wrong in wrongs {
@@ -95,15 +95,15 @@ extension ProcessTests {
         }
 
         @Test("A reply that goes back in time is detected")
-        func aReplyThatGoesBackInTime() {
+        func detectsStaleReply() {
             #expect(
-                faults { ($0.replies[2].began, $0.replies[2].ended) = (6, 8) } == [
+                faults { ($0.replies[2].startTime, $0.replies[2].endTime) = (6, 8) } == [
                     "disordered: c: answered 2 after 5 had been answered"
                 ])
         }
 
         @Test("A step called after its completion is detected")
-        func aStepCalledAfterItsCompletion() {
+        func detectsCallAfterCompletion() {
             #expect(
                 faults { $0.lines.append(.call(key: "kb", path: "/b", status: 200)) }.contains(
                     "doubled: run: b was called again after it was seen completed"))
@@ -114,14 +114,14 @@ extension ProcessTests {
         }
 
         @Test("A step without its effect is detected")
-        func aStepWithoutItsEffect() {
+        func detectsMissingEffect() {
             #expect(
                 faults { $0.lines.removeAll { if case .call("ka", _, _) = $0 { true } else { false } } }
                     == ["wrong: run: a completed without its effect"])
         }
 
         @Test("A lost run is detected")
-        func aLostRun() {
+        func detectsLostRun() {
             #expect(faults { $0.runs[0].status = "running" } == ["lost: run ends as running"])
             let absent = faults {
                 $0.runs[0].status = "absent"
@@ -132,20 +132,20 @@ extension ProcessTests {
         }
 
         @Test("A run with the wrong result is detected")
-        func aRunWithTheWrongResult() {
+        func detectsWrongResult() {
             #expect(
                 faults { $0.runs[0].expectedSteps = ["a", "b", "c"] }
                     == [#"wrong: run completed with the steps ["a", "b"]"#])
             #expect(faults { $0.runs[0].state = "half" } == ["wrong: run has the state half, not done"])
-            #expect(faults { $0.runs[0].leftMessages = 1 } == ["doubled: run has 1 messages left"])
+            #expect(faults { $0.runs[0].queuedMessages = 1 } == ["doubled: run has 1 messages left"])
             #expect(faults { $0.runs[1].steps[0].attempts = 3 }.contains { $0.contains("tries left") })
         }
 
         @Test("A failed worker is reported if it had attempts left or lost messages")
-        func aWorkerThatFailed() {
+        func detectsFailedWorker() {
             let failed = Evidence.Step(path: "loop/#1/process", key: "j1", status: "failed", attempts: 6)
             func end(_ evidence: inout Evidence, attempts: Int = 6) {
-                evidence.jobs[0].processed = 1
+                evidence.jobs[0].processedCount = 1
                 evidence.jobs[0].failedStep = failed
                 evidence.jobs[0].failedStep?.attempts = attempts
             }
@@ -153,21 +153,21 @@ extension ProcessTests {
             #expect(faults { end(&$0, attempts: 5) }.contains { $0.contains("tries left") })
             let behind = faults {
                 end(&$0)
-                $0.jobs[0].sent.append("/j/2")
+                $0.jobs[0].sentPaths.append("/j/2")
             }
             #expect(behind == ["lost: w: 1 of 1 jobs, left 0"])
         }
 
         @Test("A message that is lost or doubled is detected")
-        func aMessageThatIsLostOrDoubled() {
-            #expect(faults { $0.jobs[0].processed = 1 } == ["lost: w: 1 of 2 jobs, left 0"])
+        func detectsLostOrDoubledMessage() {
+            #expect(faults { $0.jobs[0].processedCount = 1 } == ["lost: w: 1 of 2 jobs, left 0"])
             #expect(
                 faults { $0.lines.removeAll { if case .call("j1", _, _) = $0 { true } else { false } } }
                     == ["lost: w: /j/1 was never called"])
             #expect(
                 faults { $0.lines.append(.call(key: "j2", path: "/j/1", status: 200)) }
                     == ["doubled: w: /j/1 was 2 messages"])
-            #expect(faults { $0.jobs[0].processed = 3 } == ["doubled: w: 3 of 2 jobs, left 0"])
+            #expect(faults { $0.jobs[0].processedCount = 3 } == ["doubled: w: 3 of 2 jobs, left 0"])
             #expect(
                 faults { $0.lines.append(.call(key: "j0", path: "/j/0", status: 200)) }
                     == ["doubled: w: /j/0 was called again after /j/1"])

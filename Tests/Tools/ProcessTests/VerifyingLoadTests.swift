@@ -14,13 +14,13 @@ extension ProcessTests {
         @Test(
             "A13 W30 W60 I20 R6: counters, balances and timers match the model after a kill",
             .timeLimit(.minutes(2)))
-        func killedOnce() async throws {
+        func loadSurvivesNodeKill() async throws {
             try await ProcessFixture.with { fixture in
                 let port = try FreePorts.take()
                 let first = try await Self.start(fixture, port)
                 let load = try LoadRun(
                     Self.settings, nodes: [NodeLocation(host: "127.0.0.1", port: port)],
-                    outside: NodeLocation(host: "127.0.0.1", port: fixture.outsidePort))
+                    outside: NodeLocation(host: "127.0.0.1", port: fixture.servicesPort))
                 async let report = load.run()
                 // Wait until all timers are set and calls are in flight.
                 let deadline = ContinuousClock.now + .seconds(60)
@@ -29,9 +29,9 @@ extension ProcessTests {
                     try await Task.sleep(for: .milliseconds(5))
                 }
                 first.send(SIGKILL)
-                try await first.waitForEnd()
+                try await first.waitForExit()
                 let second = try await Self.start(fixture, port)
-                Self.judge(try await report)
+                Self.checkReport(try await report)
                 try await second.terminateAtOnce()
             }
         }
@@ -57,7 +57,7 @@ extension ProcessTests {
             return process
         }
 
-        private static func judge(_ report: LoadReport) {
+        private static func checkReport(_ report: LoadReport) {
             let model = report.model
             let again = "seed \(report.settings.seed): \(report.lines(.plain).joined(separator: "\n"))"
             #expect(report.exitCode == 0, "\(again)")

@@ -77,7 +77,7 @@ extension Tool {
         _ body: @escaping @Sendable (inout Turn<Definition>, Input) throws -> Output
     ) -> Tool {
         typedTool(name, description, needsApproval, operation: .turn) { workflow, input, site in
-            try await OversizedTurn.$fails.withValue(true) {
+            try await OversizedTurn.$shouldFail.withValue(true) {
                 try await workflow.turn("tool") { turn -> ToolOutput in
                     let output = ToolOutput(
                         try TraceSpan.startToolCall(site.call).enclosingTurn { try body(&turn, input) })
@@ -176,7 +176,7 @@ extension Workflow {
         let branch = Branch<Definition, ToolOutput>(name) { scope in
             try await UsageLedger.$toolScope.withValue(site.usageScope) {
                 do {
-                    return try await OversizedTurn.$fails.withValue(true) {
+                    return try await OversizedTurn.$shouldFail.withValue(true) {
                         ToolOutput(try await body(&scope))
                     }
                 } catch let failure as StepFailure {

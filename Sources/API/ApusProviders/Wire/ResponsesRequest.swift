@@ -71,7 +71,7 @@ package struct ResponsesRequest {
         return items
     }
 
-    /// Returns the `strictFlag` flag for a schema. The flag is always sent, because the API otherwise makes
+    /// Returns the `strict` flag for a schema. The flag is always sent, because the API otherwise makes
     /// optional fields required.
     private static func strictFlag(_ schema: RawJSON) -> RawJSON {
         .boolean(schema.isEnforceable(allowsOptionalFields: false))

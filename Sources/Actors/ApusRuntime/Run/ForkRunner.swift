@@ -134,7 +134,7 @@ struct ForkRunner {
             do {
                 result = .success(
                     try await Self.$currentBranch.withValue(scope) {
-                        try await OversizedTurn.$fails.withValue(branch.failsIfOversized) {
+                        try await OversizedTurn.$shouldFail.withValue(branch.failsIfOversized) {
                             try await branch.body(scope)
                         }
                     })

@@ -108,7 +108,7 @@ enum Thread {
                 let start = Unmanaged<StartContext>.fromOpaque(raw!).takeRetainedValue()
                 Thread.nameCurrent(start.name)
                 #else
-                let start = Unmanaged<Start>.fromOpaque(raw).takeRetainedValue()
+                let start = Unmanaged<StartContext>.fromOpaque(raw).takeRetainedValue()
                 #endif
                 start.body()
                 return nil

@@ -7,7 +7,7 @@ enum EventService {
         try await StubHTTPServer { request, response in
             try await response.start(headers: ["Content-Type": "text/event-stream"])
             try await response.write(Array("data: \(request.headers["traceparent"] ?? "none")\n\n".utf8))
-            guard request.target != "/cut" else { return try await response.cut() }
+            guard request.target != "/cut" else { return try await response.disconnect() }
             for byte in request.body { try await response.write(Array("data: \(byte)\n\n".utf8)) }
             try await response.end()
         }

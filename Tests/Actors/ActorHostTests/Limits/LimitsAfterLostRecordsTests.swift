@@ -45,7 +45,7 @@ import WorkflowTrials
     private func advance(
         _ node: HarnessNode<Lab>, by step: Duration, until what: String, _ condition: () async throws -> Bool
     ) async throws {
-        try await node.until(what) {
+        try await node.waitFor(what) {
             if try await condition() { return true }
             if await !node.host.activity().isBusy { node.clock.advance(by: step) }
             return false
@@ -111,7 +111,7 @@ import WorkflowTrials
             let placement = try Placement(node)
             var earlier = try await settledStore(node)
             try await node.createInOrder(placement.keys[0])
-            try await node.until("the step has started") { service.calls.count == 1 }
+            try await node.waitFor("the step has started") { service.calls.count == 1 }
             if side == .limit {
                 earlier = try await settledStore(node)
                 service.finish()
@@ -132,10 +132,10 @@ import WorkflowTrials
     func checksDoNotChangeAnIntactQueue() async throws {
         try await runLive(oneCallScript) { node in
             try await node.createInOrder("a", "b", "c")
-            try await node.until("a has started") { service.calls == ["a"] }
+            try await node.waitFor("a has started") { service.calls == ["a"] }
             for _ in 0..<3 {
                 node.clock.advance(by: .minutes(10))
-                try await node.until("the timers have fired") { await !node.host.activity().isBusy }
+                try await node.waitFor("the timers have fired") { await !node.host.activity().isBusy }
                 _ = try await settledStore(node)
                 #expect(try await node.queue() == "a | b c")
             }

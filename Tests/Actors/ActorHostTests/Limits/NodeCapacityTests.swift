@@ -26,7 +26,7 @@ import WorkflowTrials
         let actor = LabActor(log: node.effects, oneCallScript)
         try node.deploy(TwoKinds(lab: actor, other: actor))
         try await node.create("a")
-        try await node.until("a has started") { service.calls == ["a"] }
+        try await node.waitFor("a has started") { service.calls == ["a"] }
         for key in keys {
             try await node.create(key)
             try await node.expect(key, "waiting")
@@ -55,12 +55,12 @@ import WorkflowTrials
     func aFullBacklogRejectsOnlyNewActors() async throws {
         try await runLive(oneCallScript) { node in
             try await saturate(node, queueing: ["b", "c", "d", "e"])
-            #expect(try await node.refusal("lab", "f", .getOrCreate(input: nil)) == "node.overloaded")
+            #expect(try await node.errorCode("lab", "f", .getOrCreate(input: nil)) == "node.overloaded")
             #expect(
-                try await node.refusal("lab", "f", .action("add", input: Payload("1"))) == "node.overloaded")
+                try await node.errorCode("lab", "f", .action("add", input: Payload("1"))) == "node.overloaded")
             #expect(try await node.call("lab", "e", "add", "1") == "1")
-            _ = try await node.steer("lab", "b", .cancel(rollback: false))
-            #expect(try await node.refusal("lab", "f", .getOrCreate(input: nil)) == nil)
+            _ = try await node.manage("lab", "b", .cancel(rollback: false))
+            #expect(try await node.errorCode("lab", "f", .getOrCreate(input: nil)) == nil)
             return true
         }
     }
@@ -86,18 +86,18 @@ import WorkflowTrials
         node.crash()
         try await node.create("parent")
         try await node.createInOrder("a")
-        try await node.until("a has started") { service.calls == ["a"] }
+        try await node.waitFor("a has started") { service.calls == ["a"] }
         try await node.createInOrder("b", "c")
         try await node.send("lab", "parent", "jobs", #""go""#)
         let partition = node.store.identity.ring.partition(of: try #require(ActorAddress(path: "lab/child")))
-        try await node.until("the start is stored") {
+        try await node.waitFor("the start is stored") {
             !node.store.items(of: .partition, in: partition, space: .call).isEmpty
         }
-        #expect(try await node.refusal("lab", "child", .describe) == "actor.not_found")
+        #expect(try await node.errorCode("lab", "child", .describe) == "actor.not_found")
     }
 
     private func awaitChild(_ node: HarnessNode<Lab>, _ status: String) async throws {
-        try await node.until("the child exists") { try await node.refusal("lab", "child", .describe) == nil }
+        try await node.waitFor("the child exists") { try await node.errorCode("lab", "child", .describe) == nil }
         try await node.expect("child", status)
     }
 
@@ -118,7 +118,7 @@ import WorkflowTrials
     func aCancellationReachesAChildWhoseStartWaits() async throws {
         try await runLive(parentChildScript) { node in
             try await deferChild(node)
-            _ = try await node.steer("lab", "parent", .cancel(rollback: false))
+            _ = try await node.manage("lab", "parent", .cancel(rollback: false))
             try await awaitChild(node, "cancelled")
             try await node.expectQueue("a | b c")
             #expect(service.calls == ["a"])
@@ -132,9 +132,9 @@ import WorkflowTrials
             try await saturate(node, queueing: ["b", "c", "d", "f"])
             _ = try await node.call("lab", "b", "tell", "1")
             try await node.hibernate("b")
-            #expect(try await node.refusal("lab", "e", .describe) == "actor.not_found")
+            #expect(try await node.errorCode("lab", "e", .describe) == "actor.not_found")
             service.finish()
-            try await node.until("e has run") {
+            try await node.waitFor("e has run") {
                 node.clock.advance(by: .milliseconds(50))
                 return service.calls.contains("e")
             }
@@ -147,7 +147,7 @@ import WorkflowTrials
         try await runLive { workflow, log in
             try await workflow.forEach("all", over: Array(0..<12)) { branch, item in
                 try await branch.step("call", limit: .concurrency(item < 11 ? "api" : "free", 1)) {
-                    log.note("\(item)")
+                    log.record("\(item)")
                 }
             }
         } _: { node in
@@ -155,7 +155,7 @@ import WorkflowTrials
             node.crash()
             try await node.override(#"{"concurrency":0}"#)
             try await node.create("a")
-            try await node.until("the other limit has granted") { node.effects.names == ["11"] }
+            try await node.waitFor("the other limit has granted") { node.effects.names == ["11"] }
             if hibernates { try await node.hibernate("a") }
             try await node.expectQueue("| a a")
             try await node.override("null")
@@ -209,15 +209,15 @@ import WorkflowTrials
             node.crash()
             try await node.create("a")
             usage.pages.store(1 << 20, ordering: .relaxed)
-            try await node.until("a hibernates") { try await !node.describe("lab", "a").isAwake }
-            #expect(try await node.refusal("lab", "b", .getOrCreate(input: nil)) == "node.overloaded")
+            try await node.waitFor("a hibernates") { try await !node.describe("lab", "a").isAwake }
+            #expect(try await node.errorCode("lab", "b", .getOrCreate(input: nil)) == "node.overloaded")
             usage.pages.store(1, ordering: .relaxed)
-            try await node.until("b is accepted") {
-                try await node.refusal("lab", "b", .getOrCreate(input: nil)) == nil
+            try await node.waitFor("b is accepted") {
+                try await node.errorCode("lab", "b", .getOrCreate(input: nil)) == nil
             }
             usage.limit.store(100, ordering: .relaxed)
-            try await node.until("the lowered limit applies") { try await !node.describe("lab", "b").isAwake }
-            #expect(try await node.refusal("lab", "c", .getOrCreate(input: nil)) == "node.overloaded")
+            try await node.waitFor("the lowered limit applies") { try await !node.describe("lab", "b").isAwake }
+            #expect(try await node.errorCode("lab", "c", .getOrCreate(input: nil)) == "node.overloaded")
             return true
         }
     }

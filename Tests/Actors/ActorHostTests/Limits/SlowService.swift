@@ -63,26 +63,26 @@ extension HarnessNode {
     }
 
     func expectQueue(_ expected: String) async throws {
-        try await until("the queue \(expected)") { try await queue() == expected }
+        try await waitFor("the queue \(expected)") { try await queue() == expected }
     }
 
     /// Creates actors one at a time, so that they arrive at the limit in that order.
     func createInOrder(_ keys: String...) async throws {
         for key in keys {
             try await create("lab", key)
-            try await until("\(key) has arrived") {
+            try await waitFor("\(key) has arrived") {
                 try await queue().split(separator: " ").contains(key[...])
             }
         }
     }
 
     func expect(_ key: String, _ status: String, kind: String = "lab") async throws {
-        try await until("\(key) is \(status)") { try await describe(kind, key).status == status }
+        try await waitFor("\(key) is \(status)") { try await describe(kind, key).status == status }
     }
 
     /// Advances time until a waiting actor has left memory.
     func hibernate(_ key: String, kind: String = "lab") async throws {
-        try await until("\(key) hibernates") {
+        try await waitFor("\(key) hibernates") {
             guard await host.activity().isBusy == false else { return false }
             guard try await describe(kind, key).isAwake else { return true }
             clock.advance(by: .seconds(1))

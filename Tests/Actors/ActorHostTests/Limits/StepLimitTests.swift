@@ -30,7 +30,7 @@ import WorkflowTrials
             service.finish()
             try await node.expect("c", "completed")
             #expect(service.calls == ["a", "d", "b", "c"])
-            try await node.until("nothing is stored") { node.storedLimitItems == 0 }
+            try await node.waitFor("nothing is stored") { node.storedLimitItems == 0 }
             return true
         }
     }
@@ -41,7 +41,7 @@ import WorkflowTrials
             try await workflow.step(
                 "call", limit: .concurrency("api", 1), retry: .never, timeout: .seconds(5)
             ) {
-                log.note("called")
+                log.record("called")
             }
         } _: { node in
             try await node.override(#"{"concurrency":0}"#)
@@ -65,20 +65,20 @@ import WorkflowTrials
             if isHibernated { try await node.hibernate("b") }
             for (key, queue) in [("b", "a | c"), ("a", "c |")] {
                 switch ending {
-                case .cancel: _ = try await node.steer("lab", key, .cancel(rollback: false))
-                case .rollBack: _ = try await node.steer("lab", key, .cancel(rollback: true))
-                case .pause: _ = try await node.steer("lab", key, .pause(reason: ""))
-                case .park: _ = try await node.steer("lab", key, .park(reason: ""))
+                case .cancel: _ = try await node.manage("lab", key, .cancel(rollback: false))
+                case .rollBack: _ = try await node.manage("lab", key, .cancel(rollback: true))
+                case .pause: _ = try await node.manage("lab", key, .pause(reason: ""))
+                case .park: _ = try await node.manage("lab", key, .park(reason: ""))
                 case .destroy: _ = try await node.perform("lab", key, .destroy)
                 }
                 try await node.expectQueue(queue)
             }
             service.finish()
             if ending == .pause || ending == .park {
-                _ = try await node.steer("lab", "b", ending == .pause ? .resume : .release)
+                _ = try await node.manage("lab", "b", ending == .pause ? .resume : .release)
                 try await node.expect("b", "completed")
             }
-            try await node.until("nothing is stored") { node.storedLimitItems == 0 }
+            try await node.waitFor("nothing is stored") { node.storedLimitItems == 0 }
             return true
         }
     }
@@ -89,20 +89,20 @@ import WorkflowTrials
             node.configure { $0.runningStepsMax = 1 }
             node.crash()
             try await node.createInOrder("a", "b", "c")
-            try await node.until("a has started") { service.calls == ["a"] }
+            try await node.waitFor("a has started") { service.calls == ["a"] }
             for (key, queue) in [("b", "a | c"), ("a", "c |")] {
                 await node.host.quarantine(try #require(ActorAddress(path: "lab/\(key)")), "a turn trapped")
                 try await node.expect(key, "quarantined")
                 try await node.expectQueue(queue)
             }
             // The attempt of `a` has not returned, because quarantined code is not cancelled.
-            try await node.until("c has started") { service.calls == ["a", "c"] }
+            try await node.waitFor("c has started") { service.calls == ["a", "c"] }
             service.finish()
             for key in ["a", "b"] {
-                #expect(try await node.steer("lab", key, .recover) == "done")
+                #expect(try await node.manage("lab", key, .recover) == "done")
                 try await node.expect(key, "completed")
             }
-            try await node.until("nothing is stored") { node.storedLimitItems == 0 }
+            try await node.waitFor("nothing is stored") { node.storedLimitItems == 0 }
             return true
         }
     }
@@ -110,14 +110,14 @@ import WorkflowTrials
     @Test("A step that crashes every process is quarantined without its slot")
     func aStepThatCrashesEveryProcessIsQuarantinedWithoutItsSlot() async throws {
         try await runLive { workflow, log in
-            try await workflow.step("call", limit: .concurrency("api", 1)) { log.note("crash") }
+            try await workflow.step("call", limit: .concurrency("api", 1)) { log.record("crash") }
         } _: { node in
-            node.effects.when("crash") { [weak node] in node?.crash() }
+            node.effects.onEffect("crash") { [weak node] in node?.crash() }
             try await node.create("a")
             try await node.expect("a", "stalled")
             #expect(try await node.describe("lab", "a").reason.contains("quarantined"))
             #expect(node.effects.entries.count == 10)
-            try await node.until("nothing is stored") { node.storedLimitItems == 0 }
+            try await node.waitFor("nothing is stored") { node.storedLimitItems == 0 }
             return true
         }
     }
@@ -126,7 +126,7 @@ import WorkflowTrials
     func aStepThatIsCompensatedOnFailureWaitsForItsLimit() async throws {
         try await runLive { workflow, log in
             try await workflow.step("call", limit: .concurrency("api", 1), rollbackOnFailure: true) {
-                log.note("called")
+                log.record("called")
                 return 7
             } rollback: { (_: Int?) in
             }
@@ -145,7 +145,7 @@ import WorkflowTrials
     func restartFreesSlotsAndKeepsQueuePositions(isGraceful: Bool) async throws {
         try await runLive(oneCallScript) { node in
             try await node.createInOrder("a", "b", "c")
-            try await node.until("a has started") { service.calls == ["a"] }
+            try await node.waitFor("a has started") { service.calls == ["a"] }
             if isGraceful { try await node.restart() } else { node.crash() }
             try await node.expectQueue("b | c a")
             service.finish()
@@ -158,7 +158,7 @@ import WorkflowTrials
     @Test("A crash never leaks a slot or leaves a run waiting forever")
     func noCrashLeaksASlotOrStrandsARun() async throws {
         try await inAllModes(expecting: "completed completed |") { workflow, log in
-            try await workflow.step("call", limit: .concurrency("api", 1)) { log.note("called") }
+            try await workflow.step("call", limit: .concurrency("api", 1)) { log.record("called") }
         } _: { node in
             for key in ["a", "b"] { try await node.create(key) }
             for key in ["a", "b"] { try await node.expect(key, "completed") }
@@ -171,7 +171,7 @@ import WorkflowTrials
     func theLoserOfARaceLeavesTheQueue() async throws {
         try await runLive { workflow, log in
             _ = try await workflow.run("work", until: \.jobs) { work in
-                try await work.step("call", limit: .concurrency("api", 1)) { log.note("called") }
+                try await work.step("call", limit: .concurrency("api", 1)) { log.record("called") }
             }
             _ = try await workflow.next("stay", from: \.numbers)
         } _: { node in
@@ -195,7 +195,7 @@ import WorkflowTrials
             }
         } _: { node in
             try await node.createInOrder("a", "b")
-            try await node.until("a has started") { service.calls == ["a"] }
+            try await node.waitFor("a has started") { service.calls == ["a"] }
             node.clock.advance(by: .seconds(5))
             try await node.expectQueue("b |")
             try await node.expect("a", "retrying")
@@ -209,7 +209,7 @@ import WorkflowTrials
             let isFirst = workflow.key.parts == ["a"]
             try await workflow.step("call", limit: .concurrency("api", 5), retry: .never) {
                 if isFirst { throw RetryAfter(.seconds(30)) }
-                log.note("called")
+                log.record("called")
             }
         } _: { node in
             try await node.create("a")
@@ -229,7 +229,7 @@ import WorkflowTrials
     func aRateLimitSurvivesACrashAndThenForgetsItsKey() async throws {
         try await runLive { workflow, log in
             try await workflow.step("call", limit: .rate("api", 10, per: .minutes(1), cost: 6)) {
-                log.note("called")
+                log.record("called")
             }
         } _: { node in
             try await node.create("a")
@@ -240,7 +240,7 @@ import WorkflowTrials
             node.clock.advance(by: .minutes(1))
             try await node.expect("b", "completed")
             node.clock.advance(by: .minutes(1))
-            try await node.until("nothing is stored") { node.storedLimitItems == 0 }
+            try await node.waitFor("nothing is stored") { node.storedLimitItems == 0 }
             return true
         }
     }
@@ -250,17 +250,17 @@ import WorkflowTrials
         try await runLive { workflow, log in
             try await workflow.step("call", limit: .concurrency("api", 1)) {
             } rollback: {
-                log.note("undone")
+                log.record("undone")
             }
             _ = try await workflow.next("stay", from: \.jobs)
         } _: { node in
             try await node.create("a")
-            try await node.until("a waits") {
+            try await node.waitFor("a waits") {
                 try await node.describe("lab", "a").waitingFor.contains("jobs")
             }
             try await node.expectQueue("|")
             try await node.override(#"{"concurrency":0}"#)
-            _ = try await node.steer("lab", "a", .cancel(rollback: true))
+            _ = try await node.manage("lab", "a", .cancel(rollback: true))
             try await node.expectQueue("| a")
             try await node.hibernate("a")
             try await node.override("null")
@@ -291,9 +291,9 @@ import WorkflowTrials
             try await node.hibernate("a")
             node.clock.advance(by: .hours(1))
             try await node.create("lab", "idle")
-            try await node.until("the idle run expires") {
+            try await node.waitFor("the idle run expires") {
                 node.clock.advance(by: .minutes(1))
-                return try await node.refusal("lab", "idle", .describe) != nil
+                return try await node.errorCode("lab", "idle", .describe) != nil
             }
             #expect(try await node.describe("lab", "a").status == "waiting")
             return true
@@ -333,7 +333,7 @@ import WorkflowTrials
         ])
     func anInvalidLimitFailsTheStep(limit: StepLimit, reason: String) async throws {
         try await runLive { workflow, log in
-            try await workflow.step("call", limit: limit) { log.note("called") }
+            try await workflow.step("call", limit: limit) { log.record("called") }
         } _: { node in
             try await node.create("a")
             try await node.expect("a", "failed")
@@ -376,7 +376,7 @@ import WorkflowTrials
             for key in ["b", "c"] { try await node.hibernate(key) }
             node.store.formatVersion = .current
             try node.deploy(Lab(node.effects, script(limit)))
-            try await node.until("the queue is empty") {
+            try await node.waitFor("the queue is empty") {
                 node.clock.advance(by: .milliseconds(100))
                 return try await node.queue() == "|"
             }
@@ -405,7 +405,7 @@ import WorkflowTrials
         try await runLive(oneCallScript) { node in
             func set(_ count: Int) async throws -> String? {
                 let body = Payload(#"{"concurrency":\#(count)}"#)
-                return try await node.refusal(
+                return try await node.errorCode(
                     ActorAddress.limitKind, "api", .action("override", input: body), as: .key("k"))
             }
             #expect(try await set(0) == nil)

@@ -29,8 +29,8 @@ struct RunComponentTests {
     @Test("W2 W4: a step returns after its record is committed, and a replay skips its effect")
     func stepReturnsAfterCommit() throws {
         let host = try FakeRunHost { workflow, log in
-            try await workflow.step("one") { log.note("one") }
-            try await workflow.step("two") { log.note("two") }
+            try await workflow.step("one") { log.record("one") }
+            try await workflow.step("two") { log.record("two") }
         }
         #expect(host.effects.names == ["one"])
         host.commitOnce()
@@ -44,7 +44,7 @@ struct RunComponentTests {
     func failedAttemptIsRetriedOnTime() throws {
         let host = try FakeRunHost { workflow, log in
             try await workflow.step("flaky") { attempt in
-                log.note("attempt \(attempt.number)")
+                log.record("attempt \(attempt.number)")
                 if attempt.number == 1 { throw RetryAfter(.seconds(10), "busy") }
             }
         }
@@ -103,7 +103,7 @@ struct RunComponentTests {
             try await workflow.step(name) {
                 name
             } rollback: {
-                log.note("undo \($0)")
+                log.record("undo \($0)")
             }
         }
         _ = try await workflow.next("wait", from: \.jobs)

@@ -1,7 +1,7 @@
 /// Computes the delivery times of the chunks of one byte stream.
 struct DeliveryPacer {
     /// The TCP retransmission timeout (RFC 6298, with the Linux minimum).
-    static let retransmission: Duration = .milliseconds(200)
+    static let retransmitTimeout: Duration = .milliseconds(200)
     /// The maximum number of consecutive losses of a chunk. Beyond it, TCP would drop the connection.
     static let lossesMax = 8
     /// The maximum transmission time of a chunk, so that a slow link delivers data gradually.
@@ -11,13 +11,13 @@ struct DeliveryPacer {
     private var linkIdleAt: Duration = .zero
 
     /// Returns the maximum chunk size in bytes under the fault's bandwidth limit.
-    static func pieceBytesMax(_ fault: LinkFault) -> Int {
+    static func chunkBytesMax(_ fault: LinkFault) -> Int {
         guard let rate = fault.bytesPerSecond else { return .max }
         return max(1, Int(Double(rate) * (chunkDurationMax / .seconds(1))))
     }
 
     /// Returns the delivery time of a chunk that is sent now. An earlier chunk may delay it further.
-    mutating func release(
+    mutating func scheduleDelivery(
         bytes: Int, _ fault: LinkFault, now: Duration, random: inout some RandomNumberGenerator
     ) -> Duration {
         var time = now
@@ -28,8 +28,8 @@ struct DeliveryPacer {
         time += fault.delay
         if fault.jitter > .zero { time += fault.jitter * Double.random(in: 0...1, using: &random) }
         var losses = 0
-        while losses < Self.lossesMax, fault.loss > 0, Double.random(in: 0..<1, using: &random) < fault.loss {
-            time += Self.retransmission * (1 << losses)
+        while losses < Self.lossesMax, fault.lossRate > 0, Double.random(in: 0..<1, using: &random) < fault.lossRate {
+            time += Self.retransmitTimeout * (1 << losses)
             losses += 1
         }
         return time

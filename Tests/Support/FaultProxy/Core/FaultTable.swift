@@ -68,7 +68,7 @@ package struct FaultTable: Sendable {
     }
 
     /// Returns the name of the node that connects from `host`.
-    package func dialler(at host: String) -> String {
+    package func nodeName(at host: String) -> String {
         nodes.first { $0.source == host }?.name ?? Self.outside
     }
 
@@ -101,15 +101,15 @@ package struct FaultTable: Sendable {
             return [.faultsChanged]
         case ("cut", 3):
             let fault = try LinkFault(words: ["cut"])
-            for direction in try both(words[1], words[2]) { set(direction, fault) }
+            for direction in try bothDirections(words[1], words[2]) { set(direction, fault) }
             return [.faultsChanged]
         case ("heal", 1):
             faults = [:]
             return [.faultsChanged]
         case ("heal", 3):
-            for direction in try both(words[1], words[2]) { faults[direction] = nil }
+            for direction in try bothDirections(words[1], words[2]) { faults[direction] = nil }
             return [.faultsChanged]
-        case ("reset", 3): return [.reset(try both(words[1], words[2]))]
+        case ("reset", 3): return [.reset(try bothDirections(words[1], words[2]))]
         case ("status", 1): return [.answer(status), .describeConnections]
         case ("help", 1): return [.answer(Self.help)]
         case ("set", _): throw ControlError("set FROM TO FAULT ... is needed")
@@ -123,7 +123,7 @@ package struct FaultTable: Sendable {
         faults[direction] = fault == .none ? nil : fault
     }
 
-    private func both(_ a: Substring, _ b: Substring) throws(ControlError) -> Set<Direction> {
+    private func bothDirections(_ a: Substring, _ b: Substring) throws(ControlError) -> Set<Direction> {
         try directions(a, b).union(try directions(b, a))
     }
 

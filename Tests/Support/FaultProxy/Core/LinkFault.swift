@@ -1,7 +1,7 @@
 /// The faults that apply to all traffic in one direction between two nodes.
 package struct LinkFault: Hashable, Sendable {
     /// Whether data is delivered.
-    package enum Passage: String, Hashable, Sendable {
+    package enum DeliveryMode: String, Hashable, Sendable {
         case open
         /// Simulates total packet loss with retransmission. Data, closes and resets are held back, and arrive
         /// after the link heals if the connection is still open.
@@ -11,16 +11,16 @@ package struct LinkFault: Hashable, Sendable {
         case swallow
     }
 
-    package var passage = Passage.open
+    package var mode = DeliveryMode.open
     package var delay: Duration = .zero
     /// The upper bound of a uniformly distributed extra delay. Order is preserved within a connection, but
     /// not across connections.
     package var jitter: Duration = .zero
     /// The probability, from 0 to 1, that a chunk is lost. It is retransmitted after 200 ms, doubling with
     /// each further loss, and blocks later data on its connection.
-    package var loss = 0.0
+    package var lossRate = 0.0
     /// The probability per chunk, from 0 to 1, that the connection is reset.
-    package var reset = 0.0
+    package var resetRate = 0.0
     /// The bandwidth limit per connection, or nil for no limit.
     package var bytesPerSecond: Int?
 
@@ -37,12 +37,12 @@ extension LinkFault {
             let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
             let value = parts.count == 2 ? parts[1] : nil
             switch (parts[0], value) {
-            case ("cut", nil): passage = .cut
-            case ("swallow", nil): passage = .swallow
+            case ("cut", nil): mode = .cut
+            case ("swallow", nil): mode = .swallow
             case ("delay", let value?): delay = try Self.duration(value)
             case ("jitter", let value?): jitter = try Self.duration(value)
-            case ("loss", let value?): loss = try Self.probability(value)
-            case ("reset", let value?): reset = try Self.probability(value)
+            case ("loss", let value?): lossRate = try Self.probability(value)
+            case ("reset", let value?): resetRate = try Self.probability(value)
             case ("rate", let value?):
                 guard let rate = Int(value), 1...(1 << 40) ~= rate else {
                     throw ControlError("rate=\(value): bytes a second are needed, 1 or more")
@@ -81,11 +81,11 @@ extension LinkFault: CustomStringConvertible {
     /// The fault in the syntax of `init(words:)`, or "none".
     package var description: String {
         var words: [String] = []
-        if passage != .open { words.append(passage.rawValue) }
+        if mode != .open { words.append(mode.rawValue) }
         if delay > .zero { words.append("delay=\(Self.text(delay))") }
         if jitter > .zero { words.append("jitter=\(Self.text(jitter))") }
-        if loss > 0 { words.append("loss=\(loss)") }
-        if reset > 0 { words.append("reset=\(reset)") }
+        if lossRate > 0 { words.append("loss=\(lossRate)") }
+        if resetRate > 0 { words.append("reset=\(resetRate)") }
         if let bytesPerSecond { words.append("rate=\(bytesPerSecond)") }
         return words.isEmpty ? "none" : words.joined(separator: " ")
     }

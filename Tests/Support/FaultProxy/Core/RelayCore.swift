@@ -6,7 +6,7 @@ package enum RelayDirection: Int, Hashable, Sendable, CaseIterable {
     case forward
     case back
 
-    package var other: RelayDirection { self == .forward ? .back : .forward }
+    package var opposite: RelayDirection { self == .forward ? .back : .forward }
 }
 
 /// An input to `RelayCore`.
@@ -48,11 +48,11 @@ package struct RelayCore {
     /// The buffer limit per direction. It caps throughput at 1 MiB per delay period.
     package static let heldBytesMax = 1 << 20
     /// The idle time after which the connection is reset, similar to TCP's own timeout.
-    package static let idleMax: Duration = .seconds(900)
+    package static let idleTimeout: Duration = .seconds(900)
     /// The maximum number of buffered chunks per direction.
-    package static let heldPiecesMax = 4_096
+    package static let heldChunksMax = 4_096
     /// The timeout for connecting to the target.
-    package static let dialMax: Duration = .seconds(5)
+    package static let dialTimeout: Duration = .seconds(5)
 
     private enum Item: Hashable {
         case open
@@ -63,7 +63,7 @@ package struct RelayCore {
 
     private struct Stream {
         var fault = LinkFault.none
-        var pace = DeliveryPacer()
+        var pacer = DeliveryPacer()
         var items: Deque<(item: Item, release: Duration)> = []
         var heldBytes = 0
         var isReading = false
@@ -75,9 +75,9 @@ package struct RelayCore {
         /// Whether the input has ended or failed.
         var hasInputEnded = false
         /// Whether the end of the stream was delivered to the receiver.
-        var isShut = false
+        var hasDeliveredEnd = false
 
-        var hasRoom: Bool { heldBytes < heldBytesMax && items.count < RelayCore.heldPiecesMax }
+        var hasRoom: Bool { heldBytes < heldBytesMax && items.count < RelayCore.heldChunksMax }
 
         /// The buffer limit. A rate-limited link buffers only 250 ms of data, to apply backpressure to the
         /// sender.
@@ -100,7 +100,7 @@ package struct RelayCore {
     }
 
     /// Returns the free buffer space in a direction, in bytes.
-    package func room(_ way: RelayDirection) -> Int {
+    package func freeBytes(_ way: RelayDirection) -> Int {
         let stream = streams[way.rawValue]
         return max(0, stream.heldBytesMax - stream.heldBytes)
     }
@@ -111,7 +111,7 @@ package struct RelayCore {
     /// The time of the next `tick` event, or nil if the relay is closed.
     package var nextDeadline: Duration? {
         if isClosed { return nil }
-        var deadline = lastActivity + Self.idleMax
+        var deadline = lastActivity + Self.idleTimeout
         if let dialDeadline { deadline = min(deadline, dialDeadline) }
         for way in RelayDirection.allCases where canRelease(way) {
             if let first = streams[way.rawValue].items.first { deadline = min(deadline, first.release) }
@@ -133,10 +133,10 @@ package struct RelayCore {
         case .received(let way, let bytes):
             lastActivity = now
             let fault = streams[way.rawValue].fault
-            if fault.reset > 0, Double.random(in: 0..<1, using: &random) < fault.reset {
+            if fault.resetRate > 0, Double.random(in: 0..<1, using: &random) < fault.resetRate {
                 return close(resets: [.forward, .back])
             }
-            let size = min(bytes.count, DeliveryPacer.pieceBytesMax(fault))
+            let size = min(bytes.count, DeliveryPacer.chunkBytesMax(fault))
             for start in stride(from: 0, to: bytes.count, by: max(1, size)) {
                 let piece = Array(bytes[start..<min(start + size, bytes.count)])
                 append(.bytes(piece), bytes: piece.count, on: way, now: now, random: &random)
@@ -145,7 +145,7 @@ package struct RelayCore {
         case .broken(let way):
             markBroken(way, now: now, random: &random)
             // Both sides are gone, so there is no reset to deliver, even after a cut heals.
-            if streams[way.other.rawValue].isBroken { return close(resets: []) }
+            if streams[way.opposite.rawValue].isBroken { return close(resets: []) }
         case .connected:
             guard !streams[RelayDirection.back.rawValue].isBroken else { break }
             isConnected = true
@@ -155,10 +155,10 @@ package struct RelayCore {
             streams[way.rawValue].isWriting = false
             lastActivity = now
         case .faults(let forward, let back):
-            if let effects = change([forward, back]) { return effects }
+            if let effects = applyFaults([forward, back]) { return effects }
         case .reset: return close(resets: [.forward, .back])
         case .tick:
-            if now >= lastActivity + Self.idleMax { return close(resets: [.forward, .back]) }
+            if now >= lastActivity + Self.idleTimeout { return close(resets: [.forward, .back]) }
             if let deadline = dialDeadline, now >= deadline {
                 dialDeadline = nil
                 markBroken(.back, now: now, random: &random)
@@ -173,7 +173,7 @@ package struct RelayCore {
     ) {
         guard !streams[way.rawValue].isBroken else { return }
         streams[way.rawValue].isBroken = true
-        streams[way.other.rawValue].isWriting = false
+        streams[way.opposite.rawValue].isWriting = false
         endInput(way, .reset, now: now, random: &random)
     }
 
@@ -192,16 +192,16 @@ package struct RelayCore {
         random: inout some RandomNumberGenerator
     ) {
         let fault = streams[way.rawValue].fault
-        let release = streams[way.rawValue].pace.release(bytes: bytes, fault, now: now, random: &random)
+        let release = streams[way.rawValue].pacer.scheduleDelivery(bytes: bytes, fault, now: now, random: &random)
         streams[way.rawValue].items.append((item, release))
         streams[way.rawValue].heldBytes += bytes
     }
 
     /// Applies new faults. Returns the effects that reset the relay if a healed stream has a gap.
-    private mutating func change(_ faults: [LinkFault]) -> [RelayEffect]? {
+    private mutating func applyFaults(_ faults: [LinkFault]) -> [RelayEffect]? {
         for index in streams.indices {
             streams[index].fault = faults[index]
-            if streams[index].hasGap, faults[index].passage != .swallow {
+            if streams[index].hasGap, faults[index].mode != .swallow {
                 return close(resets: [.forward, .back])
             }
         }
@@ -219,12 +219,12 @@ package struct RelayCore {
     private func canRelease(_ way: RelayDirection) -> Bool {
         let stream = streams[way.rawValue]
         guard let first = stream.items.first, !stream.isWriting else { return false }
-        switch stream.fault.passage {
+        switch stream.fault.mode {
         case .cut: return false
         case .swallow: return true
         case .open:
             if way == .back || isConnected { return true }
-            return first.item == .open || first.item == .reset || streams[way.other.rawValue].isBroken
+            return first.item == .open || first.item == .reset || streams[way.opposite.rawValue].isBroken
         }
     }
 
@@ -252,22 +252,22 @@ package struct RelayCore {
     private mutating func release(_ item: Item, on way: RelayDirection, now: Duration) -> [RelayEffect] {
         if case .bytes(let bytes) = item { streams[way.rawValue].heldBytes -= bytes.count }
         lastActivity = now
-        guard streams[way.rawValue].fault.passage != .swallow else {
+        guard streams[way.rawValue].fault.mode != .swallow else {
             streams[way.rawValue].hasGap = true
             return []
         }
         switch item {
         case .open:
-            dialDeadline = now + Self.dialMax
+            dialDeadline = now + Self.dialTimeout
             return [.dial]
         case .bytes(let bytes):
-            if streams[way.other.rawValue].isBroken { return [] }
+            if streams[way.opposite.rawValue].isBroken { return [] }
             streams[way.rawValue].isWriting = true
             return [.write(way, bytes)]
         case .end:
-            streams[way.rawValue].isShut = true
-            if streams[way.other.rawValue].isShut { return close(resets: []) }
-            return streams[way.other.rawValue].isBroken ? [] : [.shutDown(way)]
+            streams[way.rawValue].hasDeliveredEnd = true
+            if streams[way.opposite.rawValue].hasDeliveredEnd { return close(resets: []) }
+            return streams[way.opposite.rawValue].isBroken ? [] : [.shutDown(way)]
         case .reset: return close(resets: [way])
         }
     }

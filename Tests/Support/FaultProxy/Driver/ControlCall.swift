@@ -5,8 +5,8 @@ import Synchronization
 /// A client for the control port of a running proxy.
 package enum ControlCall {
     /// The timeout for all commands together.
-    package static let limit: Duration = .seconds(10)
-    static let answerBytesMax = 1 << 20
+    package static let timeout: Duration = .seconds(10)
+    static let responseBytesMax = 1 << 20
 
     /// Sends the commands and returns their output, without the terminating `ok` lines.
     package static func send(
@@ -26,12 +26,12 @@ private final class Call: TCPSocketOwner {
     private let loop: EventLoop
     private var socket: TCPSocket?
     private var deadline: LoopTimer?
-    private var answers = 0
+    private var responseCount = 0
     private var lines: [String] = []
-    private var rest: [UInt8] = []
+    private var partialLine: [UInt8] = []
     private let buffer = ReadBuffer()
     private var result: Result<[String], ControlError>?
-    private let whenDone: @Sendable (Result<[String], ControlError>) -> Void
+    private let completion: @Sendable (Result<[String], ControlError>) -> Void
 
     init(
         _ commands: [String], _ address: MeshAddress, on loop: EventLoop,
@@ -40,7 +40,7 @@ private final class Call: TCPSocketOwner {
         self.commands = commands
         self.address = address
         self.loop = loop
-        self.whenDone = whenDone
+        self.completion = whenDone
     }
 
     func begin() {
@@ -48,9 +48,9 @@ private final class Call: TCPSocketOwner {
         // The timer and this object are both confined to the loop's thread.
         nonisolated(unsafe) let call = self
         deadline = LoopTimer(on: loop.thread) {
-            call.end(.failure(ControlError("\(call.address) did not answer within \(ControlCall.limit)")))
+            call.end(.failure(ControlError("\(call.address) did not answer within \(ControlCall.timeout)")))
         }
-        deadline?.start(after: ControlCall.limit)
+        deadline?.start(after: ControlCall.timeout)
         socket?.dial(address)
     }
 
@@ -68,22 +68,22 @@ private final class Call: TCPSocketOwner {
     func socketWrote() {}
     func socketEnded() { socketFailed("the proxy closed the connection") }
     func socketFailed(_ sentence: String) { end(.failure(ControlError("\(address): \(sentence)"))) }
-    func socketReadBuffer() -> UnsafeMutableRawBufferPointer { buffer.space }
+    func socketReadBuffer() -> UnsafeMutableRawBufferPointer { buffer.storage }
 
     func socketReceived(_ bytes: UnsafeRawBufferPointer) {
-        rest += bytes
-        while let newline = rest.firstIndex(of: UInt8(ascii: "\n")) {
-            let line = String(decoding: rest[..<newline], as: UTF8.self)
-            rest.removeSubrange(...newline)
+        partialLine += bytes
+        while let newline = partialLine.firstIndex(of: UInt8(ascii: "\n")) {
+            let line = String(decoding: partialLine[..<newline], as: UTF8.self)
+            partialLine.removeSubrange(...newline)
             if line.hasPrefix("error: ") { return end(.failure(ControlError(String(line.dropFirst(7))))) }
             guard line == "ok" else {
                 lines.append(line)
                 continue
             }
-            answers += 1
-            if answers == commands.count { return end(.success(lines)) }
+            responseCount += 1
+            if responseCount == commands.count { return end(.success(lines)) }
         }
-        if rest.count > ControlCall.answerBytesMax {
+        if partialLine.count > ControlCall.responseBytesMax {
             end(.failure(ControlError("\(address) talks too much")))
         }
     }
@@ -92,6 +92,6 @@ private final class Call: TCPSocketOwner {
         socket = nil
         deadline?.close()
         deadline = nil
-        whenDone(result ?? .failure(ControlError("\(address): the connection was closed")))
+        completion(result ?? .failure(ControlError("\(address): the connection was closed")))
     }
 }

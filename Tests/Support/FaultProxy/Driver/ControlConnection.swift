@@ -6,7 +6,7 @@ import CApusLibUV
 final class ControlConnection: TCPSocketOwner {
     static let lineBytesMax = 4_096
     /// The idle time after which the connection is closed.
-    static let idleMax: Duration = .seconds(300)
+    static let idleTimeout: Duration = .seconds(300)
 
     private let id: Int
     private let server: ProxyServer
@@ -28,7 +28,7 @@ final class ControlConnection: TCPSocketOwner {
     func accept(from stream: UnsafeMutablePointer<uv_stream_t>) -> Bool {
         guard let socket, socket.accept(from: stream) else { return false }
         socket.setSocketOptions()
-        timer?.start(after: Self.idleMax)
+        timer?.start(after: Self.idleTimeout)
         socket.setReading(true)
         return true
     }
@@ -41,14 +41,14 @@ final class ControlConnection: TCPSocketOwner {
     func socketWrote() {}
     func socketEnded() { close() }
     func socketFailed(_: String) { close() }
-    func socketReadBuffer() -> UnsafeMutableRawBufferPointer { buffer.space }
+    func socketReadBuffer() -> UnsafeMutableRawBufferPointer { buffer.storage }
 
     func socketReceived(_ bytes: UnsafeRawBufferPointer) {
-        timer?.start(after: Self.idleMax)
+        timer?.start(after: Self.idleTimeout)
         for byte in bytes {
             if byte != UInt8(ascii: "\n") {
                 guard line.count < Self.lineBytesMax else {
-                    answer("error: a command has at most \(Self.lineBytesMax) bytes\n")
+                    respond("error: a command has at most \(Self.lineBytesMax) bytes\n")
                     return close()
                 }
                 line.append(byte)
@@ -56,12 +56,12 @@ final class ControlConnection: TCPSocketOwner {
             }
             let command = String(decoding: line, as: UTF8.self)
             line = []
-            answer(server.assumeIsolated { $0.answer(command) })
+            respond(server.assumeIsolated { $0.respond(command) })
             if socket?.isClosing != false { return }
         }
     }
 
-    private func answer(_ text: String) {
+    private func respond(_ text: String) {
         // Disconnect a client that does not read its responses.
         guard let socket, socket.canWrite else { return close() }
         _ = Array(text.utf8).withUnsafeBytes { socket.write($0) }

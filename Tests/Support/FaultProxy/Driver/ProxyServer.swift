@@ -44,7 +44,7 @@ package actor ProxyServer {
     private var openHandles = 0
     private var closeWaiters: [CheckedContinuation<Void, Never>] = []
     /// The number of connections that exceeded the connection limit or could not be accepted.
-    private var refused = 0
+    private var rejectedCount = 0
 
     /// Creates a proxy and applies the initial `commands`. `control` is the numeric address of the optional
     /// control port. `seed` makes random faults reproducible for connections that arrive in the same order.
@@ -121,7 +121,7 @@ package actor ProxyServer {
 
     /// Executes a control command and returns its output.
     @discardableResult
-    package func follow(_ command: String) throws(ControlError) -> [String] {
+    package func execute(_ command: String) throws(ControlError) -> [String] {
         var lines: [String] = []
         for effect in try table.handle(command) {
             switch effect {
@@ -133,14 +133,14 @@ package actor ProxyServer {
             case .reset(let directions):
                 for relay in relays.values where directions.contains(relay.direction) { relay.handle(.reset) }
             case .answer(let answer): lines += answer
-            case .describeConnections: lines += connections
+            case .describeConnections: lines += connectionSummary
             }
         }
         return lines
     }
 
-    func answer(_ command: String) -> String {
-        do { return (try follow(command) + ["ok"]).map { $0 + "\n" }.joined() } catch {
+    func respond(_ command: String) -> String {
+        do { return (try execute(command) + ["ok"]).map { $0 + "\n" }.joined() } catch {
             return "error: \(error)\n"
         }
     }
@@ -152,7 +152,7 @@ package actor ProxyServer {
         )
     }
 
-    private var connections: [String] {
+    private var connectionSummary: [String] {
         var counts: [FaultTable.Direction: (count: Int, forward: Int, back: Int)] = [:]
         for relay in relays.values {
             let (forward, back) = relay.heldBytes
@@ -164,7 +164,7 @@ package actor ProxyServer {
             "connections \($0.key): \($0.value.count), held \($0.value.forward) bytes there, "
                 + "\($0.value.back) back"
         }
-        return lines + (refused > 0 ? ["refused \(refused): too many at once"] : [])
+        return lines + (rejectedCount > 0 ? ["refused \(rejectedCount): too many at once"] : [])
     }
 
     // MARK: Socket callbacks
@@ -177,12 +177,12 @@ package actor ProxyServer {
         guard let socket = side.socket, socket.accept(from: stream), relays.count < Self.connectionsMax,
             let peer = socket.peerAddress
         else {
-            refused += 1
+            rejectedCount += 1
             side.socket?.close()
             return
         }
         let node = routes[route]
-        let direction = FaultTable.Direction(from: table.dialler(at: peer.host), to: node.name)
+        let direction = FaultTable.Direction(from: table.nodeName(at: peer.host), to: node.name)
         let relay = Relay(
             lastID, of: self, direction, to: node.target, faults: faults(of: direction), seed: random.next(),
             buffer: buffer)

@@ -1,7 +1,7 @@
 /// A read buffer shared by the sockets of one loop. Its contents are valid only during a callback.
 final class ReadBuffer {
-    static let bytes = 64 << 10
-    let space = UnsafeMutableRawBufferPointer.allocate(byteCount: bytes, alignment: 64)
+    static let capacity = 64 << 10
+    let storage = UnsafeMutableRawBufferPointer.allocate(byteCount: capacity, alignment: 64)
 
-    deinit { space.deallocate() }
+    deinit { storage.deallocate() }
 }

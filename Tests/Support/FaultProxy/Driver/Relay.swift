@@ -16,7 +16,7 @@ final class Relay {
     private var sockets: [TCPSocket?] = [nil, nil]
     private var openHandles = 0
     private var timer: LoopTimer?
-    private var waiting: [RelayEffect] = []
+    private var pendingEffects: [RelayEffect] = []
     private var isPerforming = false
     private let buffer: ReadBuffer
 
@@ -37,12 +37,12 @@ final class Relay {
     func begin(_ socket: RelaySide) {
         add(socket)
         perform(core.begin(now: EventLoop.now, random: &random))
-        arm()
+        armTimer()
     }
 
     func handle(_ event: RelayEvent) {
         perform(core.handle(event, now: EventLoop.now, random: &random))
-        arm()
+        armTimer()
     }
 
     /// The number of bytes buffered in each direction.
@@ -51,7 +51,7 @@ final class Relay {
     private func add(_ side: RelaySide) {
         side.relay = self
         side.socket?.setSocketOptions()
-        sockets[side.way.rawValue] = side.socket
+        sockets[side.direction.rawValue] = side.socket
         openHandles += 1
     }
 
@@ -59,12 +59,12 @@ final class Relay {
 
     /// Performs effects in order. Effects of reentrant events are queued behind the current ones.
     private func perform(_ effects: [RelayEffect]) {
-        waiting += effects
+        pendingEffects += effects
         guard !isPerforming else { return }
         isPerforming = true
-        while !waiting.isEmpty {
-            let next = waiting
-            waiting = []
+        while !pendingEffects.isEmpty {
+            let next = pendingEffects
+            pendingEffects = []
             for effect in next { perform(effect) }
         }
         isPerforming = false
@@ -77,22 +77,22 @@ final class Relay {
             add(side)
             side.socket?.dial(target)
         case .write(let way, let bytes):
-            guard let socket = end(of: way) else { return }
+            guard let socket = destination(of: way) else { return }
             if bytes.withUnsafeBytes({ socket.write($0) }) { handle(.wrote(way)) }
-        case .shutDown(let way): end(of: way)?.finish()
+        case .shutDown(let way): destination(of: way)?.finish()
         case .read(let way, let isReading): sockets[way.rawValue]?.setReading(isReading)
         case .close(let resets):
             for way in RelayDirection.allCases {
-                if resets.contains(way) { end(of: way)?.reset() } else { end(of: way)?.close() }
+                if resets.contains(way) { destination(of: way)?.reset() } else { destination(of: way)?.close() }
             }
             // Failed sockets are already closed and will not call back.
             if openHandles == 0 { server.assumeIsolated { [id] in $0.relayClosed(id) } }
         }
     }
 
-    private func end(of way: RelayDirection) -> TCPSocket? { sockets[way.other.rawValue] }
+    private func destination(of way: RelayDirection) -> TCPSocket? { sockets[way.opposite.rawValue] }
 
-    private func arm() {
+    private func armTimer() {
         guard let deadline = core.nextDeadline else {
             timer?.close()
             timer = nil
@@ -109,17 +109,17 @@ final class Relay {
 
     // MARK: Socket callbacks
 
-    func space(_ way: RelayDirection) -> UnsafeMutableRawBufferPointer {
-        let count = max(1, min(buffer.space.count, core.room(way)))
-        return UnsafeMutableRawBufferPointer(rebasing: buffer.space[..<count])
+    func readBuffer(_ way: RelayDirection) -> UnsafeMutableRawBufferPointer {
+        let count = max(1, min(buffer.storage.count, core.freeBytes(way)))
+        return UnsafeMutableRawBufferPointer(rebasing: buffer.storage[..<count])
     }
 
-    func failed(_ way: RelayDirection) {
+    func handleFailure(_ way: RelayDirection) {
         sockets[way.rawValue]?.close()
         handle(.broken(way))
     }
 
-    func closed(_ way: RelayDirection) {
+    func handleClose(_ way: RelayDirection) {
         sockets[way.rawValue] = nil
         openHandles -= 1
         if openHandles == 0, core.isClosed { server.assumeIsolated { [id] in $0.relayClosed(id) } }
@@ -128,27 +128,27 @@ final class Relay {
 
 /// One of a relay's two sockets. It reads the data for `way` and writes the data of the opposite direction.
 final class RelaySide: TCPSocketOwner {
-    let way: RelayDirection
+    let direction: RelayDirection
     private(set) var socket: TCPSocket?
     /// The relay that receives this socket's events, or nil after the socket has closed.
     var relay: Relay?
 
     init(_ way: RelayDirection, on loop: EventLoop) {
-        self.way = way
+        self.direction = way
         socket = TCPSocket(on: loop.thread, for: self)
     }
 
     func socketConnected() { relay?.handle(.connected) }
     func socketReadBuffer() -> UnsafeMutableRawBufferPointer {
-        relay?.space(way) ?? UnsafeMutableRawBufferPointer(start: nil, count: 0)
+        relay?.readBuffer(direction) ?? UnsafeMutableRawBufferPointer(start: nil, count: 0)
     }
-    func socketReceived(_ bytes: UnsafeRawBufferPointer) { relay?.handle(.received(way, Array(bytes))) }
-    func socketEnded() { relay?.handle(.ended(way)) }
-    func socketFailed(_: String) { relay?.failed(way) }
-    func socketWrote() { relay?.handle(.wrote(way.other)) }
+    func socketReceived(_ bytes: UnsafeRawBufferPointer) { relay?.handle(.received(direction, Array(bytes))) }
+    func socketEnded() { relay?.handle(.ended(direction)) }
+    func socketFailed(_: String) { relay?.handleFailure(direction) }
+    func socketWrote() { relay?.handle(.wrote(direction.opposite)) }
     func socketClosed() {
         socket = nil
-        relay?.closed(way)
+        relay?.handleClose(direction)
         relay = nil
     }
 }

@@ -8,16 +8,16 @@ package enum DedupCounter: SequentialModel {
     package struct State: Hashable, Sendable {
         var count = 0
         /// The response to each request, by ID.
-        var answers: [Int: Int] = [:]
+        var responses: [Int: Int] = [:]
     }
 
     package static let initial = State()
 
     package static func apply(_ input: Input, to state: inout State) -> Int {
         guard case .increment(let request) = input else { return state.count }
-        if let answer = state.answers[request] { return answer }
+        if let answer = state.responses[request] { return answer }
         state.count += 1
-        state.answers[request] = state.count
+        state.responses[request] = state.count
         return state.count
     }
 }

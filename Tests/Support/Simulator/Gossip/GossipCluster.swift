@@ -27,7 +27,7 @@ struct GossipCluster {
         var incarnation: UInt32 = 1
         var isPaused = false
         /// The messages buffered while the process is paused.
-        var waiting: [[UInt8]] = []
+        var bufferedMessages: [[UInt8]] = []
     }
 
     /// A change in one observer's view of a node.
@@ -43,22 +43,22 @@ struct GossipCluster {
     /// The one-way latency of a local network.
     static let latencyMicros: ClosedRange<UInt64> = 100...1_000
     /// The maximum number of messages buffered for a paused process.
-    static let waitingMax = 10_000
+    static let bufferedMessagesMax = 10_000
 
     let settings: SwimSettings
     var lossPercent: UInt64 = 0
     /// Nodes whose outgoing messages are dropped.
-    var mute: Set<Int> = []
+    var sendBlockedNodes: Set<Int> = []
     /// Nodes whose incoming messages are dropped.
-    var deaf: Set<Int> = []
+    var receiveBlockedNodes: Set<Int> = []
     private(set) var processes: [Process]
-    private(set) var micros: UInt64 = 0
-    private(set) var messages = 0
+    private(set) var nowMicros: UInt64 = 0
+    private(set) var messageCount = 0
     private(set) var bytes = 0
     /// The changes since the last `takeChanges`.
     private(set) var changes: [Change] = []
     private(set) var isolatedNodes: Set<Int> = []
-    private(set) var damaged = 0
+    private(set) var decodeFailures = 0
     private var heap = Heap<Entry>()
     private var nextOrder: UInt64 = 0
     var random: SplitMix64
@@ -71,32 +71,32 @@ struct GossipCluster {
     }
 
     static func node(_ index: Int) -> NodeID { NodeID(rawValue: UInt64(index + 1)) }
-    private var now: Duration { .microseconds(Int64(micros)) }
+    private var now: Duration { .microseconds(Int64(nowMicros)) }
     private var tickMicros: UInt64 { UInt64(settings.tickInterval.wholeMicroseconds) }
 
     // MARK: Time
 
-    private mutating func plan(_ event: Event, at micros: UInt64) {
+    private mutating func schedule(_ event: Event, at micros: UInt64) {
         heap.insert(Entry(micros: micros, order: nextOrder, event: event))
         nextOrder += 1
     }
 
-    mutating func run(for duration: Duration) { run(until: micros + UInt64(duration.wholeMicroseconds)) }
+    mutating func run(for duration: Duration) { run(until: nowMicros + UInt64(duration.wholeMicroseconds)) }
 
     /// Runs until `end`, or until `shouldStop` returns true. `shouldStop` is called after each instant at
     /// which a member's status changed.
     mutating func run(until end: UInt64, shouldStop: (borrowing Self) -> Bool = { _ in false }) {
         var checkedChangeCount = changes.count
         while let next = heap.min, next.micros <= end {
-            if changes.count != checkedChangeCount, next.micros > micros {
+            if changes.count != checkedChangeCount, next.micros > nowMicros {
                 checkedChangeCount = changes.count
                 if shouldStop(self) { return }
             }
             heap.removeMin()
-            micros = next.micros
+            nowMicros = next.micros
             perform(next.event)
         }
-        micros = end
+        nowMicros = end
     }
 
     private mutating func perform(_ event: Event) {
@@ -104,12 +104,12 @@ struct GossipCluster {
         case .tick(let index, let process):
             guard processes[index].swim != nil, processes[index].incarnation == process else { return }
             if !processes[index].isPaused { handle(.tick, at: index) }
-            plan(event, at: micros + tickMicros)
+            schedule(event, at: nowMicros + tickMicros)
         case .arrive(let message, let index):
             guard processes[index].swim != nil else { return }
             if processes[index].isPaused {
-                if processes[index].waiting.count < Self.waitingMax {
-                    processes[index].waiting.append(message)
+                if processes[index].bufferedMessages.count < Self.bufferedMessagesMax {
+                    processes[index].bufferedMessages.append(message)
                 }
             } else {
                 receive(message, at: index)
@@ -124,14 +124,14 @@ struct GossipCluster {
         let current = Incarnation(rawValue: processes[index].incarnation)
         processes[index].swim = Swim(
             Self.node(index), current, settings: settings, seed: random.next(), now: now)
-        handle(.members(listed), at: index)
-        plan(
+        handle(.members(listedNodes), at: index)
+        schedule(
             .tick(index, process: current.rawValue),
-            at: micros + UInt64.random(in: 0..<tickMicros, using: &random)
+            at: nowMicros + UInt64.random(in: 0..<tickMicros, using: &random)
         )
     }
 
-    private var listed: [Swim.ListedNode] {
+    private var listedNodes: [Swim.ListedNode] {
         processes.enumerated().map {
             Swim.ListedNode(Self.node($0), Incarnation(rawValue: $1.incarnation), isUp: true)
         }
@@ -139,7 +139,7 @@ struct GossipCluster {
 
     /// Ends a process abruptly. If `isKilled`, its connections close immediately. Otherwise it just stops
     /// responding.
-    mutating func end(_ index: Int, isKilled: Bool) {
+    mutating func crash(_ index: Int, isKilled: Bool) {
         let incarnation = processes[index].incarnation
         processes[index] = Process(incarnation: incarnation)
         isolatedNodes.remove(index)
@@ -154,21 +154,21 @@ struct GossipCluster {
         processes[index].incarnation += 1
         start(index)
         for other in processes.indices where processes[other].swim != nil {
-            handle(.members(listed), at: other)
+            handle(.members(listedNodes), at: other)
         }
     }
 
     mutating func pause(_ index: Int, for duration: Duration) {
         processes[index].isPaused = true
-        plan(.resume(index), at: micros + UInt64(duration.wholeMicroseconds))
+        schedule(.resume(index), at: nowMicros + UInt64(duration.wholeMicroseconds))
     }
 
     /// Resumes a process, which handles its overdue timer and its buffered messages in either order.
     private mutating func resume(_ index: Int) {
         guard processes[index].isPaused else { return }
         processes[index].isPaused = false
-        let waiting = processes[index].waiting
-        processes[index].waiting = []
+        let waiting = processes[index].bufferedMessages
+        processes[index].bufferedMessages = []
         let isTickFirst = Bool.random(using: &random)
         if isTickFirst { handle(.tick, at: index) }
         for message in waiting { receive(message, at: index) }
@@ -179,7 +179,7 @@ struct GossipCluster {
 
     private mutating func receive(_ message: [UInt8], at index: Int) {
         guard let message = try? SwimMessage.decode(message) else {
-            damaged += 1
+            decodeFailures += 1
             return
         }
         handle(.message(message), at: index)
@@ -194,7 +194,7 @@ struct GossipCluster {
             case .changed(let node, let status):
                 changes.append(
                     Change(
-                        micros: micros, observer: index, node: Int(node.rawValue) - 1, status: status))
+                        micros: nowMicros, observer: index, node: Int(node.rawValue) - 1, status: status))
             case .isolationChanged(let isIsolated):
                 if isIsolated { isolatedNodes.insert(index) } else { isolatedNodes.remove(index) }
             case .accused, .stalled, .succeeded: break
@@ -204,12 +204,12 @@ struct GossipCluster {
 
     private mutating func send(_ message: SwimMessage, from sender: Int, to receiver: Int) {
         let encoded = message.encoded()
-        messages += 1
+        messageCount += 1
         bytes += encoded.count + Self.frameBytes
-        guard !mute.contains(sender), !deaf.contains(receiver) else { return }
+        guard !sendBlockedNodes.contains(sender), !receiveBlockedNodes.contains(receiver) else { return }
         if lossPercent > 0, UInt64.random(in: 0..<100, using: &random) < lossPercent { return }
         let latency = UInt64.random(in: Self.latencyMicros, using: &random)
-        plan(.arrive(encoded, at: receiver), at: micros + latency)
+        schedule(.arrive(encoded, at: receiver), at: nowMicros + latency)
     }
 
     // MARK: Inspection
@@ -219,7 +219,7 @@ struct GossipCluster {
         return changes
     }
 
-    mutating func resetTraffic() { (messages, bytes) = (0, 0) }
+    mutating func resetTraffic() { (messageCount, bytes) = (0, 0) }
 
     /// Returns whether every other running process considers the node unreachable.
     func isKnownUnreachable(_ index: Int) -> Bool {

@@ -4,9 +4,9 @@ import ApusClusterCore
 /// The results of a `GossipScenario`. Times are in virtual seconds.
 package struct GossipReport: Hashable, Sendable {
     /// For each failure, the time until the first node detected it.
-    package internal(set) var first: [Double] = []
+    package internal(set) var firstDetectionTimes: [Double] = []
     /// For each failure, the time until all nodes detected it. Infinite if over five minutes.
-    package internal(set) var all: [Double] = []
+    package internal(set) var fullDetectionTimes: [Double] = []
     /// The number of distinct suspicions of healthy nodes.
     package internal(set) var suspicions = 0
     /// The number of distinct verdicts that a healthy node is unreachable.
@@ -19,7 +19,7 @@ package struct GossipReport: Hashable, Sendable {
     /// The mean bandwidth per node, including mesh framing but not TLS or TCP.
     package internal(set) var bytesPerSecond = 0.0
     /// The number of messages that failed to decode.
-    package internal(set) var damaged = 0
+    package internal(set) var decodeFailures = 0
     /// Whether the node behind a one-way cut detected its isolation. `otherIsolatedCount` counts the other
     /// nodes that consider themselves isolated. `isHealed` is true if all nodes are seen as alive after the
     /// cut is healed.

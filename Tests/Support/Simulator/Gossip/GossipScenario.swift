@@ -20,7 +20,7 @@ package struct GossipScenario: Hashable, Sendable {
         case deaf
     }
 
-    package var nodes: Int
+    package var nodeCount: Int
     package var condition: Condition
     /// The duration of the condition. Ignored for crashes.
     package var seconds: Int
@@ -31,7 +31,7 @@ package struct GossipScenario: Hashable, Sendable {
         nodes: Int, _ condition: Condition, seconds: Int = 300, seed: UInt64,
         settings: SwimSettings = SwimSettings()
     ) {
-        self.nodes = nodes
+        self.nodeCount = nodes
         self.condition = condition
         self.seconds = seconds
         self.seed = seed
@@ -51,12 +51,12 @@ package struct GossipScenario: Hashable, Sendable {
     }
 
     package func run() -> GossipReport {
-        var cluster = GossipCluster(nodes, settings: settings, seed: seed)
+        var cluster = GossipCluster(nodeCount, settings: settings, seed: seed)
         // Exclude the initial state exchange from the measurement.
         cluster.run(for: .seconds(10))
         _ = cluster.takeChanges()
         cluster.resetTraffic()
-        let start = cluster.micros
+        let start = cluster.nowMicros
         var report = GossipReport()
         switch condition {
         case .crashes(let count, let isKilled):
@@ -64,44 +64,44 @@ package struct GossipScenario: Hashable, Sendable {
         case .loss(let percent):
             cluster.lossPercent = percent
             cluster.run(for: .seconds(seconds))
-            report.count(cluster.takeChanges(), healthy: 0..<nodes)
+            report.count(cluster.takeChanges(), healthy: 0..<nodeCount)
         case .pauses(let faultyCount), .slow(let faultyCount):
             injectPauses(faultyCount, &cluster)
-            report.count(cluster.takeChanges(), healthy: faultyCount..<nodes)
-        case .mute, .deaf: cutOff(&cluster, &report)
+            report.count(cluster.takeChanges(), healthy: faultyCount..<nodeCount)
+        case .mute, .deaf: injectOneWayCut(&cluster, &report)
         }
-        let elapsed = Double(cluster.micros - start) / 1_000_000
+        let elapsed = Double(cluster.nowMicros - start) / 1_000_000
         report.virtualSeconds = elapsed
-        report.messagesPerSecond = Double(cluster.messages) / elapsed / Double(nodes)
-        report.bytesPerSecond = Double(cluster.bytes) / elapsed / Double(nodes)
-        report.damaged = cluster.damaged
+        report.messagesPerSecond = Double(cluster.messageCount) / elapsed / Double(nodeCount)
+        report.bytesPerSecond = Double(cluster.bytes) / elapsed / Double(nodeCount)
+        report.decodeFailures = cluster.decodeFailures
         return report
     }
 
     private static let detectionLimitMicros: UInt64 = 300_000_000
 
     private func crash(_ isKilled: Bool, _ cluster: inout GossipCluster, _ report: inout GossipReport) {
-        let victim = Int.random(in: 0..<nodes, using: &cluster.random)
+        let victim = Int.random(in: 0..<nodeCount, using: &cluster.random)
         // Crash at a random point in the probe period.
         cluster.run(for: .microseconds(Int64.random(in: 0..<1_000_000, using: &cluster.random)))
-        report.count(cluster.takeChanges(), healthy: 0..<nodes)
-        let start = cluster.micros
-        cluster.end(victim, isKilled: isKilled)
+        report.count(cluster.takeChanges(), healthy: 0..<nodeCount)
+        let start = cluster.nowMicros
+        cluster.crash(victim, isKilled: isKilled)
         cluster.run(until: start + Self.detectionLimitMicros) { $0.isKnownUnreachable(victim) }
         let changes = cluster.takeChanges()
         let first = changes.first { $0.node == victim && $0.status.state == .unreachable }
-        report.first.append(first.map { Double($0.micros - start) / 1_000_000 } ?? .infinity)
+        report.firstDetectionTimes.append(first.map { Double($0.micros - start) / 1_000_000 } ?? .infinity)
         let isKnown = cluster.isKnownUnreachable(victim)
-        report.all.append(isKnown ? Double(cluster.micros - start) / 1_000_000 : .infinity)
-        report.count(changes.filter { $0.node != victim }, healthy: 0..<nodes)
+        report.fullDetectionTimes.append(isKnown ? Double(cluster.nowMicros - start) / 1_000_000 : .infinity)
+        report.count(changes.filter { $0.node != victim }, healthy: 0..<nodeCount)
         cluster.restart(victim)
         cluster.run(for: .seconds(10))
     }
 
     private func injectPauses(_ faultyCount: Int, _ cluster: inout GossipCluster) {
-        let end = cluster.micros + UInt64(seconds) * 1_000_000
+        let end = cluster.nowMicros + UInt64(seconds) * 1_000_000
         var next = (0..<faultyCount).map { _ in
-            cluster.micros + UInt64.random(in: 0..<10_000_000, using: &cluster.random)
+            cluster.nowMicros + UInt64.random(in: 0..<10_000_000, using: &cluster.random)
         }
         while let (index, moment) = next.enumerated().min(by: { $0.element < $1.element }), moment < end {
             cluster.run(until: moment)
@@ -117,24 +117,24 @@ package struct GossipScenario: Hashable, Sendable {
     }
 
     /// Cuts the first node's links in one direction, and then heals them.
-    private func cutOff(_ cluster: inout GossipCluster, _ report: inout GossipReport) {
-        let start = cluster.micros
-        if condition == .mute { cluster.mute = [0] } else { cluster.deaf = [0] }
+    private func injectOneWayCut(_ cluster: inout GossipCluster, _ report: inout GossipReport) {
+        let start = cluster.nowMicros
+        if condition == .mute { cluster.sendBlockedNodes = [0] } else { cluster.receiveBlockedNodes = [0] }
         cluster.run(until: start + UInt64(seconds) * 1_000_000)
         let changes = cluster.takeChanges()
         var known: Set<Int> = []
         for change in changes where change.node == 0 && change.status.state == .unreachable {
             known.insert(change.observer)
             let elapsed = Double(change.micros - start) / 1_000_000
-            if known.count == 1 { report.first.append(elapsed) }
-            if known.count == nodes - 1 { report.all.append(elapsed) }
+            if known.count == 1 { report.firstDetectionTimes.append(elapsed) }
+            if known.count == nodeCount - 1 { report.fullDetectionTimes.append(elapsed) }
         }
-        report.count(changes.filter { $0.observer != 0 && $0.node != 0 }, healthy: 1..<nodes)
+        report.count(changes.filter { $0.observer != 0 && $0.node != 0 }, healthy: 1..<nodeCount)
         report.didDetectIsolation = cluster.isolatedNodes.contains(0)
         report.otherIsolatedCount = cluster.isolatedNodes.subtracting([0]).count
-        (cluster.mute, cluster.deaf) = ([], [])
+        (cluster.sendBlockedNodes, cluster.receiveBlockedNodes) = ([], [])
         // A suspect is probed before its suspicion timeout, which is longer in large clusters.
-        cluster.run(for: .seconds(nodes > 500 ? 120 : 60))
+        cluster.run(for: .seconds(nodeCount > 500 ? 120 : 60))
         report.isHealed = cluster.processes.indices.allSatisfy { index in
             cluster.processes[index].swim?.members.values.allSatisfy { $0.state == .alive } == true
         }

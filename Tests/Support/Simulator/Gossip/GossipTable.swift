@@ -26,7 +26,7 @@ package enum GossipTable {
         }
     }
 
-    package static let head = [
+    package static let header = [
         row([
             "Nodes", "Condition", "First p50", "p99", "max", "All p50", "p99", "max", "Suspicions",
             "False", "Still", "Seconds", "Messages/s", "Bytes/s", "",
@@ -48,7 +48,7 @@ package enum GossipTable {
             remark += report.isHealed ? "; all alive after it" : "; NOT all alive after it"
         }
         return row(
-            ["\(scenario.nodes)", scenario.name] + times(report.first) + times(report.all) + [
+            ["\(scenario.nodeCount)", scenario.name] + times(report.firstDetectionTimes) + times(report.fullDetectionTimes) + [
                 "\(report.suspicions)", "\(report.falsePositives)", "\(report.pausedNodeVerdicts)",
                 "\(Int(report.virtualSeconds))", rounded(report.messagesPerSecond),
                 "\(Int(report.bytesPerSecond.rounded()))", remark,

@@ -21,7 +21,7 @@ struct Bank: Registry {
 
 /// A bank account. Only account creation adds money to the system.
 struct Account: DurableActor {
-    static let opening = 100
+    static let openingBalance = 100
 
     struct State: DurableState {
         var balance = 0
@@ -69,7 +69,7 @@ struct Account: DurableActor {
     let migrations = CountedTurns.migrations
 
     func onCreate(_ turn: inout Turn<Self>, input: NoInput?) throws {
-        turn.state.balance = Self.opening
+        turn.state.balance = Self.openingBalance
         if turn.key.parts.joined().utf8.reduce(0, { $0 + Int($1) }) % 2 == 0 {
             turn.state.terms = String(repeating: "The bank owes you what it owes you. ", count: 120)
         }
@@ -87,11 +87,11 @@ struct Account: DurableActor {
 struct Teller: DurableActor {
     struct State: DurableState { var served = 0 }
     struct Order: Codable, Sendable {
-        enum Way: Int, Codable, Sendable { case send, call, slowCall }
+        enum DepositMethod: Int, Codable, Sendable { case send, call, slowCall }
         var from: String
         var to: String
         var amount: Int
-        var way: Way
+        var way: DepositMethod
     }
     struct Queues: Declarations { let orders = Queue<Order>() }
 

@@ -13,17 +13,17 @@ struct CommittedState {
         var epoch = Epoch(rawValue: 0)
         var hash: UInt64 = 0
         var rows = PartitionRows()
-        /// The last message number applied from each incoming stream. `posted` is the equivalent for outgoing
+        /// The last message number applied from each incoming stream. `outboxPositions` is the equivalent for outgoing
         /// streams.
-        var performed: [[UInt8]: UInt64] = [:]
-        var posted: [[UInt8]: UInt64] = [:]
+        var inboxPositions: [[UInt8]: UInt64] = [:]
+        var outboxPositions: [[UInt8]: UInt64] = [:]
         /// Each actor's last history sequence number. `paths` maps each history path to its sequence number.
         var sequences: [ActorID: UInt64] = [:]
         var paths: [ActorID: [HistoryPath: UInt64]] = [:]
         /// The highest message number enqueued for each actor.
-        var messages: [ActorID: UInt64] = [:]
+        var lastMessageNumbers: [ActorID: UInt64] = [:]
         /// The messages that were completed without being requeued.
-        var done: [ActorID: Set<UInt64>] = [:]
+        var completedMessages: [ActorID: Set<UInt64>] = [:]
     }
 
     /// The committed state of a step.
@@ -68,7 +68,7 @@ struct CommittedState {
             check(operation, in: turn, at: index, now)
         }
         partitions[index].rows.apply(turn)
-        checkTaken(turn, at: index)
+        checkConsumed(turn, at: index)
         for operation in turn.operations {
             guard case .put(.deduplication, let id, let value) = operation, id.first == 1,
                 Self.outcomeTag(value) == 0
@@ -105,18 +105,18 @@ struct CommittedState {
         case .ofPartition(.put(.outbox, let id, _)) where id.count == 13:
             let (stream, number) = (Array(id[..<5]), Self.number(id[5...]))
             guard number > 0 else { return }
-            if number != (partitions[index].posted[stream] ?? 0) + 1 {
+            if number != (partitions[index].outboxPositions[stream] ?? 0) + 1 {
                 fail("I13: p\(index) posts message \(number) of stream \(stream) out of order")
             }
-            partitions[index].posted[stream] = number
+            partitions[index].outboxPositions[stream] = number
         case .ofPartition(.put(.inbox, let id, let value)):
             let number = Self.inboxNumber(value)
-            if number != (partitions[index].performed[id] ?? 0) + 1 {
+            if number != (partitions[index].inboxPositions[id] ?? 0) + 1 {
                 fail(
                     "I13: p\(index) performs message \(number) of stream \(id) after message "
-                        + "\(partitions[index].performed[id] ?? 0)")
+                        + "\(partitions[index].inboxPositions[id] ?? 0)")
             }
-            partitions[index].performed[id] = number
+            partitions[index].inboxPositions[id] = number
         default: break
         }
     }
@@ -127,9 +127,9 @@ struct CommittedState {
         // A message that is still queued may be rewritten to add its requester.
         let waiting = partitions[index].rows.items(of: actor, .message)
         guard waiting[TurnOperation.itemID(number)] == nil else { return }
-        if number > partitions[index].messages[actor] ?? 0 {
-            partitions[index].messages[actor] = number
-        } else if partitions[index].done[actor]?.contains(number) ?? false
+        if number > partitions[index].lastMessageNumbers[actor] ?? 0 {
+            partitions[index].lastMessageNumbers[actor] = number
+        } else if partitions[index].completedMessages[actor]?.contains(number) ?? false
             || !turn.entries.contains(where: { $0.operation == .completion(message: number) })
         {
             fail("I15: message \(number) of actor \(actor.rawValue) of p\(index) comes again")
@@ -138,7 +138,7 @@ struct CommittedState {
 
     /// I12: a request has one effect, and one reply.
     private mutating func checkReply(_ id: [UInt8], _ value: [UInt8], _ turn: DecodedTurn, _ index: Int) {
-        guard !turn.creates else { return }
+        guard !turn.createsActor else { return }
         let old = partitions[index].rows.items(of: turn.subject, .deduplication)[id]
         if replies[id] != nil || old.map({ Self.outcomeTag($0) == Self.outcomeTag(value) }) ?? false {
             fail("I12: request \(id.suffix(8)) of session \(id[1..<17]) has two effects on p\(index)")
@@ -146,7 +146,7 @@ struct CommittedState {
     }
 
     /// I15: a consumed message leaves its queue, and is never consumed after its completion.
-    private mutating func checkTaken(_ turn: DecodedTurn, at index: Int) {
+    private mutating func checkConsumed(_ turn: DecodedTurn, at index: Int) {
         let actor = turn.subject
         for entry in turn.entries {
             switch entry.operation {
@@ -156,13 +156,13 @@ struct CommittedState {
                     {
                         fail("I15: message \(number) of p\(index) stays in its queue after it was taken")
                     }
-                    if partitions[index].done[actor]?.contains(number) ?? false {
+                    if partitions[index].completedMessages[actor]?.contains(number) ?? false {
                         fail("I15: message \(number) of p\(index) is taken after it was completed")
                     }
                 }
             case .completion(let number):
                 if partitions[index].rows.items(of: actor, .message)[TurnOperation.itemID(number)] == nil {
-                    partitions[index].done[actor, default: []].insert(number)
+                    partitions[index].completedMessages[actor, default: []].insert(number)
                 }
             default: break
             }
@@ -195,7 +195,7 @@ struct CommittedState {
             partitions[index].paths[actor, default: [:]][entry.path] = entry.sequence
         }
         checkTime(entry.operation, old?.operation, name, turn.time, now)
-        note(entry, turn, rows.rows[actor]?.stored.address)
+        recordStep(entry, turn, rows.rows[actor]?.stored.address)
     }
 
     private static func isFinal(_ operation: HistoryOperation) -> Bool {
@@ -239,7 +239,7 @@ struct CommittedState {
         }
     }
 
-    private mutating func note(_ entry: HistoryEntry, _ turn: DecodedTurn, _ address: ActorAddress?) {
+    private mutating func recordStep(_ entry: HistoryEntry, _ turn: DecodedTurn, _ address: ActorAddress?) {
         guard case .step(let state, _, _, _) = entry.operation, let address else { return }
         let key = ActorHost.idempotencyKey(of: entry, actor: address, id: turn.subject, in: identity)
         var fact = CommittedStep(partition: turn.partition, epoch: turn.epoch, isDone: false)

@@ -8,22 +8,22 @@ final class MachineFiles {
     /// The progress that the running store has reported.
     ///
     /// `@unchecked Sendable`: the simulation is single-threaded.
-    final class Received: @unchecked Sendable {
+    final class StoreProgress: @unchecked Sendable {
         /// The last batch that is durable.
         var batch: UInt64 = 0
     }
 
     let disk = FaultyDisk()
     var store: PartitionStore?
-    var received = Received()
+    var progress = StoreProgress()
     /// The previous process's unconfirmed writes, one record each. Reopening the store shows which survived.
     var unconfirmedWrites: [(partition: PartitionID, write: LogWrite)] = []
     /// Each partition's applied position when the store was opened.
-    var applied: [LogPosition] = []
+    var appliedPositions: [LogPosition] = []
 
-    init(isLying: Bool) { disk.setLying(isLying) }
+    init(isLying: Bool) { disk.setIgnoresSyncs(isLying) }
 
-    func keep(_ batches: [(batch: UInt64, writes: [(partition: PartitionID, write: LogWrite)])]) {
+    func saveUnconfirmed(_ batches: [(batch: UInt64, writes: [(partition: PartitionID, write: LogWrite)])]) {
         unconfirmedWrites = batches.flatMap(\.writes).flatMap { partition, write in
             guard case .append(let records) = write else { return [(partition: partition, write: write)] }
             return records.map { (partition: partition, write: LogWrite.append([$0])) }

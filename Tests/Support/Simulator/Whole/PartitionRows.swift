@@ -13,7 +13,7 @@ struct PartitionRows: Equatable {
         var items: Items = [:]
 
         /// The actor as `PartitionStore` returns it, with all state edits applied.
-        var whole: StoredActor {
+        var materializedActor: StoredActor {
             var whole = stored
             do { try whole.apply(StoredItem.sorted(items[.stateEdit] ?? [:])) } catch {
                 // Committed edits always match the stored state, unless the host has a bug.
@@ -57,7 +57,7 @@ struct PartitionRows: Equatable {
         case .put(let space, let item, let value): rows[id]?.items[space, default: [:]][item] = value
         case .delete(let space, let item): rows[id]?.items[space]?[item] = nil
         case .deleteRange(let space, let from, let through):
-            for item in Self.between(from, through, rows[id]?.items[space]) {
+            for item in Self.keysInRange(from, through, rows[id]?.items[space]) {
                 rows[id]?.items[space]?[item] = nil
             }
         case .changeDatabase(let change):
@@ -75,14 +75,14 @@ struct PartitionRows: Equatable {
             partitionItems[space, default: [:]][item] = value
         case .ofPartition(.delete(let space, let item)): partitionItems[space]?[item] = nil
         case .ofPartition(.deleteRange(let space, let from, let through)):
-            for item in Self.between(from, through, partitionItems[space]) {
+            for item in Self.keysInRange(from, through, partitionItems[space]) {
                 partitionItems[space]?[item] = nil
             }
         case .ofPartition: break
         }
     }
 
-    private static func between(
+    private static func keysInRange(
         _ from: [UInt8], _ through: [UInt8], _ items: [[UInt8]: [UInt8]]?
     ) -> [[UInt8]] {
         (items ?? [:]).keys.filter {
@@ -115,10 +115,10 @@ struct DecodedTurn {
 
     private var createdID: ActorID { ActorID(rawValue: position.rawValue) }
 
-    var creates: Bool { operations.contains { if case .create = $0 { true } else { false } } }
+    var createsActor: Bool { operations.contains { if case .create = $0 { true } else { false } } }
 
     /// The actor that the record creates, or else the actor that it modifies.
-    var subject: ActorID { creates ? createdID : actor ?? createdID }
+    var subject: ActorID { createsActor ? createdID : actor ?? createdID }
 
     /// The history entries that the record writes.
     var entries: [HistoryEntry] {

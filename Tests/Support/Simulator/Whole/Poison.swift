@@ -1,15 +1,15 @@
 import Apus
 
-/// A counter that traps with an overflow on `gulp` or a `Dose`. A plan has at most one.
+/// A counter that traps with an overflow on `gulp` or a `TrapTrigger`. A plan has at most one.
 struct Poison: DurableActor {
     struct State: DurableState { var count = 0 }
-    struct Dose: Codable, Sendable {
+    struct TrapTrigger: Codable, Sendable {
         /// The place in the actor's code that traps.
-        enum Place: Int, Codable, Sendable, CaseIterable { case turn, run, effect }
+        enum TrapSite: Int, Codable, Sendable, CaseIterable { case turn, run, effect }
         var amount = Int.max
-        var place: Place
+        var place: TrapSite
     }
-    struct Queues: Declarations { let doses = Queue<Dose>() }
+    struct Queues: Declarations { let doses = Queue<TrapTrigger>() }
     struct Actions: Declarations {
         let sip = Action<NoInput, Int> { turn in
             turn.state.count += 1

@@ -27,7 +27,7 @@ final class SimulatedStore: HostStore, @unchecked Sendable {
         base = machine.files?.store
     }
 
-    var hasNews: Bool { !records.isEmpty || !reads.isEmpty }
+    var hasPendingWork: Bool { !records.isEmpty || !reads.isEmpty }
 
     func takeRecords() -> [SealedRecord] {
         defer { records = [] }
@@ -39,7 +39,7 @@ final class SimulatedStore: HostStore, @unchecked Sendable {
         return reads
     }
 
-    func end() {
+    func shutDown() {
         isDead = true
         base = nil
         (records, reads) = ([], [])
@@ -75,34 +75,34 @@ final class SimulatedStore: HostStore, @unchecked Sendable {
     func commit(_ marks: [DurableMark]) { base?.commit(marks) }
     func close() {}
 
-    private func tables(_ partition: PartitionID) -> PartitionRows {
+    private func partitionRows(_ partition: PartitionID) -> PartitionRows {
         isDead ? PartitionRows() : machine.disk.partitions[Int(partition.rawValue)].rows ?? PartitionRows()
     }
 
     func appliedPosition(of partition: PartitionID) -> LogPosition {
-        base?.appliedPosition(of: partition) ?? machine.disk.partitions[Int(partition.rawValue)].applied
+        base?.appliedPosition(of: partition) ?? machine.disk.partitions[Int(partition.rawValue)].appliedPosition
     }
 
     func actor(at address: ActorAddress, in partition: PartitionID) throws(StoreError) -> StoredActor? {
         if let base { return try base.actor(at: address, in: partition) }
-        return tables(partition).row(at: address)?.whole
+        return partitionRows(partition).row(at: address)?.materializedActor
     }
 
     func actor(_ id: ActorID, in partition: PartitionID) throws(StoreError) -> StoredActor? {
         if let base { return try base.actor(id, in: partition) }
-        return tables(partition).rows[id]?.whole
+        return partitionRows(partition).rows[id]?.materializedActor
     }
 
     func items(
         of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [StoredItem] {
         if let base { return try base.items(of: actor, in: partition, space: space) }
-        return StoredItem.sorted(tables(partition).items(of: actor, space))
+        return StoredItem.sorted(partitionRows(partition).items(of: actor, space))
     }
 
     func wakeTimes(in partition: PartitionID) throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)] {
         if let base { return try base.wakeTimes(in: partition) }
-        let due = tables(partition).rows.values.compactMap { row in
+        let due = partitionRows(partition).rows.values.compactMap { row in
             row.stored.wakeAt.map { (id: row.stored.id, wakeAt: $0) }
         }
         return due.sorted { ($0.wakeAt, $0.id) < ($1.wakeAt, $1.id) }
@@ -112,7 +112,7 @@ final class SimulatedStore: HostStore, @unchecked Sendable {
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor] {
         if let base { return try base.actors(in: partition, kind: kind, limit: limit, after: after) }
-        let all = tables(partition).rows.values.map(\.whole).sorted { $0.address < $1.address }
+        let all = partitionRows(partition).rows.values.map(\.materializedActor).sorted { $0.address < $1.address }
         let fitting = all.filter { stored in
             (kind.map { stored.address.kind.name == $0 } ?? true)
                 && (after.map { stored.address > $0 } ?? true)
@@ -127,7 +127,7 @@ final class SimulatedStore: HostStore, @unchecked Sendable {
 final class SimulatedCarrier: PartitionCarrier, @unchecked Sendable {
     private(set) var outgoing: [(batch: MessageBatch, done: @Sendable (BatchResult) -> Void)] = []
     /// The batches in flight, with their destinations and completion handlers.
-    var pending: [UInt64: (machine: Int, done: @Sendable (BatchResult) -> Void)] = [:]
+    var pendingBatches: [UInt64: (machine: Int, done: @Sendable (BatchResult) -> Void)] = [:]
     var nextID: UInt64
     var isDead = false
 
@@ -137,14 +137,14 @@ final class SimulatedCarrier: PartitionCarrier, @unchecked Sendable {
         if !isDead { outgoing.append((batch, done)) }
     }
 
-    func take() -> [(batch: MessageBatch, done: @Sendable (BatchResult) -> Void)] {
+    func takeOutgoing() -> [(batch: MessageBatch, done: @Sendable (BatchResult) -> Void)] {
         defer { outgoing = [] }
         return outgoing
     }
 
-    func end() {
+    func shutDown() {
         isDead = true
-        (outgoing, pending) = ([], [:])
+        (outgoing, pendingBatches) = ([], [:])
     }
 }
 
@@ -158,13 +158,13 @@ final class SimulatedClock: HostClock, @unchecked Sendable {
     let start: UInt64
     var now: UInt64 = 0
     /// The wall-clock offset that the `clockJump` fault has injected.
-    var jump: Int64 = 0
+    var offsetMicros: Int64 = 0
     var isRealTime: Bool { false }
 
     init(start: UInt64) { self.start = start }
 
     func reading() -> ClockReading {
         ClockReading(
-            wall: Timestamp(rawValue: UInt64(Int64(start + now) + jump)), monotonic: now)
+            wall: Timestamp(rawValue: UInt64(Int64(start + now) + offsetMicros)), monotonic: now)
     }
 }

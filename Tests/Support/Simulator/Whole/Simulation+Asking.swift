@@ -11,10 +11,10 @@ extension Simulation {
     // MARK: The node that receives a request
 
     /// Passes a client request to the node's router, and returns the call ID that the router assigned.
-    func take(
+    func routeRequest(
         _ request: ActorRequest, _ id: UInt64, of end: ClientEnd, _ index: Int, _ process: SimulatedProcess
     ) -> UInt64 {
-        guard let partition = whole?.ring.partition(of: request.target) else { return 0 }
+        guard let partition = wholeRun?.ring.partition(of: request.target) else { return 0 }
         var call = GatewayCall(end: end, id: id, receivedAt: now)
         if case .request = request.operation { call.receivedAt = nil }
         let owner = process.client.map?[partition]?.owner?.node
@@ -42,7 +42,7 @@ extension Simulation {
             switch effect {
             case .reply(let call, let result):
                 report.responseMicrosMax = max(report.responseMicrosMax, now - (call.receivedAt ?? now))
-                if result == .failure(.uncommitted) { report.uncommitted += 1 }
+                if result == .failure(.uncommitted) { report.failedCommitCount += 1 }
                 reply(result, to: call.id, of: call.end, index, process)
             case .submit(let attempt, let request):
                 let replies = node.replies
@@ -81,7 +81,7 @@ extension Simulation {
         }
     }
 
-    func noteFailovers(_ map: ClusterMap) {
+    func recordFailovers(_ map: ClusterMap) {
         guard map.partitions.allSatisfy({ $0.owner != nil }) else { return }
         for node in map.nodes where node.liveness == .down && node.disk.persistedIncarnation.rawValue > 0 {
             guard report.failoverEnds[Self.machine(node.id)] == nil,
@@ -93,8 +93,8 @@ extension Simulation {
 
     // MARK: The owner
 
-    func ask(
-        _ id: UInt64, _ request: ActorRequest, _ line: SimulatedNetwork.Line, _ process: SimulatedProcess
+    func serveForwardedCall(
+        _ id: UInt64, _ request: ActorRequest, _ line: SimulatedNetwork.DirectedLink, _ process: SimulatedProcess
     ) {
         guard let node = process.node else {
             return send(
@@ -105,7 +105,7 @@ extension Simulation {
         node.peers.serve(id, for: Self.node(sender), as: token)
     }
 
-    func abandonServed(_ id: UInt64, _ line: SimulatedNetwork.Line, _ process: SimulatedProcess) {
+    func abandonServed(_ id: UInt64, _ line: SimulatedNetwork.DirectedLink, _ process: SimulatedProcess) {
         guard let token = process.node?.peers.endServing(id, for: Self.node(line.from)) else { return }
         process.node?.host.abandon(token)
     }
@@ -114,7 +114,7 @@ extension Simulation {
         for answer in node.replies.take() {
             switch answer {
             case .handedOver(let partition, let epoch):
-                take(process.client.handle(.readyToHandOver(partition, epoch)), at: index)
+                performEffects(process.client.handle(.readyToHandOver(partition, epoch)), at: index)
             case .own(let attempt, let request, let result):
                 checkReply(result, to: request, at: index)
                 route(at: index) { $0.attemptEnded(attempt, .answered(result), now: routerTime, &$1) }
@@ -136,7 +136,7 @@ extension Simulation {
     ) {
         guard case .success(let reply) = result, let id = request.identityInActor else { return }
         if case .action(let name, _) = request.operation, name == "look" { return }
-        guard let fact = whole?.committed.replies[id.encoded] else {
+        guard let fact = wholeRun?.committedState.replies[id.encoded] else {
             return checker.fail("I17: m\(index) tells \(reply) of \(request.target), which is not committed")
         }
         checker.acknowledge(fact.partition, fact.position, fact.hash)

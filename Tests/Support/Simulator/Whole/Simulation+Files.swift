@@ -10,17 +10,17 @@ extension Simulation {
     /// Creates the files of a new disk, if the plan uses real files.
     func emptyFiles() -> MachineFiles? {
         guard settings.whole?.hasFiles ?? false else { return nil }
-        return MachineFiles(isLying: settings.without?.disksSkipSyncs ?? false)
+        return MachineFiles(isLying: settings.disabledRule?.disksSkipSyncs ?? false)
     }
 
     /// Opens the store of a starting process. Returns false on failure.
     func openFiles(_ index: Int) -> Bool {
         guard let files = machines[index].files, files.store == nil else { return true }
         var configuration = StoreConfiguration(directory: files.disk.root + "/data")
-        configuration.partitionCount = settings.partitions
+        configuration.partitionCount = settings.partitionCount
         configuration.isReplicated = true
         configuration.isStepped = true
-        let (clock, seed) = (whole?.clocks[index], draw(0...UInt64(UInt32.max)))
+        let (clock, seed) = (wholeRun?.clocks[index], draw(0...UInt64(UInt32.max)))
         configuration.clock = { .microseconds(Int64(clamping: clock?.now ?? 0)) }
         configuration.random = { seed }
         let store: PartitionStore
@@ -28,11 +28,11 @@ extension Simulation {
             checker.fail("I17: m\(index) cannot open a disk that is sound: \(error)")
             return false
         }
-        let logs = (0..<settings.partitions).map { store.recoveredLog(of: PartitionID($0)) }
+        let logs = (0..<settings.partitionCount).map { store.recoveredLog(of: PartitionID($0)) }
         verifyRecoveredLogs(logs, at: index, files)
-        files.applied = logs.map(\.appliedPosition)
-        files.received = MachineFiles.Received()
-        let received = files.received
+        files.appliedPositions = logs.map(\.appliedPosition)
+        files.progress = MachineFiles.StoreProgress()
+        let received = files.progress
         store.start(onCommit: { received.batch = max(received.batch, $0.batch) }, onFailure: { _ in })
         files.store = store
         return true
@@ -56,7 +56,7 @@ extension Simulation {
             if log.tail.end != stored.end {
                 return "p\(number) ends with \(log.tail.end), not with \(stored.end)"
             }
-            let promised = max(stored.promised, stored.end.epoch)
+            let promised = max(stored.promisedEpoch, stored.end.epoch)
             if log.promisedEpoch != promised {
                 return "p\(number) has promised \(log.promisedEpoch), not \(promised)"
             }
@@ -67,32 +67,32 @@ extension Simulation {
     /// Abandons the store, possibly in the middle of an operation and possibly with a power failure.
     func closeFiles(_ index: Int, _ process: SimulatedProcess) {
         guard let files = machines[index].files, let store = files.store else { return }
-        files.keep(process.journalWrites)
-        if happens(50) {
-            files.disk.die(after: Int(draw(0...20)))
+        files.saveUnconfirmed(process.journalWrites)
+        if randomBool(50) {
+            files.disk.failAll(after: Int(draw(0...20)))
             _ = store.stepJournal()
             _ = store.stepApplier(isRound: true)
         }
         store.abandon()
         files.store = nil
-        if happens(60) {
-            note("m\(index) loses power")
+        if randomBool(60) {
+            addTrace("m\(index) loses power")
             files.disk.crash(seed: draw(0...UInt64(UInt32.max)))
         }
         files.disk.heal()
-        files.disk.setLying(settings.without?.disksSkipSyncs ?? false)
+        files.disk.setIgnoresSyncs(settings.disabledRule?.disksSkipSyncs ?? false)
     }
 
     /// Writes the queued journal batches, and returns the number of batches that are now durable.
     func writeJournal(_ index: Int, _ process: SimulatedProcess, through count: Int) -> Int {
         guard let files = machines[index].files, let store = files.store, count > 0 else { return count }
         let wanted = process.journalWrites[min(count, process.journalWrites.count) - 1].batch
-        while files.received.batch < wanted, store.stepJournal() {}
-        return process.journalWrites.prefix { $0.batch <= files.received.batch }.count
+        while files.progress.batch < wanted, store.stepJournal() {}
+        return process.journalWrites.prefix { $0.batch <= files.progress.batch }.count
     }
 
     /// I6: the state store matches the committed state.
-    func checkTables(of number: Int, at index: Int, _ wanted: PartitionRows) throws {
+    func checkStateStore(of number: Int, at index: Int, _ wanted: PartitionRows) throws {
         guard let store = machines[index].files?.store else { return }
         let partition = PartitionID(number)
         // A follower may not know yet that the end of its log is committed.
@@ -104,7 +104,7 @@ extension Simulation {
             throw Violation(
                 "I6: m\(index) has \(actors.count) actors in p\(number), not \(wanted.rows.count)")
         }
-        for actor in actors where wanted.rows[actor.id]?.whole != actor {
+        for actor in actors where wanted.rows[actor.id]?.materializedActor != actor {
             throw Violation("I6: m\(index) has another row for \(actor.address) in p\(number)")
         }
         for id in actors.map(\.id) + [.partition] {

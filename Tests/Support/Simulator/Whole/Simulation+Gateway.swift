@@ -17,8 +17,8 @@ struct SimulatedGateway {
     struct PendingMapPoll {
         var end: ClientEnd
         var id: UInt64
-        var after: UInt64?
-        var until: UInt64
+        var afterVersion: UInt64?
+        var deadline: UInt64
     }
 
     var sessions: [ClientEnd: ClientSession] = [:]
@@ -36,20 +36,20 @@ extension Simulation {
         guard let process = machines[index].process else {
             // Unless the plan refuses connections, the attempt gets no response.
             guard settings.extremes.refusesConnections else { return }
-            return events.plan(.clientLinked(client, link, isOpen: false), at: answer)
+            return events.schedule(.clientLinked(client, link, isOpen: false), at: answer)
         }
         let end = ClientEnd(client: client, link: link)
         process.gateway.sessions[end] = ClientSession(limits: SessionLimits(), node: "m\(index)")
-        events.plan(.clientLinked(client, link, isOpen: true), at: answer)
+        events.schedule(.clientLinked(client, link, isOpen: true), at: answer)
     }
 
     func receiveAtGateway(
-        _ frame: ClientFrame, _ link: ClientLinkID, _ line: SimulatedNetwork.Line, _ process: SimulatedProcess
+        _ frame: ClientFrame, _ link: ClientLinkID, _ line: SimulatedNetwork.DirectedLink, _ process: SimulatedProcess
     ) {
         let end = ClientEnd(client: line.from - machines.count, link: link)
         guard let directive = process.gateway.sessions[end]?.receive(frame) else {
             // The frame belongs to a connection to an earlier process.
-            return events.plan(.clientLinked(end.client, link, isOpen: false), at: now + draw(100...700))
+            return events.schedule(.clientLinked(end.client, link, isOpen: false), at: now + draw(100...700))
         }
         switch directive {
         case .nothing, .subscribe, .unsubscribe: break
@@ -59,14 +59,14 @@ extension Simulation {
         case .map(let id, let after, let waitMillis):
             process.gateway.mapPolls.append(
                 SimulatedGateway.PendingMapPoll(
-                    end: end, id: id, after: after, until: now + waitMillis * 1_000))
+                    end: end, id: id, afterVersion: after, deadline: now + waitMillis * 1_000))
             notifyClients(line.to, process)
         case .close(let reason): checker.fail("client \(end.client) is no client: \(reason)")
         }
     }
 
     private func sendFrame(_ frame: ServerFrame, _ end: ClientEnd, _ index: Int) {
-        note("m\(index) says to client \(end.client): \(frame)")
+        addTrace("m\(index) says to client \(end.client): \(frame)")
         send(.serverFrame(end.link, frame), from: index, to: machines.count + end.client, isControl: false)
     }
 
@@ -79,7 +79,7 @@ extension Simulation {
         if let redirection = redirection(of: request, index, process) {
             return reply(.failure(redirection), to: id, of: end, index, process)
         }
-        let name = take(request, id, of: end, index, process)
+        let name = routeRequest(request, id, of: end, index, process)
         process.gateway.sessions[end]?.recordSubmission(id: id, token: RequestToken(rawValue: name))
     }
 
@@ -87,10 +87,10 @@ extension Simulation {
     private func redirection(
         of request: ActorRequest, _ index: Int, _ process: SimulatedProcess
     ) -> ActorError? {
-        guard let whole, var epoch = request.assumedEpoch else { return nil }
-        let partition = whole.ring.partition(of: request.target)
+        guard let wholeRun, var epoch = request.assumedEpoch else { return nil }
+        let partition = wholeRun.ring.partition(of: request.target)
         guard process.client.map?[partition]?.owner?.node != Self.node(index) else { return nil }
-        if settings.without?.followsStaleRedirects ?? false { epoch = Epoch(rawValue: 0) }
+        if settings.disabledRule?.followsStaleRedirects ?? false { epoch = Epoch(rawValue: 0) }
         return process.gateway.routeIndex.redirection(of: partition, from: epoch, at: Self.node(index)).map {
             ActorError.redirect(to: $0.entry, at: $0.address)
         }
@@ -112,7 +112,7 @@ extension Simulation {
     }
 
     /// Cleans up a connection that the client closed.
-    func leave(_ end: ClientEnd, _ index: Int) {
+    func closeSession(_ end: ClientEnd, _ index: Int) {
         guard let process = machines[index].process,
             let remains = process.gateway.sessions[end]?.end()
         else { return }
@@ -125,7 +125,7 @@ extension Simulation {
     // MARK: Partition map
 
     func publishRoutes(_ index: Int, _ process: SimulatedProcess) {
-        guard whole != nil, let map = process.client.map else { return }
+        guard wholeRun != nil, let map = process.client.map else { return }
         process.gateway.routeIndex.publish(map)
         notifyClients(index, process)
     }
@@ -135,12 +135,12 @@ extension Simulation {
         guard !process.gateway.mapPolls.isEmpty else { return }
         let all = process.gateway.mapPolls
         let routeIndex = process.gateway.routeIndex
-        process.gateway.mapPolls = all.filter { !routeIndex.hasChanges(after: $0.after) && $0.until > now }
-        for mapPoll in all where routeIndex.hasChanges(after: mapPoll.after) || mapPoll.until <= now {
+        process.gateway.mapPolls = all.filter { !routeIndex.hasChanges(after: $0.afterVersion) && $0.deadline > now }
+        for mapPoll in all where routeIndex.hasChanges(after: mapPoll.afterVersion) || mapPoll.deadline <= now {
             guard process.gateway.sessions[mapPoll.end]?.completeMapRequest(id: mapPoll.id) ?? false else {
                 continue
             }
-            if let map = routeIndex.routes(after: mapPoll.after, sourceNode: Self.node(index)) {
+            if let map = routeIndex.routes(after: mapPoll.afterVersion, sourceNode: Self.node(index)) {
                 sendFrame(.reply(id: mapPoll.id, .document(map.encoded())), mapPoll.end, index)
             } else {
                 sendFrame(.error(id: mapPoll.id, .startingInCluster), mapPoll.end, index)

@@ -7,8 +7,8 @@ import ApusRuntime
 /// Delivers messages between partitions on different nodes, in place of `MeshCarrier`.
 extension Simulation {
     func sendPendingBatches(_ index: Int, _ process: SimulatedProcess, _ node: WholeNode) {
-        for (batch, done) in node.carrier.take() {
-            checkPosted(batch, at: index)
+        for (batch, done) in node.carrier.takeOutgoing() {
+            checkBatchIsCommitted(batch, at: index)
             guard let owner = process.client.map?[batch.destination]?.owner,
                 owner.node != Self.node(index)
             else {
@@ -17,7 +17,7 @@ extension Simulation {
             }
             node.carrier.nextID += 1
             let target = Self.machine(owner.node)
-            node.carrier.pending[node.carrier.nextID] = (target, done)
+            node.carrier.pendingBatches[node.carrier.nextID] = (target, done)
             send(
                 .mail(id: node.carrier.nextID, batch.encoded(), isAnswer: false), from: index, to: target,
                 isControl: false)
@@ -25,10 +25,10 @@ extension Simulation {
     }
 
     /// I17: a message is sent only after its record is committed.
-    private func checkPosted(_ batch: MessageBatch, at index: Int) {
+    private func checkBatchIsCommitted(_ batch: MessageBatch, at index: Int) {
         let stream =
             [batch.flow.rawValue] + withUnsafeBytes(of: batch.destination.rawValue.bigEndian) { Array($0) }
-        let posted = whole?.committed[batch.source].posted[stream] ?? 0
+        let posted = wholeRun?.committedState[batch.source].outboxPositions[stream] ?? 0
         if batch.lastNumber > posted {
             checker.fail(
                 "I17: m\(index) sends message \(batch.lastNumber) of p\(batch.source.rawValue) to "
@@ -36,8 +36,8 @@ extension Simulation {
         }
     }
 
-    func mail(
-        _ id: UInt64, _ bytes: [UInt8], isAnswer: Bool, _ line: SimulatedNetwork.Line,
+    func receiveMail(
+        _ id: UInt64, _ bytes: [UInt8], isAnswer: Bool, _ line: SimulatedNetwork.DirectedLink,
         _ process: SimulatedProcess
     ) {
         guard let node = process.node else { return }
@@ -45,7 +45,7 @@ extension Simulation {
             guard let result = try? BatchResult.decode(bytes) else {
                 return checker.fail("m\(line.to) cannot read an answer of m\(line.from)")
             }
-            node.carrier.pending.removeValue(forKey: id)?.done(result)
+            node.carrier.pendingBatches.removeValue(forKey: id)?.done(result)
             return
         }
         guard let batch = try? MessageBatch.decode(bytes) else {
@@ -56,7 +56,7 @@ extension Simulation {
     }
 
     /// Applies a new map, and immediately retries the messages for partitions with a new owner.
-    func followOwners(_ map: ClusterMap, _ index: Int, _ process: SimulatedProcess) {
+    func updateOwners(_ map: ClusterMap, _ index: Int, _ process: SimulatedProcess) {
         guard let node = process.node else { return }
         for member in map.nodes where !member.isUp {
             failPendingBatches(Self.machine(member.id), node)
@@ -77,7 +77,7 @@ extension Simulation {
     }
 
     /// Fails the messages and calls in flight on a broken link. They may or may not have arrived.
-    func linkBroke(_ index: Int, _ other: Int, _ process: SimulatedProcess) {
+    func handleBrokenLink(_ index: Int, _ other: Int, _ process: SimulatedProcess) {
         guard let node = process.node else { return }
         failPendingBatches(other, node)
         failPeerCalls(other, at: index, isConnected: false)
@@ -85,9 +85,9 @@ extension Simulation {
     }
 
     private func failPendingBatches(_ machine: Int, _ node: WholeNode) {
-        for (id, pending) in node.carrier.pending.sorted(by: { $0.key < $1.key })
+        for (id, pending) in node.carrier.pendingBatches.sorted(by: { $0.key < $1.key })
         where pending.machine == machine {
-            node.carrier.pending[id] = nil
+            node.carrier.pendingBatches[id] = nil
             pending.done(.unavailable)
         }
     }

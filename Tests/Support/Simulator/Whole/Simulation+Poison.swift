@@ -9,22 +9,22 @@ import ApusWorkflowCore
 /// process exit after a signal that may have corrupted memory is simulated.
 extension Simulation {
     func makeSteppedTraps(_ port: TrapPort) -> SteppedTraps? {
-        whole?.stepping.map { thread in
-            SteppedTraps(on: thread, isFatal: { port.trap($0) }, endProcess: { port.end() })
+        wholeRun?.steppingThread.map { thread in
+            SteppedTraps(on: thread, isFatal: { port.recordTrap($0) }, endProcess: { port.requestExit() })
         }
     }
 
     // MARK: Clients
 
     func callTrappingActor(_ index: Int) {
-        guard let target = whole?.faultingActor.address else { return }
+        guard let target = wholeRun?.faultingActor.address else { return }
         switch draw(0...9) {
-        case 0..<6: begin(.sip, .call(action: "sip", input: .null), target, index)
-        case 6..<8: begin(.gulp, .call(action: "gulp", input: Payload("\(Int.max)")), target, index)
+        case 0..<6: startCall(.sip, .call(action: "sip", input: .null), target, index)
+        case 6..<8: startCall(.gulp, .call(action: "gulp", input: Payload("\(Int.max)")), target, index)
         default:
-            let place = draw(0...UInt64(Poison.Dose.Place.allCases.count - 1))
+            let place = draw(0...UInt64(Poison.TrapTrigger.TrapSite.allCases.count - 1))
             let dose = Payload(#"{"amount":\#(Int.max),"place":\#(place)}"#)
-            begin(.dose, .send(queue: "doses", body: dose), target, index)
+            startCall(.dose, .send(queue: "doses", body: dose), target, index)
         }
     }
 
@@ -42,37 +42,37 @@ extension Simulation {
 
     /// Processes the traps of a round. Returns whether the process keeps running.
     func survivesTraps(_ index: Int, _ process: SimulatedProcess, _ node: WholeNode) -> Bool {
-        guard node.traps.hasNews, let whole else { return true }
-        let partition = whole.ring.partition(of: whole.faultingActor.address)
-        let strikes = whole.committed.strikes(whole.faultingActor.address)
-        for trap in node.traps.take() {
-            note("m\(index): \(trap.place) traps\(trap.isFatal ? ", and its process is to end" : "")")
-            mark(now, UInt64(strikes))
+        guard node.traps.hasPendingEvents, let wholeRun else { return true }
+        let partition = wholeRun.ring.partition(of: wholeRun.faultingActor.address)
+        let strikes = wholeRun.committedState.strikes(wholeRun.faultingActor.address)
+        for trap in node.traps.takeEntries() {
+            addTrace("m\(index): \(trap.location) traps\(trap.isFatal ? ", and its process is to end" : "")")
+            mixIntoHash(now, UInt64(strikes))
             report.traps += 1
-            let isOwner = node.epochs[partition].map { $0 >= whole.committed[partition].epoch } ?? false
-            if let breach = whole.faultingActor.trap(trap.place, strikes: strikes, isOwner: isOwner) {
+            let isOwner = node.epochs[partition].map { $0 >= wholeRun.committedState[partition].epoch } ?? false
+            if let breach = wholeRun.faultingActor.checkTrap(trap.location, strikes: strikes, isOwner: isOwner) {
                 checker.fail(breach)
             }
             guard trap.isFatal else { continue }
             node.strikesBefore = strikes
             // Memory corruption may crash the process before it records the strike.
-            guard happens(30) else { continue }
-            events.plan(.exitAfterTrap(machine: index, process: process.number), at: now + draw(0...5_000))
+            guard randomBool(30) else { continue }
+            events.schedule(.exitAfterTrap(machine: index, process: process.number), at: now + draw(0...5_000))
         }
-        guard node.traps.isOver else { return true }
+        guard node.traps.mustExit else { return true }
         exitAfterTrap(index, node)
         return false
     }
 
     func exitAfterTrap(_ index: Int, _ node: WholeNode) {
-        guard let whole else { return }
-        let strikes = whole.committed.strikes(whole.faultingActor.address)
-        if let breach = self.whole?.faultingActor.end(isWritten: strikes > node.strikesBefore) {
+        guard let wholeRun else { return }
+        let strikes = wholeRun.committedState.strikes(wholeRun.faultingActor.address)
+        if let breach = self.wholeRun?.faultingActor.recordExit(isWritten: strikes > node.strikesBefore) {
             checker.fail(breach)
         }
-        report.collapses += 1
-        stop(index, "\(whole.faultingActor.address) has ended it")
-        events.plan(.start(machine: index), at: now + draw(1_000...1_000_000))
+        report.trapExitCount += 1
+        stop(index, "\(wholeRun.faultingActor.address) has ended it")
+        events.schedule(.start(machine: index), at: now + draw(1_000...1_000_000))
     }
 }
 

@@ -9,25 +9,25 @@ import Logging
 /// Drives real actor hosts in place of `ReplicaLoop` and the node's threads. The seed decides the scheduling.
 extension Simulation {
     func beginHost(_ instance: NodeIncarnation, _ index: Int, _ process: SimulatedProcess) {
-        guard let whole, process.node == nil else { return }
+        guard let wholeRun, process.node == nil else { return }
         let machine = machines[index]
         let identity = StoreIdentity(
             .member, cluster: cluster, node: instance.node, store: instance.store,
             incarnation: instance.incarnation,
-            ring: whole.ring)
+            ring: wholeRun.ring)
         let store = SimulatedStore(identity, on: machine)
         let carrier = SimulatedCarrier(process: process.number)
         let port = MockServicePort(machine: index, process: process.number)
         var hosting = HostSettings(
-            shards: whole.plan.shards, idleOverride: .microseconds(Int64(clamping: whole.plan.idleMicros)),
+            shards: wholeRun.plan.shardCount, idleOverride: .microseconds(Int64(clamping: wholeRun.plan.idleMicros)),
             fullQueueTimeout: .seconds(1_000_000))
         hosting.steppedSeed = draw(1...UInt64(UInt32.max))
-        hosting.rules = settings.without?.host ?? .all
+        hosting.rules = settings.disabledRule?.host ?? .all
         let traps = TrapPort(seed: hosting.steppedSeed ?? 0)
         hosting.steppedTraps = makeSteppedTraps(traps)
         let kinds = (try? RegistryReader.kinds(of: Bank(port: port))) ?? []
         let host = ActorHost(
-            kinds: kinds, store: store, clock: whole.clocks[index], settings: hosting, carrier: carrier,
+            kinds: kinds, store: store, clock: wholeRun.clocks[index], settings: hosting, carrier: carrier,
             logger: logger(index)
         ) { _ in }
         process.node = WholeNode(
@@ -45,16 +45,16 @@ extension Simulation {
     func endHost(_ index: Int, _ process: SimulatedProcess) {
         guard let node = process.node else { return }
         process.node = nil
-        node.store.end()
-        node.carrier.end()
+        node.store.shutDown()
+        node.carrier.shutDown()
         node.port.close()
-        whole?.world.drop(machine: index, process: process.number)
+        wholeRun?.mockService.failCalls(machine: index, process: process.number)
         node.host.crashAndTearDown()
     }
 
     // MARK: Replicas and host
 
-    func committed(
+    func handleHostCommit(
         _ position: LogPosition, _ partition: PartitionID, _ index: Int, _ process: SimulatedProcess,
         _ node: WholeNode
     ) {
@@ -62,13 +62,13 @@ extension Simulation {
         report.commits += 1
         let stored = machines[index].disk.partitions[Int(partition.rawValue)]
         let safe = min(position, replica.durablePosition)
-        if let hash = stored.hash(at: safe) { checker.committed(partition, safe, hash, by: index) }
-        while let next = whole?.committed[partition].position.next, next <= safe,
+        if let hash = stored.hash(at: safe) { checker.recordCommit(partition, safe, hash, by: index) }
+        while let next = wholeRun?.committedState[partition].position.next, next <= safe,
             let record = stored.record(at: next)
         {
-            whole?.committed.commit(record, of: partition, now: time.rawValue)
+            wholeRun?.committedState.commit(record, of: partition, now: time.rawValue)
         }
-        if let failure = whole?.committed.failure { checker.fail(failure) }
+        if let failure = wholeRun?.committedState.failure { checker.fail(failure) }
         scheduleApply(index, process, node, isUrgent: false)
     }
 
@@ -83,26 +83,26 @@ extension Simulation {
     // MARK: State store
 
     private func scheduleApply(_ index: Int, _ process: SimulatedProcess, _ node: WholeNode, isUrgent: Bool) {
-        guard !node.isApplyScheduled, let plan = whole?.plan else { return }
+        guard !node.isApplyScheduled, let plan = wholeRun?.plan else { return }
         node.isApplyScheduled = true
         let delay = draw(50...(isUrgent ? 500 : plan.applyMicrosMax))
-        events.plan(.apply(machine: index, process: process.number), at: now + delay)
+        events.schedule(.apply(machine: index, process: process.number), at: now + delay)
     }
 
-    func applyTables(_ index: Int, _ number: Int, _ event: EventQueue.Event) {
-        guard let process = running(index, number, event), let node = process.node else { return }
+    func applyCommitted(_ index: Int, _ number: Int, _ event: EventQueue.Event) {
+        guard let process = processOrDefer(index, number, event), let node = process.node else { return }
         node.isApplyScheduled = false
         node.store.wantsApply = false
         if let store = machines[index].files?.store { while store.stepApplier(isRound: true) {} }
         var marks: [DurableMark] = []
-        for number in 0..<settings.partitions {
+        for number in 0..<settings.partitionCount {
             let partition = PartitionID(number)
             guard let replica = process.replication?.replicas[partition] else { continue }
             let safe = min(replica.commitPosition, replica.durablePosition)
-            let before = machines[index].disk.partitions[number].applied
+            let before = machines[index].disk.partitions[number].appliedPosition
             guard safe > before else { continue }
             machines[index].disk.partitions[number].apply(through: safe)
-            let applied = machines[index].disk.partitions[number].applied
+            let applied = machines[index].disk.partitions[number].appliedPosition
             marks.append(DurableMark(partition: partition, position: applied))
         }
         if !marks.isEmpty { node.store.onApplied?(marks) }
@@ -119,28 +119,28 @@ extension Simulation {
         if node.hasWork {
             guard !node.isRoundScheduled else { return }
             node.isRoundScheduled = true
-            events.plan(round, at: now + draw(1...60))
+            events.schedule(round, at: now + draw(1...60))
         } else if let due = node.dueAt {
             let at = max(now + 1, due)
             guard at < node.wakeAt else { return }
             node.wakeAt = at
-            events.plan(round, at: at)
+            events.schedule(round, at: at)
         }
     }
 
     /// Runs one round of the host's shards, randomly skipping some shards, and then collects the host's
     /// output.
-    func hostRound(_ index: Int, _ number: Int, _ event: EventQueue.Event) {
-        guard let process = running(index, number, event), let node = process.node, let plan = whole?.plan
+    func runHostRound(_ index: Int, _ number: Int, _ event: EventQueue.Event) {
+        guard let process = processOrDefer(index, number, event), let node = process.node, let plan = wholeRun?.plan
         else { return }
         node.isRoundScheduled = false
         if node.wakeAt <= now { node.wakeAt = .max }
         var shards = Array(0..<node.host.shardCount)
-        if happens(50) { shards.reverse() }
+        if randomBool(50) { shards.reverse() }
         let isDue = node.dueAt.map { $0 <= now } ?? false
         var isLeftOut = false
         for shard in shards where isDue || node.host.hasWork(shard) {
-            if happens(plan.laggingPercent) { isLeftOut = true } else { node.host.step([shard]) }
+            if randomBool(plan.laggingPercent) { isLeftOut = true } else { node.host.step([shard]) }
             guard survivesTraps(index, process, node) else { return }
         }
         node.dueAt = node.host.nextMonotonicDeadline()
@@ -159,7 +159,7 @@ extension Simulation {
 
     /// Passes the host's buffered records and read confirmations to the replicas, as `ReplicaLoop` does.
     private func takeRecords(_ index: Int, _ process: SimulatedProcess, _ node: WholeNode) {
-        guard node.store.hasNews else { return }
+        guard node.store.hasPendingWork else { return }
         let records = node.store.takeRecords()
         for record in records { node.epochs[record.partition] = record.epoch }
         process.replication?.append(records.map { ($0.partition, LogRecord($0)) }, now: now)

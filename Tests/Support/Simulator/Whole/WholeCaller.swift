@@ -29,21 +29,21 @@ struct WholeCaller {
 
     let index: Int
     var router: RoutingCore
-    let answers = AnswerBox()
+    let results = ResultBuffer()
     /// The machine at the other end of each connection.
     var links: [ClientLinkID: Int] = [:]
     /// The time of the router's next tick.
     var tickAt: UInt64?
     var call: Call?
     /// The sequence number of the latest call.
-    var number: UInt64 = 0
-    var bumps: [ActorAddress: Int] = [:]
+    var lastSequence: UInt64 = 0
+    var increments: [ActorAddress: Int] = [:]
     var sent: [ActorAddress: Int] = [:]
-    var orders = 0
-    var sips = 0
+    var orderCount = 0
+    var poisonIncrements = 0
     var jobs: [Int] = []
     /// The expected count of the client's own actor, or nil if the actor does not exist.
-    var scratch: UInt64?
+    var scratchCount: UInt64?
 
     var scratchAddress: ActorAddress { WholeRun.address("scratch", index) }
 }
@@ -51,12 +51,12 @@ struct WholeCaller {
 /// Buffers a client's responses until the simulation collects them.
 ///
 /// `@unchecked Sendable`: the simulation is single-threaded.
-final class AnswerBox: @unchecked Sendable {
-    private var all: [Result<ActorReply, ClientError>] = []
-    func add(_ answer: Result<ActorReply, ClientError>) { all.append(answer) }
+final class ResultBuffer: @unchecked Sendable {
+    private var results: [Result<ActorReply, ClientError>] = []
+    func add(_ answer: Result<ActorReply, ClientError>) { results.append(answer) }
 
     func take() -> [Result<ActorReply, ClientError>] {
-        defer { all = [] }
-        return all
+        defer { results = [] }
+        return results
     }
 }

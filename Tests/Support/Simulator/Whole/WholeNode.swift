@@ -48,7 +48,7 @@ final class WholeNode {
     }
 
     var hasWork: Bool {
-        store.hasNews || !carrier.outgoing.isEmpty || port.hasNews || !replies.all.isEmpty
+        store.hasPendingWork || !carrier.outgoing.isEmpty || port.hasPendingEvents || !replies.bufferedResponses.isEmpty
             || (0..<host.shardCount).contains { host.hasWork($0) }
     }
 }
@@ -57,7 +57,7 @@ final class WholeNode {
 ///
 /// `@unchecked Sendable`: the simulation is single-threaded.
 final class ReplyBox: @unchecked Sendable {
-    enum Answer {
+    enum Response {
         /// The response to a request from this node's router.
         case own(CallAttempt, ActorRequest, Result<ActorReply, ActorError>)
         /// The response to a forwarded request.
@@ -68,12 +68,12 @@ final class ReplyBox: @unchecked Sendable {
         case handedOver(PartitionID, Epoch)
     }
 
-    private(set) var all: [Answer] = []
-    func add(_ answer: Answer) { all.append(answer) }
+    private(set) var bufferedResponses: [Response] = []
+    func add(_ answer: Response) { bufferedResponses.append(answer) }
 
-    func take() -> [Answer] {
-        defer { all = [] }
-        return all
+    func take() -> [Response] {
+        defer { bufferedResponses = [] }
+        return bufferedResponses
     }
 }
 

@@ -2,10 +2,10 @@ import ApusBase
 
 /// The settings of a whole-node simulation, in which every process runs a real host with real actors.
 package struct WholePlan: Hashable, Sendable {
-    package var shards = 2
-    package var accounts = 6
-    package var tellers = 2
-    package var errands = 3
+    package var shardCount = 2
+    package var accountCount = 6
+    package var tellerCount = 2
+    package var errandCount = 3
     /// The idle time after which an actor hibernates.
     package var idleMicros: UInt64 = 20_000
     /// The maximum delay before committed records are applied.
@@ -19,10 +19,10 @@ package struct WholePlan: Hashable, Sendable {
     /// The probability, in percent, that a round skips a shard.
     package var laggingPercent: UInt64 = 10
     /// The percentage of mock service calls that fail.
-    package var refusedPercent: UInt64 = 10
+    package var failurePercent: UInt64 = 10
     package var unansweredPercent: UInt64 = 10
     /// The maximum response delay of the mock service. Steps time out after 400 ms.
-    package var answerMicrosMax: UInt64 = 50_000
+    package var replyMicrosMax: UInt64 = 50_000
     /// Whether clients call the trapping actor. Trapped threads are leaked, so few plans enable this.
     package var hasPoison = false
     /// Whether clients start `Errand` jobs. If enabled, clients spend most of their time waiting for jobs.
@@ -43,22 +43,22 @@ extension SimulationSettings {
         func pick<Value>(_ values: Value...) -> Value {
             values[Int.random(in: 0..<values.count, using: &random)]
         }
-        settings.partitions = pick(2, 4, 8)
-        settings.clients = pick(3, 8)
+        settings.partitionCount = pick(2, 4, 8)
+        settings.clientCount = pick(3, 8)
         settings.faultyMicros = pick(6_000_000, 12_000_000, 20_000_000)
         // Halve the fault rates, so that workflows make progress between faults.
         for rate in FaultRates.all { settings.faults[keyPath: rate] *= 2 }
         var plan = WholePlan()
-        plan.shards = pick(1, 2)
-        plan.accounts = pick(2, 6, 12)
-        plan.tellers = pick(1, 3)
-        plan.errands = pick(1, 4)
+        plan.shardCount = pick(1, 2)
+        plan.accountCount = pick(2, 6, 12)
+        plan.tellerCount = pick(1, 3)
+        plan.errandCount = pick(1, 4)
         plan.idleMicros = pick(1_000, 5_000, 200_000, 10_000_000)
         plan.applyMicrosMax = pick(1_000, 20_000, 300_000)
         plan.laggingPercent = pick(0, 10, 60)
-        plan.refusedPercent = pick(0, 10, 40)
+        plan.failurePercent = pick(0, 10, 40)
         plan.unansweredPercent = pick(0, 10, 30)
-        plan.answerMicrosMax = pick(5_000, 50_000, 1_500_000)
+        plan.replyMicrosMax = pick(5_000, 50_000, 1_500_000)
         plan.clockErrorMicros = pick(0, 0, 300_000, 3_000_000)
         plan.hasFiles = pick(false, false, true)
         settings.faults.clockJump = pick(0, 0, 1_500_000, 4_000_000)

@@ -12,10 +12,10 @@ struct WholeRun {
     let ring: HashRing
     /// The clock of each machine.
     let clocks: [SimulatedClock]
-    var world = OutsideWorld()
-    var committed: CommittedState
+    var mockService = MockServiceState()
+    var committedState: CommittedState
     /// The thread for host rounds, if the plan includes traps.
-    let stepping: SteppingThread?
+    let steppingThread: SteppingThread?
     var faultingActor = FaultingActor()
     var callers: [WholeCaller] = []
     /// The ID of the next `Errand` job.
@@ -28,8 +28,8 @@ struct WholeRun {
         self.plan = plan
         self.ring = ring
         self.clocks = clocks.map { SimulatedClock(start: $0) }
-        stepping = plan.hasPoison ? SteppingThread() : nil
-        committed = CommittedState(
+        steppingThread = plan.hasPoison ? SteppingThread() : nil
+        committedState = CommittedState(
             StoreIdentity(
                 cluster: cluster, node: NodeID(rawValue: 0), store: StoreID(high: 0, low: 0),
                 incarnation: Incarnation(rawValue: 0), ring: ring),
@@ -51,10 +51,10 @@ struct WholeRun {
     private func states<State: Decodable>(
         _ kind: String, _ type: State.Type
     ) -> [(address: ActorAddress, State)] {
-        committed.partitions.flatMap { partition in
+        committedState.partitions.flatMap { partition in
             partition.rows.rows.values.compactMap { row in
                 guard row.stored.address.kind.name == kind else { return nil }
-                let state = row.whole.state.flatMap { try? PayloadCoding.decode(type, from: $0) }
+                let state = row.materializedActor.state.flatMap { try? PayloadCoding.decode(type, from: $0) }
                 return state.map { (row.stored.address, $0) }
             }
         }.sorted { $0.0 < $1.0 }
@@ -65,7 +65,7 @@ struct WholeRun {
         for caller in callers {
             if let call = caller.call { return "client \(caller.index) waits for \(call.target)" }
         }
-        for (number, partition) in committed.partitions.enumerated() {
+        for (number, partition) in committedState.partitions.enumerated() {
             if partition.rows.items(of: .partition, .outbox).keys.contains(where: {
                 $0.suffix(8).contains { $0 != 0 }
             }) {
@@ -81,7 +81,7 @@ struct WholeRun {
             }
         }
         let served = states("teller", Teller.State.self).reduce(0) { $0 + $1.1.served }
-        let orders = callers.reduce(0) { $0 + $1.orders }
+        let orders = callers.reduce(0) { $0 + $1.orderCount }
         if served < orders { return "I15: \(served) orders of \(orders) are served" }
         let done = states("errand", Errand.State.self).reduce(0) { $0 + $1.1.done.count }
         let jobs = callers.reduce(0) { $0 + $1.jobs.count }
@@ -90,7 +90,7 @@ struct WholeRun {
 
     private func convergenceBlocker(of row: PartitionRows.Row, at time: UInt64) -> String? {
         // A quarantined actor makes no progress until an operator releases it.
-        if committed.isQuarantined(row.stored.address) { return nil }
+        if committedState.isQuarantined(row.stored.address) { return nil }
         if !(row.items[.message] ?? [:]).isEmpty { return "I15: messages wait" }
         var overdue: (sequence: UInt64, text: String)?
         for (_, body) in row.items[.history] ?? [:] {
@@ -122,11 +122,11 @@ struct WholeRun {
 
     /// I12, I21: traps leave the actor's state unchanged, and three strikes quarantine it.
     private func trapViolation() -> String? {
-        let sips = callers.reduce(0) { $0 + $1.sips }
+        let sips = callers.reduce(0) { $0 + $1.poisonIncrements }
         let counted = states("poison", Poison.State.self).reduce(0) { $0 + $1.1.count }
         if counted != sips { return "I12: \(faultingActor.address) counts \(counted) of \(sips) calls" }
-        guard committed.strikes(faultingActor.address) >= FaultingActor.strikesMax,
-            !committed.isQuarantined(faultingActor.address)
+        guard committedState.strikes(faultingActor.address) >= FaultingActor.strikesMax,
+            !committedState.isQuarantined(faultingActor.address)
         else { return nil }
         return "I21: \(faultingActor.address) is not parked"
     }
@@ -135,17 +135,17 @@ struct WholeRun {
     func finalViolation() -> String? {
         let accounts = states("account", Account.State.self)
         let total = accounts.reduce(0) { $0 + $1.1.balance }
-        if total != accounts.count * Account.opening {
-            return "I20: \(accounts.count) accounts have \(total), not \(accounts.count * Account.opening)"
+        if total != accounts.count * Account.openingBalance {
+            return "I20: \(accounts.count) accounts have \(total), not \(accounts.count * Account.openingBalance)"
         }
         for (address, state) in accounts {
-            let bumps = callers.reduce(0) { $0 + ($1.bumps[address] ?? 0) }
+            let bumps = callers.reduce(0) { $0 + ($1.increments[address] ?? 0) }
             if state.bumps != bumps { return "I12: \(address) counts \(state.bumps) of \(bumps) calls" }
             let sent = callers.reduce(0) { $0 + ($1.sent[address] ?? 0) }
             if state.sent != sent { return "I12: \(address) has sent \(state.sent) of \(sent) transfers" }
         }
         let served = states("teller", Teller.State.self).reduce(0) { $0 + $1.1.served }
-        let orders = callers.reduce(0) { $0 + $1.orders }
+        let orders = callers.reduce(0) { $0 + $1.orderCount }
         if served != orders { return "I15: \(served) orders of \(orders) are served" }
         let done = states("errand", Errand.State.self).flatMap(\.1.done).sorted()
         let jobs = callers.flatMap(\.jobs).sorted()
@@ -154,10 +154,10 @@ struct WholeRun {
         let scratches = states("scratch", Scratch.State.self)
         for caller in callers {
             let found = scratches.first { $0.address == caller.scratchAddress }
-            if found.map({ UInt64($0.1.count) }) != caller.scratch {
+            if found.map({ UInt64($0.1.count) }) != caller.scratchCount {
                 return
                     "I12: \(caller.scratchAddress) is \(found.map { "\($0.1.count)" } ?? "gone"), its client "
-                    + "has \(caller.scratch.map { "\($0)" } ?? "destroyed it")"
+                    + "has \(caller.scratchCount.map { "\($0)" } ?? "destroyed it")"
             }
         }
         return nil

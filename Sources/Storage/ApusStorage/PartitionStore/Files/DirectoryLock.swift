@@ -37,7 +37,7 @@ package final class DirectoryLock: Sendable {
     }
 
     #if canImport(Darwin)
-    private static let setLock: Int32 = 90
+    private static let setLockCommand: Int32 = 90
     #else
     /// F_OFD_SETLK of fcntl(2), which the C library's module does not always export.
     private static let setLockCommand: Int32 = 37

@@ -4,12 +4,12 @@ import Testing
 @testable import ApusClusterCore
 
 @Suite("Merging and disseminating gossip updates")
-struct RumourTests {
+struct GossipUpdateTests {
     private static let first = Incarnation(rawValue: 1)
     private static let second = Incarnation(rawValue: 2)
 
     @Test("Member statuses are totally ordered")
-    func order() {
+    func statusesAreTotallyOrdered() {
         let ascending: [MemberStatus] = [
             MemberStatus(.alive, Self.first, 0), MemberStatus(.suspect, Self.first, 0),
             MemberStatus(.unreachable, Self.first, 0), MemberStatus(.alive, Self.first, 1),
@@ -27,10 +27,10 @@ struct RumourTests {
     @Test("Updates converge to the same status in any delivery order")
     func updatesConvergeInAnyOrder() {
         let updates = [
-            SwimHarness.rumour(2, .alive(NodeMeta())), SwimHarness.suspect(2, by: 3),
-            SwimHarness.rumour(2, .unreachable(by: SwimHarness.node(3))),
-            SwimHarness.rumour(2, .alive(NodeMeta()), swim: 1),
-            SwimHarness.suspect(2, by: 4, swim: 1), SwimHarness.rumour(2, .alive(NodeMeta()), swim: 2),
+            SwimHarness.update(2, .alive(NodeMeta())), SwimHarness.suspect(2, by: 3),
+            SwimHarness.update(2, .unreachable(by: SwimHarness.node(3))),
+            SwimHarness.update(2, .alive(NodeMeta()), swim: 1),
+            SwimHarness.suspect(2, by: 4, swim: 1), SwimHarness.update(2, .alive(NodeMeta()), swim: 2),
         ]
         for rotation in 0..<updates.count {
             for isReversed in [false, true] {
@@ -46,7 +46,7 @@ struct RumourTests {
     }
 
     @Test("The time to refute shrinks with independent confirmations")
-    func suspicion() throws {
+    func confirmationsShortenSuspicion() throws {
         // The timeout ranges from 4 x max(1, log10 N) periods to six times that.
         let table: [(size: UInt64, confirmations: Int, seconds: Double)] = [
             (3, 0, 4), (3, 1, 4), (10, 0, 24), (10, 1, 11.38), (10, 2, 4), (10, 3, 4), (100, 0, 48),
@@ -66,7 +66,7 @@ struct RumourTests {
         var harness = SwimHarness(10)
         harness.swim.nextProbe = harness.now + .seconds(60)
         harness.receive(3, .gossip, [SwimHarness.suspect(2, by: 3)])
-        let sent = SwimHarness.sent(harness.tick(for: .seconds(23))).filter { sent in
+        let sent = SwimHarness.sentMessages(harness.tick(for: .seconds(23))).filter { sent in
             if case .ping = sent.body { sent.to == SwimHarness.node(2) } else { false }
         }
         #expect(sent.count == 1)
@@ -81,7 +81,7 @@ struct RumourTests {
         for accuser in 4...5 as ClosedRange<UInt64> {
             harness.receive(accuser, .gossip, [SwimHarness.suspect(2, by: accuser)])
         }
-        let asked = SwimHarness.sent(harness.tick(for: .milliseconds(100)))
+        let asked = SwimHarness.sentMessages(harness.tick(for: .milliseconds(100)))
         #expect(asked.contains { $0.to == SwimHarness.node(2) } && harness.state(2) == .suspect)
         harness.tick(for: .milliseconds(900))
         #expect(harness.state(2) == .suspect)
@@ -109,20 +109,20 @@ struct RumourTests {
     func refutationRequiresHigherIncarnation() {
         var harness = SwimHarness(3)
         harness.receive(3, .gossip, [SwimHarness.suspect(2, by: 3)])
-        harness.receive(3, .gossip, [SwimHarness.rumour(2, .alive(NodeMeta()))])
+        harness.receive(3, .gossip, [SwimHarness.update(2, .alive(NodeMeta()))])
         harness.receive(2, .ping(1))
         #expect(harness.state(2) == .suspect)
-        harness.receive(3, .gossip, [SwimHarness.rumour(2, .alive(NodeMeta()), swim: 1)])
+        harness.receive(3, .gossip, [SwimHarness.update(2, .alive(NodeMeta()), swim: 1)])
         #expect(harness.state(2) == .alive)
         // A stale accusation is ignored.
-        harness.receive(3, .gossip, [SwimHarness.rumour(2, .unreachable(by: SwimHarness.node(3)))])
+        harness.receive(3, .gossip, [SwimHarness.update(2, .unreachable(by: SwimHarness.node(3)))])
         #expect(harness.state(2) == .alive)
     }
 
     @Test("An accused node refutes in its response and worsens its local health score")
-    func ownRefutation() {
+    func accusedNodeRefutes() {
         for accusation in [
-            SwimHarness.suspect(1, by: 3), SwimHarness.rumour(1, .unreachable(by: SwimHarness.node(3))),
+            SwimHarness.suspect(1, by: 3), SwimHarness.update(1, .unreachable(by: SwimHarness.node(3))),
         ] {
             var harness = SwimHarness(3)
             let effects = harness.receive(2, .ping(9), [accusation])
@@ -138,7 +138,7 @@ struct RumourTests {
             harness.receive(2, .ping(10), [accusation])
             #expect(harness.swim.presence.swimIncarnation == 1)
             // The refutation is also spread to other nodes.
-            let rumours = SwimHarness.sent(harness.tick(for: .milliseconds(400))).flatMap(\.rumours)
+            let rumours = SwimHarness.sentMessages(harness.tick(for: .milliseconds(400))).flatMap(\.rumours)
             #expect(rumours.contains { $0.status == MemberStatus(.alive, Self.first, 1) })
         }
     }
@@ -148,14 +148,14 @@ struct RumourTests {
         var harness = SwimHarness(10)
         harness.receive(3, .gossip, [SwimHarness.suspect(2, by: 3)])
         for _ in 0..<40 { harness.receive(3, .ping(1)) }
-        let sent = SwimHarness.sent(harness.receive(2, .ping(5)))
+        let sent = SwimHarness.sentMessages(harness.receive(2, .ping(5)))
         #expect(sent.first?.rumours.first == SwimHarness.suspect(2, by: 3))
     }
 
     @Test("A new incarnation starts alive, and messages from the old incarnation are ignored")
-    func nextProcess() {
+    func newIncarnationStartsAlive() {
         var harness = SwimHarness(3)
-        harness.receive(3, .gossip, [SwimHarness.rumour(2, .left)])
+        harness.receive(3, .gossip, [SwimHarness.update(2, .left)])
         harness.receive(2, .ping(1), swim: 5)
         #expect(harness.state(2) == .left)
         harness.receive(2, .ping(1), incarnation: 2)
@@ -164,7 +164,7 @@ struct RumourTests {
         #expect(late.isEmpty)
         // A new incarnation in the map has the same effect.
         harness.receive(
-            3, .gossip, [SwimHarness.rumour(2, .unreachable(by: SwimHarness.node(3)), incarnation: 2)])
+            3, .gossip, [SwimHarness.update(2, .unreachable(by: SwimHarness.node(3)), incarnation: 2)])
         #expect(harness.state(2) == .unreachable)
         harness.handle(
             .members([
@@ -174,7 +174,7 @@ struct RumourTests {
         #expect(harness.state(2) == .alive)
         // Gossip about a newer incarnation of this node is only reported. The control plane decides.
         let effects = harness.receive(
-            2, .gossip, [SwimHarness.rumour(1, .left, incarnation: 4)], incarnation: 3)
+            2, .gossip, [SwimHarness.update(1, .left, incarnation: 4)], incarnation: 3)
         #expect(effects.contains(.succeeded(by: Incarnation(rawValue: 4))))
         #expect(harness.swim.presence.incarnation == Self.first)
     }
@@ -182,9 +182,9 @@ struct RumourTests {
     @Test("A node that leaves gracefully announces it and then sends no more messages")
     func leavingNodeAnnouncesDeparture() {
         var harness = SwimHarness(5)
-        let sent = SwimHarness.sent(harness.handle(.leave))
+        let sent = SwimHarness.sentMessages(harness.handle(.leave))
         #expect(Set(sent.map(\.to)).count == 4)
-        #expect(sent.allSatisfy { $0.rumours == [SwimHarness.rumour(1, .left)] })
+        #expect(sent.allSatisfy { $0.rumours == [SwimHarness.update(1, .left)] })
         let after = harness.tick(for: .seconds(5)) + harness.receive(2, .ping(1))
         #expect(after.isEmpty)
     }
@@ -195,11 +195,11 @@ struct RumourTests {
         settings.updatesPerMessage = 2
         var harness = SwimHarness(12, settings: settings)
         for number in 3...7 as ClosedRange<UInt64> {
-            harness.receive(2, .gossip, [SwimHarness.rumour(number, .left)])
+            harness.receive(2, .gossip, [SwimHarness.update(number, .left)])
         }
         var counts: [NodeID: Int] = [:]
         for _ in 0..<60 {
-            let rumours = SwimHarness.sent(harness.receive(2, .ping(1))).flatMap(\.rumours)
+            let rumours = SwimHarness.sentMessages(harness.receive(2, .ping(1))).flatMap(\.rumours)
             #expect(rumours.count <= 2)
             for rumour in rumours { counts[rumour.node, default: 0] += 1 }
             let spread = (3...7).map { counts[SwimHarness.node($0)] ?? 0 }
@@ -211,20 +211,20 @@ struct RumourTests {
     }
 
     @Test("Gossip is sent to three nodes every 200 ms, only while updates are queued")
-    func fanOut() {
+    func gossipReachesThreeNodes() {
         var harness = SwimHarness(12)
         harness.swim.nextProbe = harness.now + .seconds(60)
         harness.swim.nextPushPull = harness.now + .seconds(60)
         let without = harness.tick(for: .seconds(1))
         #expect(without.isEmpty)
-        harness.receive(2, .gossip, [SwimHarness.rumour(3, .left)])
-        let sent = SwimHarness.sent(harness.tick(for: .milliseconds(400)))
+        harness.receive(2, .gossip, [SwimHarness.update(3, .left)])
+        let sent = SwimHarness.sentMessages(harness.tick(for: .milliseconds(400)))
         #expect(sent.count == 6 && sent.allSatisfy { $0.body == .gossip && $0.to != SwimHarness.node(3) })
-        #expect(sent.allSatisfy { $0.rumours == [SwimHarness.rumour(3, .left)] })
+        #expect(sent.allSatisfy { $0.rumours == [SwimHarness.update(3, .left)] })
     }
 
     @Test("Health changes are broadcast, and other metadata is piggybacked on the node's messages")
-    func facts() {
+    func healthChangesAreBroadcast() {
         var harness = SwimHarness(5)
         harness.handle(.facts(mapVersion: 9, health: 0, backlog: 3))
         #expect(harness.swim.queue.isEmpty && harness.swim.presence.meta.mapVersion == 9)
@@ -236,20 +236,20 @@ struct RumourTests {
         var meta = NodeMeta(mapVersion: 4, health: 6)
         meta.revision = 8
         harness = SwimHarness(5)
-        harness.receive(2, .gossip, [SwimHarness.rumour(3, .alive(meta))])
+        harness.receive(2, .gossip, [SwimHarness.update(3, .alive(meta))])
         #expect(harness.swim.members[SwimHarness.node(3)]?.meta == meta && harness.swim.queue.count == 1)
         var older = NodeMeta(health: 1)
         older.revision = 7
-        harness.receive(2, .gossip, [SwimHarness.rumour(3, .alive(older))])
+        harness.receive(2, .gossip, [SwimHarness.update(3, .alive(older))])
         #expect(harness.swim.members[SwimHarness.node(3)]?.meta == meta)
     }
 
     @Test("A pull returns the full state, and its unreachable reports are treated as suspicions")
-    func exchange() {
+    func pullReturnsFullState() {
         var harness = SwimHarness(5)
-        harness.receive(4, .gossip, [SwimHarness.rumour(5, .left)])
-        let sent = SwimHarness.sent(
-            harness.receive(2, .pull, [SwimHarness.rumour(3, .unreachable(by: SwimHarness.node(2)))]))
+        harness.receive(4, .gossip, [SwimHarness.update(5, .left)])
+        let sent = SwimHarness.sentMessages(
+            harness.receive(2, .pull, [SwimHarness.update(3, .unreachable(by: SwimHarness.node(2)))]))
         #expect(sent.map(\.body) == [.push] && sent.map(\.to) == [SwimHarness.node(2)])
         #expect(sent.first?.rumours.map(\.node.rawValue) == [2, 3, 4, 5])
         #expect(sent.first?.rumours.map(\.status.state) == [.alive, .suspect, .alive, .left])
@@ -259,7 +259,7 @@ struct RumourTests {
     @Test("A new node pulls the full state until it succeeds, and rarely afterwards")
     func newNodePullsFullState() {
         var harness = SwimHarness(5)
-        func pulls(_ effects: [Swim.Effect]) -> Int { SwimHarness.sent(effects).count { $0.body == .pull } }
+        func pulls(_ effects: [Swim.Effect]) -> Int { SwimHarness.sentMessages(effects).count { $0.body == .pull } }
         let first = harness.tick(for: .seconds(5))
         #expect(pulls(first) >= 4)
         harness.receive(2, .push)

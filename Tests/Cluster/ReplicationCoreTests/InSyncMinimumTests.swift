@@ -3,11 +3,11 @@ import ApusReplicationCore
 import Testing
 
 /// With fewer than `inSyncMin` in-sync replicas, no write is acknowledged, but replicas can still be added.
-@Suite("Minimum in-sync replicas") struct FewCopiesTests {
+@Suite("Minimum in-sync replicas") struct InSyncMinimumTests {
     typealias Pair = AdditionTests.Pair
 
     /// Simulates the control plane adding node 2 to the in-sync set or removing it.
-    private func change(_ pair: inout Pair, _ isInSync: Bool) {
+    private func setInSync(_ pair: inout Pair, _ isInSync: Bool) {
         let other = Pair.instance(2, 1).replica
         pair.configuration.revision += 1
         pair.configuration.inSync = [Pair.instance(1, 1).replica] + (isInSync ? [other] : [])
@@ -19,21 +19,21 @@ import Testing
     func ownerBelowMinimumCommitsNothing() throws {
         var pair = Pair(inSyncMin: 2)
         pair.acknowledge(as: Pair.instance(2, 1), pair.end.position)
-        change(&pair, true)
+        setInSync(&pair, true)
         #expect(pair.owner.servingEpoch == pair.configuration.epoch)
-        change(&pair, false)
+        setInSync(&pair, false)
         let committed = pair.owner.commitPosition
         pair.append()
         #expect(pair.owner.commitPosition == committed)
         pair.acknowledge(as: Pair.instance(2, 1), pair.end.position)
         #expect(pair.owner.commitPosition == committed, "it counts when the control plane has added it")
         #expect(try #require(pair.requests(after: 2_000).first).change == .add(Pair.instance(2, 1)))
-        change(&pair, true)
+        setInSync(&pair, true)
         #expect(pair.owner.commitPosition == pair.end.position)
     }
 
     @Test("A new owner below the minimum adds a replica before it starts serving")
-    func takenOver() throws {
+    func newOwnerAddsReplicaBeforeServing() throws {
         var pair = Pair(inSyncMin: 2)
         #expect(pair.owner.commitPosition == .zero)
         // The learner must have every record through the epoch's first record (R9).
@@ -42,7 +42,7 @@ import Testing
         pair.acknowledge(as: Pair.instance(2, 1), pair.end.position)
         #expect(try #require(pair.requests(after: 2_000).first).change == .add(Pair.instance(2, 1)))
         #expect(pair.owner.servingEpoch == nil)
-        change(&pair, true)
+        setInSync(&pair, true)
         #expect(pair.owner.servingEpoch == pair.configuration.epoch)
         #expect(pair.owner.commitPosition == pair.end.position)
     }

@@ -2,9 +2,9 @@ import ApusBase
 import ApusReplicationCore
 
 /// The state of a simulated partition: a counter, and each client's last response for deduplication (A13).
-struct Tally: Hashable {
+struct SimulatedCounter: Hashable {
     var total: UInt64 = 0
-    var answers: [UInt64: (sequence: UInt64, result: UInt64)] = [:]
+    var lastReplies: [UInt64: (sequence: UInt64, result: UInt64)] = [:]
 
     struct Change: Hashable {
         var client: UInt64
@@ -23,7 +23,7 @@ struct Tally: Hashable {
     mutating func apply(_ record: LogRecord) {
         guard let change = Self.change(of: record) else { return }
         total = change.result
-        answers[change.client] = (change.sequence, change.result)
+        lastReplies[change.client] = (change.sequence, change.result)
     }
 
     /// Decodes a record's change. Returns nil for the first record of an epoch.
@@ -39,7 +39,7 @@ struct Tally: Hashable {
     }
 
     static func == (a: Self, b: Self) -> Bool {
-        a.total == b.total && a.answers.mapValues(\.result) == b.answers.mapValues(\.result)
+        a.total == b.total && a.lastReplies.mapValues(\.result) == b.lastReplies.mapValues(\.result)
     }
 
     func hash(into hasher: inout Hasher) { hasher.combine(total) }

@@ -3,11 +3,11 @@ import Simulator
 import Synchronization
 
 /// The range of seeds to simulate, which environment variables can override.
-enum Budget {
-    static let seeds = number("APUS_SIMULATION_SEEDS") ?? 100
-    static let from = number("APUS_SIMULATION_FROM") ?? 0
+enum SeedBudget {
+    static let seedCount = environmentNumber("APUS_SIMULATION_SEEDS") ?? 100
+    static let firstSeed = environmentNumber("APUS_SIMULATION_FROM") ?? 0
 
-    static func number(_ name: String) -> UInt64? {
+    static func environmentNumber(_ name: String) -> UInt64? {
         ProcessInfo.processInfo.environment[name].flatMap { UInt64($0) }
     }
 
@@ -52,10 +52,10 @@ enum Budget {
                     while true {
                         // A shared counter keeps any worker from running far ahead of the others. Workers on
                         // lower seeds continue after a failure, because they may also fail.
-                        let seed = found.next.add(1, ordering: .relaxed).oldValue
-                        guard seed < found.seed.load(ordering: .relaxed) else { return nil }
+                        let seed = found.nextSeed.add(1, ordering: .relaxed).oldValue
+                        guard seed < found.lowestFailure.load(ordering: .relaxed) else { return nil }
                         do throws(Violation) { _ = try Simulation.run(plan(seed)) } catch {
-                            found.seed.min(seed, ordering: .relaxed)
+                            found.lowestFailure.min(seed, ordering: .relaxed)
                             return (seed, error)
                         }
                     }
@@ -72,12 +72,12 @@ enum Budget {
 private final class SeedSearchState: Sendable {
     /// The lowest failing seed so far. Starts at the end of the range rather than `UInt64.max`, which would
     /// never be replaced because `Atomic<UInt64>.min` uses a signed comparison (Swift 6.3).
-    let seed: Atomic<UInt64>
+    let lowestFailure: Atomic<UInt64>
     /// The next seed to try.
-    let next: Atomic<UInt64>
+    let nextSeed: Atomic<UInt64>
 
     init(of seeds: Range<UInt64>) {
-        seed = Atomic(seeds.upperBound)
-        next = Atomic(seeds.lowerBound)
+        lowestFailure = Atomic(seeds.upperBound)
+        nextSeed = Atomic(seeds.lowerBound)
     }
 }

@@ -10,7 +10,7 @@ final class MockServicePort: @unchecked Sendable {
         var key: String
         var attempt: Int
         /// The actor that runs the step.
-        var errand: ActorKey
+        var actorKey: ActorKey
         var continuation: UnsafeContinuation<Int, any Error>
     }
 
@@ -39,7 +39,7 @@ final class MockServicePort: @unchecked Sendable {
             guard !isClosed else { return continuation.resume(throwing: MockServiceError.gone) }
             calls.append(
                 Call(
-                    key: attempt.idempotencyKey, attempt: attempt.number, errand: errand,
+                    key: attempt.idempotencyKey, attempt: attempt.number, actorKey: errand,
                     continuation: continuation))
         }
     }
@@ -49,7 +49,7 @@ final class MockServicePort: @unchecked Sendable {
         if !isClosed { observedResults.append(ObservedStepResult(job: job, step: step, value: value)) }
     }
 
-    var hasNews: Bool { !calls.isEmpty || !observedResults.isEmpty }
+    var hasPendingEvents: Bool { !calls.isEmpty || !observedResults.isEmpty }
 
     func take() -> (calls: [Call], observedResults: [ObservedStepResult]) {
         defer { (calls, observedResults) = ([], []) }
@@ -67,44 +67,44 @@ final class MockServicePort: @unchecked Sendable {
 enum MockServiceError: Error { case refused, gone }
 
 /// The state of the mock service that steps call. Its responses may be late, fail or get lost.
-struct OutsideWorld {
-    struct Open {
+struct MockServiceState {
+    struct PendingCall {
         var call: MockServicePort.Call
         var machine: Int
         var process: Int
     }
 
     /// The pending calls.
-    var open: [Int: Open] = [:]
+    var pendingCalls: [Int: PendingCall] = [:]
     private(set) var nextCall = 1
     /// The result that the workflow observed for each step of each job.
-    private var seen: [String: Int] = [:]
+    private var observedResults: [String: Int] = [:]
     /// The total number of calls. `lateCallCount` counts the unavoidable calls from deposed owners (D41).
     private(set) var callCount = 0
     var lateCallCount = 0
 
     mutating func begin(_ call: MockServicePort.Call, machine: Int, process: Int) -> Int {
         callCount += 1
-        open[nextCall] = Open(call: call, machine: machine, process: process)
+        pendingCalls[nextCall] = PendingCall(call: call, machine: machine, process: process)
         defer { nextCall += 1 }
         return nextCall
     }
 
     /// Records a step result. Returns a violation if it differs from an earlier observation.
-    mutating func note(_ observedResult: MockServicePort.ObservedStepResult) -> String? {
+    mutating func record(_ observedResult: MockServicePort.ObservedStepResult) -> String? {
         let name = "step \(observedResult.step) of job \(observedResult.job)"
-        if let known = seen[name], known != observedResult.value {
+        if let known = observedResults[name], known != observedResult.value {
             return "I16: \(name) returned \(known) to the run's code, and later \(observedResult.value)"
         }
-        seen[name] = observedResult.value
+        observedResults[name] = observedResult.value
         return nil
     }
 
     /// Fails the pending calls of a stopped process.
-    mutating func drop(machine: Int, process: Int) {
-        for (id, call) in open.sorted(by: { $0.key < $1.key })
+    mutating func failCalls(machine: Int, process: Int) {
+        for (id, call) in pendingCalls.sorted(by: { $0.key < $1.key })
         where call.machine == machine && call.process == process {
-            open[id] = nil
+            pendingCalls[id] = nil
             call.call.continuation.resume(throwing: MockServiceError.gone)
         }
     }

@@ -63,7 +63,7 @@ final class EventLog: Sendable {
 }
 
 /// A test node's transport and event log.
-struct LabNode: Sendable {
+struct LoopbackNode: Sendable {
     let identity: NodeIdentity
     let transport: MeshTransport
     let log: EventLog
@@ -71,12 +71,12 @@ struct LabNode: Sendable {
 
     var id: NodeID { identity.node }
 
-    func connect(to other: LabNode, lanes: Set<MeshLane> = [.data]) async {
+    func connect(to other: LoopbackNode, lanes: Set<MeshLane> = [.data]) async {
         await transport.connect(other.id, at: [other.address], lanes: lanes)
     }
 
     /// Waits until all given lanes are connected.
-    func isConnected(to other: LabNode, lanes: Set<MeshLane> = [.data]) async {
+    func waitForConnection(to other: LoopbackNode, lanes: Set<MeshLane> = [.data]) async {
         for lane in lanes {
             await log.wait {
                 if case .connected(let peer) = $0 {
@@ -88,7 +88,7 @@ struct LabNode: Sendable {
         }
     }
 
-    func payloads(from other: LabNode, count: Int) async -> [[UInt8]] {
+    func payloads(from other: LoopbackNode, count: Int) async -> [[UInt8]] {
         await log.wait(count) {
             if case .frame(_, let peer) = $0 { peer.node == other.id } else { false }
         }
@@ -98,7 +98,7 @@ struct LabNode: Sendable {
     }
 
     /// Waits for the first disconnect, rejection or failed dial, and returns its reason.
-    func failure() async -> LinkCloseReason {
+    func waitForFailure() async -> LinkCloseReason {
         await log.first {
             switch $0 {
             case .disconnected(_, let reason), .dialFailed(_, _, _, let reason, _), .rejected(_, let reason):
@@ -110,7 +110,7 @@ struct LabNode: Sendable {
 }
 
 /// Creates test nodes on loopback that share a certificate authority and an event loop.
-struct Lab {
+struct TestMesh {
     static let kind = FrameKind(rawValue: 20)
     // Cannot throw: a single kind has no conflicts.
     static let catalog = try! FrameCatalog([FrameCatalog.Entry(kind, "test", on: Set(MeshLane.allCases))])
@@ -144,7 +144,7 @@ struct Lab {
         plain: Bool = false,
         settings: MeshSettings = MeshSettings(), loop: EventLoop? = nil, port: UInt16 = 0,
         dialFrom: String? = nil, handler: MeshTransport.Handler? = nil
-    ) async throws -> LabNode {
+    ) async throws -> LoopbackNode {
         let identity = identity ?? Self.identity(node)
         let security: MeshConfiguration.Security =
             if plain { .plainTCP } else { .mutualTLS(try credentials ?? self.credentials(node)) }
@@ -157,11 +157,11 @@ struct Lab {
             log.append(event)
         }
         let address = try await transport.listen(MeshAddress(host: "127.0.0.1", port: port))
-        return LabNode(identity: identity, transport: transport, log: log, address: address)
+        return LoopbackNode(identity: identity, transport: transport, log: log, address: address)
     }
 
     /// Settings with a reconnection backoff of a few milliseconds.
-    static var quick: MeshSettings {
+    static var fastBackoff: MeshSettings {
         var settings = MeshSettings()
         settings.backoff.initialDelay = .milliseconds(5)
         settings.backoff.delayMax = .milliseconds(50)

@@ -1,5 +1,5 @@
 /// Checks the `File.swift: function` references in the walkthroughs of internals/architecture.md.
-struct Waypoints {
+struct WalkthroughReferences {
     /// The maximum number of files in one walkthrough.
     static let filesMax = 8
 
@@ -60,11 +60,11 @@ struct Waypoints {
 
 extension SourceText {
     func declares(function: String) -> Bool {
-        codeLines(with: "func").contains { word(behind: "func", line: $0) == function }
+        codeLines(with: "func").contains { word(after: "func", line: $0) == function }
     }
 
     /// Returns the word after `keyword` in a line of code.
-    func word(behind keyword: String, line: Int) -> String? {
+    func word(after keyword: String, line: Int) -> String? {
         let words = code[line].split { !$0.isWordByte }.map { String(decoding: $0, as: UTF8.self) }
         guard let place = words.firstIndex(of: keyword), place + 1 < words.count else { return nil }
         return words[place + 1]

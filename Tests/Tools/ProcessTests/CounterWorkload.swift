@@ -4,7 +4,7 @@ import Synchronization
 
 /// Counters with known expected values. Each increment adds one, has its own idempotency key and returns the
 /// total, so the next increment reveals a loss or a duplicate.
-final class Counting: Sendable {
+final class CounterWorkload: Sendable {
     /// The error that is thrown when a counter returns an unexpected total.
     struct Miscount: Error, CustomStringConvertible {
         var description: String
@@ -13,7 +13,7 @@ final class Counting: Sendable {
     private let fixture: ClusterFixture
     private let name: String
     private let totals: Mutex<[Int]>
-    private let keys = Atomic<Int>(0)
+    private let keyCounter = Atomic<Int>(0)
     private let isFinished = Atomic<Bool>(false)
 
     init(_ fixture: ClusterFixture, _ name: String = "s", counters: Int = 12) {
@@ -26,13 +26,13 @@ final class Counting: Sendable {
     var total: Int { totals.withLock { $0.reduce(0, +) } }
 
     private func path(_ counter: Int) -> String { "/actors/counter/\(name)\(counter)" }
-    private func key() -> String { "\(name)-\(keys.add(1, ordering: .relaxed).oldValue)" }
+    private func nextKey() -> String { "\(name)-\(keyCounter.add(1, ordering: .relaxed).oldValue)" }
 
     /// Increments each counter once through the given nodes, retrying until it succeeds.
     func incrementEachCounter(at nodes: [Int]) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             for counter in counters {
-                let key = key()
+                let key = nextKey()
                 group.addTask { [self] in try await add(counter, key, at: nodes, HTTPClient()) }
             }
             try await group.waitForAll()
@@ -49,7 +49,7 @@ final class Counting: Sendable {
                 group.addTask { [self] in
                     let client = HTTPClient()
                     while !isFinished.load(ordering: .relaxed) {
-                        try await add(counter, key(), at: Array(fixture.all.indices), client)
+                        try await add(counter, nextKey(), at: Array(fixture.allMembers.indices), client)
                     }
                 }
             }
@@ -59,13 +59,13 @@ final class Counting: Sendable {
 
     /// Applies one increment and records it.
     private func add(_ counter: Int, _ key: String, at nodes: [Int], _ client: HTTPClient) async throws {
-        let answer = try await fixture.settle(
+        let answer = try await fixture.sendRetrying(
             client, .POST, path(counter) + "/actions/increment", "1", key: key, at: nodes,
             attempt: .seconds(2))
-        try note(counter, answer)
+        try recordIncrement(counter, answer)
     }
 
-    private func note(_ counter: Int, _ answer: Answer) throws {
+    private func recordIncrement(_ counter: Int, _ answer: TestResponse) throws {
         let expected = totals.withLock { totals in
             totals[counter] += 1
             return totals[counter]
@@ -84,9 +84,9 @@ final class Counting: Sendable {
         var keys: [(counter: Int, key: String)] = []
         let served = await withTaskGroup(of: String?.self) { group in
             for node in nodes {
-                let port = fixture.all[node].port
+                let port = fixture.allMembers[node].port
                 for counter in counters {
-                    let (path, key) = (path(counter), key())
+                    let (path, key) = (path(counter), nextKey())
                     keys.append((counter, key))
                     group.addTask {
                         let change = try? await HTTPClient().send(
@@ -113,7 +113,7 @@ final class Counting: Sendable {
 
     private func confirm(_ counter: Int, _ key: String, _ client: HTTPClient) async throws {
         let path = path(counter) + "/actions/increment"
-        let answer = try await fixture.settle(client, .POST, path, "1", key: key)
+        let answer = try await fixture.sendRetrying(client, .POST, path, "1", key: key)
         totals.withLock { $0[counter] += 1 }
         guard let total = answer.json["output"] as? Int, total > 0 else {
             throw Miscount(description: "\(path) with \(key): \(answer.text)")
@@ -124,7 +124,7 @@ final class Counting: Sendable {
     func check() async throws {
         let client = HTTPClient()
         for counter in counters {
-            let answer = try await fixture.settle(client, .POST, path(counter) + "/actions/getState")
+            let answer = try await fixture.sendRetrying(client, .POST, path(counter) + "/actions/getState")
             let count = (answer.json["output"] as? [String: Any])?["count"] as? Int
             let expected = totals.withLock { $0[counter] }
             guard count == expected else {

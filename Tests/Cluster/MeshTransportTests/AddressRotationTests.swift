@@ -3,7 +3,7 @@ import Testing
 @testable import ApusMesh
 
 @Suite("Host names with several addresses")
-struct AddressTurnsTests {
+struct AddressRotationTests {
     @Test("The address changes only after a failure")
     func addressChangesOnlyAfterFailure() {
         var turns = AddressRotation()

@@ -4,7 +4,7 @@ import Testing
 
 /// R20: a new owner that cannot prove its log is complete checks the other in-sync replicas before it starts
 /// its epoch.
-@Suite("Log checks by a new owner") struct AskingTests {
+@Suite("Log checks by a new owner") struct LogCheckTests {
     /// A test harness for node 1, which restarted with one record and owns epoch 2. Nodes 2 and 3 are in
     /// sync.
     private struct Owner {
@@ -38,7 +38,7 @@ import Testing
         }
 
         /// Delivers a response that reports the epoch and position of a replica's last record.
-        mutating func answer(_ instance: NodeIncarnation, epoch: UInt64, position: UInt64) {
+        mutating func reportLogEnd(_ instance: NodeIncarnation, epoch: UInt64, position: UInt64) {
             let start = EpochStart(epoch: Epoch(rawValue: epoch), first: LogPosition(rawValue: position))
             handle(
                 .received(
@@ -66,11 +66,11 @@ import Testing
             effects.contains { if case .lead = $0 { true } else { false } }
         }
 
-        var handedTo: [NodeIncarnation] {
+        var handoverTargets: [NodeIncarnation] {
             effects.compactMap { if case .handOver(let instance, 7) = $0 { instance } else { nil } }
         }
 
-        var dropped: [ReplicaID] {
+        var droppedReplicas: [ReplicaID] {
             effects.compactMap { effect in
                 if case .propose(let request) = effect, case .drop(let replica) = request.change {
                     replica
@@ -82,48 +82,48 @@ import Testing
     }
 
     @Test("The owner starts its epoch once all other members report no newer records")
-    func begins() {
+    func epochStartsAfterLogCheck() {
         var owner = Owner()
         owner.handle(.configured(owner.configuration))
         #expect(owner.probedNodes == [2, 3] && !owner.hasStartedEpoch)
-        owner.answer(Owner.instance(2), epoch: 1, position: 1)
+        owner.reportLogEnd(Owner.instance(2), epoch: 1, position: 1)
         #expect(!owner.hasStartedEpoch)
-        owner.answer(Owner.instance(3), epoch: 0, position: 0)
-        #expect(owner.hasStartedEpoch && owner.handedTo.isEmpty)
+        owner.reportLogEnd(Owner.instance(3), epoch: 0, position: 0)
+        #expect(owner.hasStartedEpoch && owner.handoverTargets.isEmpty)
     }
 
     @Test(
         "The owner repeatedly requests a handover to a replica with newer records, and never leads"
     )
-    func handsOver() {
+    func staleOwnerHandsOver() {
         var owner = Owner()
         owner.handle(.configured(owner.configuration))
-        owner.answer(Owner.instance(2), epoch: 1, position: 1)
-        owner.answer(Owner.instance(3), epoch: 1, position: 2)
-        #expect(owner.handedTo == [Owner.instance(3)])
+        owner.reportLogEnd(Owner.instance(2), epoch: 1, position: 1)
+        owner.reportLogEnd(Owner.instance(3), epoch: 1, position: 2)
+        #expect(owner.handoverTargets == [Owner.instance(3)])
         for _ in 0..<100 { owner.advanceClock(1_000_000) }
-        #expect(owner.handedTo.count > 10 && !owner.hasStartedEpoch && owner.dropped.isEmpty)
+        #expect(owner.handoverTargets.count > 10 && !owner.hasStartedEpoch && owner.droppedReplicas.isEmpty)
         // A later epoch takes precedence over a longer log.
         var other = Owner()
         other.handle(.configured(other.configuration))
-        other.answer(Owner.instance(2), epoch: 2, position: 1)
-        #expect(other.handedTo == [Owner.instance(2)])
+        other.reportLogEnd(Owner.instance(2), epoch: 2, position: 1)
+        #expect(other.handoverTargets == [Owner.instance(2)])
     }
 
     @Test("The check is retried after silence or a reconnect, and drops a member only after a timeout")
     func unansweredCheckIsRetried() {
         var owner = Owner()
         owner.handle(.configured(owner.configuration))
-        owner.answer(Owner.instance(2), epoch: 1, position: 1)
+        owner.reportLogEnd(Owner.instance(2), epoch: 1, position: 1)
         owner.advanceClock(1_000_000)
         #expect(owner.probedNodes == [2, 3, 3])
         owner.handle(.linkChanged(Owner.instance(2).node))
         #expect(owner.probedNodes == [2, 3, 3, 2, 3])
-        owner.answer(Owner.instance(2, 2), epoch: 1, position: 1)
+        owner.reportLogEnd(Owner.instance(2, 2), epoch: 1, position: 1)
         for _ in 0..<18 { owner.advanceClock(1_000_000) }
-        #expect(owner.dropped.isEmpty)
+        #expect(owner.droppedReplicas.isEmpty)
         for _ in 0..<3 { owner.advanceClock(1_000_000) }
-        #expect(owner.dropped.first == Owner.instance(3).replica && !owner.hasStartedEpoch)
+        #expect(owner.droppedReplicas.first == Owner.instance(3).replica && !owner.hasStartedEpoch)
         owner.configuration.inSync.removeLast()
         owner.configuration.revision += 1
         owner.handle(.configured(owner.configuration))
@@ -136,10 +136,10 @@ import Testing
         owner.configuration.leavingReplicas = [Owner.instance(2).replica, Owner.instance(3).replica]
         owner.handle(.configured(owner.configuration))
         owner.advanceClock(2_000_000)
-        #expect(owner.dropped.isEmpty)
+        #expect(owner.droppedReplicas.isEmpty)
         owner.configuration.replacedReplicas = [Owner.instance(3).replica]
         owner.handle(.configured(owner.configuration))
-        #expect(owner.dropped == [Owner.instance(3).replica])
+        #expect(owner.droppedReplicas == [Owner.instance(3).replica])
     }
 
     @Test("Without R20, the owner starts its epoch immediately")
@@ -151,7 +151,7 @@ import Testing
 
     /// The log check is an append whose previous record the follower does not have.
     @Test("A follower persists the new epoch before it reports the end of its log")
-    func answers() {
+    func followerRespondsToLogCheck() {
         var owner = Owner()
         owner.handle(.configured(owner.configuration))
         let question = owner.effects.compactMap { effect in
