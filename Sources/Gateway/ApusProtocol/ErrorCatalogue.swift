@@ -253,7 +253,7 @@ extension ActorError.Code {
     /// Another backup is in progress.
     public static let backupBusy = Self(
         "backup.busy", 409, retry: .later,
-        "Wait for it to finish. An abandoned backup expires after two minutes.")
+        "Wait for it to finish. An abandoned backup usually expires after five seconds.")
     /// The control plane or the seed node did not respond. The command may have been applied.
     public static let clusterUnavailable = Self(
         "cluster.unavailable", 503, retry: .shortly,
