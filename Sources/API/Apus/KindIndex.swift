@@ -51,8 +51,7 @@ public struct KindIndex: Sendable {
     private func result(of search: ActorSearch) async throws -> SearchResult {
         var search = search
         (search.filter.kinds, search.filter.fields) = ([try kind.get()], ["key"])
-        // Parsing the query validates it like a client's search.
-        search = try ActorSearch(query: search.query[...], isCount: search.groupings != nil)
+        try search.validate()
         search.keyPatterns = try permission.patterns(within: [])
         let result = try await perform(search)
         guard result.isComplete else { throw ActorError.moved }

@@ -33,9 +33,7 @@ package struct ActorSearch: Hashable, Sendable {
     package init(query: Substring, isCount: Bool = false, ignoring others: [String] = []) throws(ActorError) {
         groupings = isCount ? [] : nil
         let pairs = query.split(separator: "&")
-        guard pairs.count <= Self.parametersMax else {
-            throw .badRequest("a search can have at most \(Self.parametersMax) parameters")
-        }
+        guard pairs.count <= Self.parametersMax else { throw Self.tooManyParameters }
         let own = ["limit"] + (isCount ? ["group"] : ["sort", "after", "fields"])
         var given: Set<String> = []
         for pair in pairs {
@@ -55,6 +53,26 @@ package struct ActorSearch: Hashable, Sendable {
                 throw Self.unknownNameError(name, among: ActorFilter.parameterNames + own)
             }
         }
+        try validatePosition()
+    }
+
+    /// Checks the filter, limit and position of a search that was built in code, by the rules for a client's
+    /// search. Also normalizes the filter, for example the letter case of its statuses.
+    package mutating func validate() throws(ActorError) {
+        guard 1...Self.limitMax ~= limit else { throw Self.invalidLimit }
+        guard parameters.count <= Self.parametersMax else { throw Self.tooManyParameters }
+        var normalized = ActorFilter(fields: groupings == nil ? filter.fields : [])
+        for (name, value) in filter.parameters { _ = try normalized.set(name, to: value) }
+        filter = normalized
+        try validatePosition()
+    }
+
+    private static let tooManyParameters: ActorError = .badRequest(
+        "a search can have at most \(parametersMax) parameters")
+    private static let invalidLimit: ActorError = .validation(
+        "limit must be between 1 and \(limitMax)", field: "limit")
+
+    private func validatePosition() throws(ActorError) {
         if let cursor, cursor.value.isEmpty != (sort.field == .key) {
             throw .validation("after must be the \"next\" of a page with the same sort order", field: "after")
         }
@@ -87,14 +105,12 @@ package struct ActorSearch: Hashable, Sendable {
                     "expected an actor address (kind/key) or the \"next\" of a page", field: name)
             }
         default:
-            guard let number = Int(value), 1...Self.limitMax ~= number else {
-                throw .validation("limit must be between 1 and \(Self.limitMax)", field: "limit")
-            }
+            guard let number = Int(value), 1...Self.limitMax ~= number else { throw Self.invalidLimit }
             limit = number
         }
     }
 
-    package var query: String {
+    private var parameters: [(String, String)] {
         var pairs = [("limit", "\(limit)")]
         if let groupings {
             pairs += groupings.map { ("group", "\($0)") }
@@ -106,7 +122,11 @@ package struct ActorSearch: Hashable, Sendable {
         }
         pairs += filter.parameters
         if let cursor { pairs.append(("after", "\(cursor)")) }
-        return pairs.map { "\(ActorKey.percentEncoded($0))=\(ActorKey.percentEncoded($1))" }
+        return pairs
+    }
+
+    package var query: String {
+        parameters.map { "\(ActorKey.percentEncoded($0))=\(ActorKey.percentEncoded($1))" }
             .joined(separator: "&")
     }
 
