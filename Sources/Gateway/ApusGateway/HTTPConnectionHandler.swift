@@ -43,7 +43,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     /// The client's network origin, without a token.
     private var peer = ClientAuth(from: nil, token: nil)
     private(set) var isStopping = false
-    var isInBatch = false
+    var pendingDeliveries: Int = 0
 
     init(gateway: GatewayContext, inbox: LoopWorkQueue, activity: ActivityHandler) {
         self.gateway = gateway

@@ -19,10 +19,10 @@ enum Delivery: Sendable {
 /// A connection handler that receives deliveries on its event loop.
 protocol DeliveryReceiver: AnyObject {
     func receive(_ delivery: Delivery)
-    /// Called after the last delivery of a batch, so that the receiver can flush its output once.
+    /// Called after the receiver's last delivery of a batch, so that it can flush its output once.
     func batchEnded()
-    /// Whether the receiver is part of the current batch. Only `LoopWorkQueue` uses this.
-    var isInBatch: Bool { get set }
+    /// The receiver's remaining deliveries in the current batch. Only `LoopWorkQueue` uses this.
+    var pendingDeliveries: Int { get set }
 }
 
 /// Passes deliveries from any thread to the connections of one event loop.
@@ -86,18 +86,14 @@ final class LoopWorkQueue: Sendable {
             swap(&next, &state.entries)
             return next
         }
-        var touched: [any DeliveryReceiver] = []
-        for entry in entries {
-            let receiver = entry.receiver.value
-            if !receiver.isInBatch {
-                receiver.isInBatch = true
-                touched.append(receiver)
-            }
-            receiver.receive(entry.delivery)
-        }
-        for receiver in touched {
-            receiver.isInBatch = false
-            receiver.batchEnded()
+        let receivers = entries.map { $0.receiver.value }
+        for receiver in receivers { receiver.pendingDeliveries += 1 }
+        for index in entries.indices {
+            let receiver = receivers[index]
+            receiver.receive(entries[index].delivery)
+            receiver.pendingDeliveries -= 1
+            // Flush while the connection is still in the CPU cache, which a large broadcast would overflow.
+            if receiver.pendingDeliveries == 0 { receiver.batchEnded() }
         }
     }
 }

@@ -43,7 +43,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
     /// The channels of the requests that accept a streamed reply.
     private var channels: [UInt64: ReplyChannel] = [:]
     private lazy var connectionID = session.session.map(ConnectionID.init(hashing:))
-    var isInBatch = false
+    var pendingDeliveries: Int = 0
     private var isReading = false
     /// Whether authorization is pending. Reading pauses, and later frames wait in `heldFrames`.
     private var awaitsAuth = false
@@ -300,7 +300,11 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             guard session.streams.contains(id) else { return finish(id, result) }
             session.streams.finish(id, with: result)
         case .part(let id, .value(let value, let position)):
-            session.streams.append(value, position: position, to: id)
+            guard session.outbound.isLow, session.streams.takeCredit(of: id) else {
+                return session.streams.append(value, position: position, to: id)
+            }
+            append(.value(id: id, value, at: position))
+            channels[id]?.returnCredit(ReplyPart.value(value, position: position).cost)
         case .part(let id, _): if session.streamOpened(id: id) { append(.opened(id: id)) }
         case .event(let id, let pauses, let event):
             guard let event = gateway.access.visiblePart(of: event, to: credentials) else {
@@ -388,21 +392,18 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         guard let context, !isReading, phase != .closed else { return }
         sendStreams()
         if outputFrames > 0 {
-            let bytes = output.readableBytes, frames = outputFrames
-            let buffer = output
-            output = ByteBuffer()
-            outputFrames = 0
-            activity.timer.setWriteState(pending: true)
+            let (bytes, frames) = (output.readableBytes, exchange(&outputFrames, with: 0))
             let written = context.eventLoop.makePromise(of: Void.self)
-            let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
-            written.futureResult.whenComplete { _ in bound.value.didWrite(bytes: bytes, frames: frames) }
-            context.writeAndFlush(wrapOutboundOut(buffer), promise: written)
+            written.futureResult.assumeIsolated().whenComplete { _ in self.didWrite(bytes, frames: frames) }
+            context.writeAndFlush(wrapOutboundOut(exchange(&output, with: ByteBuffer())), promise: written)
+            // Most writes complete immediately, and need no timeout.
+            if session.outbound.pendingFrames > 0 { activity.timer.setWriteState(pending: true) }
         }
         resumeReading()
         closeIfDrained()
     }
 
-    private func didWrite(bytes: Int, frames: Int) {
+    private func didWrite(_ bytes: Int, frames: Int) {
         session.outbound.recordFlush(bytes: bytes, frames: frames)
         if session.outbound.pendingFrames == 0 {
             activity.timer.setWriteState(pending: false)

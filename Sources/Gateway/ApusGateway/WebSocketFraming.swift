@@ -32,6 +32,7 @@ final class BoundaryFrameDecoder: ByteToMessageDecoder {
 enum WebSocketBytes {
     /// Appends an unfragmented, unmasked server frame to `buffer`.
     static func append(opcode: UInt8, _ payload: [UInt8], to buffer: inout ByteBuffer) {
+        buffer.reserveCapacity(minimumWritableBytes: 10 + payload.count)
         buffer.writeInteger(0x80 | opcode)
         switch payload.count {
         case 0..<126: buffer.writeInteger(UInt8(payload.count))

@@ -124,7 +124,8 @@ final class ConnectionGroup: @unchecked Sendable {
     private func forEachReader(in recipients: Recipients, _ body: (Reader) -> Void) {
         switch recipients {
         case .all(let excluded):
-            for reader in readers.values where reader.ordinal != excluded { body(reader) }
+            // Consecutive connections are close in memory, so this order is faster than the hash order.
+            for ordinal in readers.keys.sorted() where ordinal != excluded { readers[ordinal].map(body) }
         case .only(let ordinals): for ordinal in ordinals { readers[ordinal].map(body) }
         }
     }

@@ -74,8 +74,8 @@ package struct ConnectionDeadlines: Sendable {
     }
 
     /// Records whether any output still waits to be written to the socket.
-    package mutating func setWriteState(pending: Bool, now: Duration) {
-        writePendingSince = pending ? writePendingSince ?? now : nil
+    package mutating func setWriteState(pending: Bool, now: @autoclosure () -> Duration) {
+        writePendingSince = pending ? writePendingSince ?? now() : nil
     }
 
     /// Records that part of the pending output was written.

@@ -55,6 +55,17 @@ package struct OutboundStreams: Sendable {
         schedule(id)
     }
 
+    /// Uses one credit if a new value can be sent at once, without overtaking a buffered value.
+    /// - Returns: `false` if the caller must `append` the value instead.
+    package mutating func takeCredit(of id: UInt64) -> Bool {
+        // A stream with both credit and buffered values is always in `readyIDs`.
+        guard readyIDs.isEmpty, let index = streams.index(forKey: id), streams.values[index].credit > 0 else {
+            return false
+        }
+        streams.values[index].credit -= 1
+        return true
+    }
+
     package mutating func append(_ value: Payload, position: String?, to id: UInt64) {
         let cost = ReplyPart.value(value, position: position).cost
         streams[id]?.values.append((.value(id: id, value, at: position), cost))
