@@ -3,7 +3,7 @@ import ApusProtocol
 
 /// Parses the paths that address one actor.
 struct ActorRouteParser {
-    typealias Segments = ArraySlice<Substring>
+    typealias Segments = ArraySlice<String>
 
     let method: String
     let query: Substring
@@ -11,24 +11,25 @@ struct ActorRouteParser {
     private var isRead: Bool { method == "GET" || method == "HEAD" }
 
     /// Whether this path segment is followed by an action or queue name.
-    static func takesName(_ word: Substring) -> Bool { word == "actions" || word == "queues" }
+    static func takesName(_ word: String) -> Bool { word == "actions" || word == "queues" }
 
     /// Parses `/v2/actors/{kind}/{key}/{route…}`, where commas separate the parts of the key.
     func parseV2Path(
-        kind: Substring, key: Substring, _ route: Segments
+        kind: String, key: String, _ route: Segments
     ) throws(HTTPRoute.Rejection) -> HTTPRoute {
-        let parts = key.utf8.split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false)
-        return try self.route(route, of: try Self.address(kind, parts.map(Substring.init)[...]))
+        let parts = key.split(atByte: UInt8(ascii: ","))
+        return try self.route(route, of: try Self.address(kind, parts[...]))
     }
 
     /// Parses `/actors/{kind}/{key…}/{route…}`, where slashes also separate the parts of the key.
     ///
     /// The route is matched from the end of the path. A trailing `/database` or `/events/{name}` can be
     /// either a route or part of the key, so the result includes both interpretations.
-    func parseV1Path(kind: Substring, _ rest: Segments) throws(HTTPRoute.Rejection) -> HTTPRoute {
+    func parseV1Path(kind: String, _ rest: Segments) throws(HTTPRoute.Rejection) -> HTTPRoute {
         let length = routeLength(atEndOf: rest)
         switch try route(rest.suffix(length), of: try Self.address(kind, rest.dropLast(length))) {
-        case .actor(let address, DatabaseRequest(.describe).definition, _) where isRead:
+        case .actor(let address, let definition, _)
+        where isRead && definition == DatabaseRequest(.describe).definition:
             return .databaseUnlessActor(address, try Self.address(kind, rest))
         case .events(let address, let name, let after, _):
             return .events(address, name, after: after, unlessActor: try? Self.address(kind, rest))
@@ -37,7 +38,7 @@ struct ActorRouteParser {
     }
 
     private func routeLength(atEndOf rest: Segments) -> Int {
-        guard rest.count >= 2, let last = rest.last.map(String.init) else { return 0 }
+        guard rest.count >= 2, let last = rest.last else { return 0 }
         let previous = rest.count >= 3 ? rest[rest.endIndex - 2] : ""
         if Self.takesName(previous) { return 2 }
         if last == "history" || isRead && last == "database" { return 1 }
@@ -48,7 +49,7 @@ struct ActorRouteParser {
     }
 
     private func route(_ route: Segments, of address: ActorAddress) throws(HTTPRoute.Rejection) -> HTTPRoute {
-        let word = String(route.first ?? "")
+        let word = route.first ?? ""
         switch (word, route.count) {
         case ("events", 2):
             guard isRead else { throw HTTPRoute.notAllowed(method, ["GET", "HEAD"]) }
@@ -87,22 +88,36 @@ struct ActorRouteParser {
         default: break
         }
         var values = isRead ? HTTPRoute.parameters(query) : [:]
-        var byMethod: [String: OperationDefinition] = [:]
-        for definition in Self.definitions[word] ?? [] {
-            guard let known = definition.route, route.starts(with: known.literalSegments, by: { $0 == $1 }),
-                route.count == known.literalSegments.count + (known.placeholder == nil ? 0 : 1),
-                known.selector.map({ values[$0.name] == $0.value }) ?? true
-            else { continue }
-            if known.selector != nil || byMethod[known.method] == nil { byMethod[known.method] = definition }
-        }
-        if byMethod.isEmpty, Self.definitions[word] == nil {
+        let definition = try definition(of: route, values)
+        if let name = definition.route?.placeholder { values[name] = try Self.name(route) }
+        return .actor(address, definition, values)
+    }
+
+    /// Returns the operation for the request's method and route. A matching selector takes precedence.
+    private func definition(
+        of route: Segments, _ values: [String: String]
+    ) throws(HTTPRoute.Rejection) -> OperationDefinition {
+        guard let candidates = Self.definitions[route.first ?? ""] else {
             var notFound = HTTPRoute.notFoundRejection
             notFound.error.message += "; separate the parts of a key with commas"
             throw notFound
         }
-        let definition = try HTTPRoute.choose(byMethod, method)
-        if let name = definition.route?.placeholder { values[name] = try Self.name(route) }
-        return .actor(address, definition, values)
+        var match: OperationDefinition?
+        var otherMethods: [String: OperationDefinition] = [:]
+        for definition in candidates {
+            guard let known = definition.route, route.starts(with: known.literalSegments),
+                route.count == known.literalSegments.count + (known.placeholder == nil ? 0 : 1),
+                known.selector.map({ values[$0.name] == $0.value }) ?? true
+            else { continue }
+            if known.method != (isRead ? "GET" : method) {
+                otherMethods[known.method] = definition
+            } else if known.selector != nil || match == nil {
+                match = definition
+            }
+        }
+        if let match { return match }
+        // This throws the error that lists the allowed methods.
+        return try HTTPRoute.choose(otherMethods, method)
     }
 
     /// The operation definitions, grouped by the first path segment of their routes.
@@ -110,18 +125,17 @@ struct ActorRouteParser {
         grouping: OperationDefinition.all, by: { $0.route?.literalSegments.first ?? "" })
 
     private static func name(_ route: Segments) throws(HTTPRoute.Rejection) -> String {
-        guard let name = route.last.flatMap(HTTPRoute.percentDecoded), 1...256 ~= name.utf8.count else {
+        guard let name = route.last?.percentDecoded, 1...256 ~= name.utf8.count else {
             throw .init(error: .badRequest("the name at the end of the path is malformed"))
         }
         return name
     }
 
-    private static func address(_ kind: Substring, _ key: Segments) throws(HTTPRoute.Rejection) -> ActorAddress
-    {
-        guard let name = HTTPRoute.percentDecoded(kind) else {
+    private static func address(_ kind: String, _ key: Segments) throws(HTTPRoute.Rejection) -> ActorAddress {
+        guard let name = kind.percentDecoded else {
             throw .init(error: .badRequest("the kind in the path is not percent-encoded UTF-8"))
         }
-        let parts = key.compactMap(HTTPRoute.percentDecoded)
+        let parts = key.compactMap { $0.percentDecoded }
         guard parts.count == key.count else {
             throw .init(error: .badRequest("the key in the path is not percent-encoded UTF-8"))
         }

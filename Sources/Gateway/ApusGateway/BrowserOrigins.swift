@@ -1,5 +1,3 @@
-import NIOHTTP1
-
 /// The web origins that may call the node (CORS). Requests without an `Origin` header are not checked.
 package struct BrowserOrigins: Hashable, Sendable {
     private var origins: Set<String> = []
@@ -44,9 +42,9 @@ package struct BrowserOrigins: Hashable, Sendable {
     }
 
     /// Whether the request has an origin that is not allowed.
-    func rejects(_ headers: HTTPHeaders) -> Bool {
-        guard let origin = headers.first(name: "origin") else { return false }
-        return !allows(origin, at: headers.first(name: "host"))
+    func rejects(_ headers: RequestHeaders) -> Bool {
+        guard let origin = headers.origin else { return false }
+        return !allows(origin, at: headers.host)
     }
 
     /// Whether `origin` is allowed for a request with the given `Host` header.

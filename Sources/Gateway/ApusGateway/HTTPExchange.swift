@@ -61,27 +61,27 @@ final class HTTPExchange {
         number: UInt64, head: HTTPRequestHead, from peer: ClientAuth, configuration: GatewayConfiguration
     ) {
         let head = head.inOriginForm
-        let hostRejection = configuration.hostRejection(of: head)
+        let headers = RequestHeaders(head.headers)
+        let hostRejection = configuration.hostRejection(of: headers)
         hasForeignHost = hostRejection != nil
         self.number = number
         method = head.method
-        requestID = Self.requestID(head.headers)
+        requestID = Self.requestID(headers.requestID)
         keepAlive = head.isKeepAlive
         isHTTP10 = head.version.major == 1 && head.version.minor == 0
-        idempotencyKey = head.headers.first(name: "idempotency-key")
-        timeLeftHeader = head.headers.first(name: "x-time-left-ms")
-        lastEventID = head.headers.first(name: "last-event-id")
-        trace = Self.trace(head.headers)
+        idempotencyKey = headers.idempotencyKey
+        timeLeftHeader = headers.timeLeft
+        lastEventID = headers.lastEventID
+        trace = headers.hasTrace ? Self.trace(head.headers) : nil
         var credentials = peer
-        credentials.setToken(Self.accessToken(head))
+        credentials.setToken(Self.accessToken(head, headers))
         self.credentials = credentials
-        expectsContinue = head.headers.first(name: "expect")?.lowercased() == "100-continue"
-        isEventSource = head.method == .GET && head.headers.first(name: "accept") == "text/event-stream"
-        declaredBytes = head.headers.first(name: "content-length").flatMap { Int($0) }
-        let type = head.headers.first(name: "content-type")?.lowercased()
-        isMultipart = type?.hasPrefix("multipart/") ?? false
-        let isForeign = configuration.origins.rejects(head.headers)
-        origin = isForeign ? nil : head.headers.first(name: "origin")
+        expectsContinue = headers.expect?.lowercased() == "100-continue"
+        isEventSource = head.method == .GET && headers.accept == "text/event-stream"
+        declaredBytes = headers.contentLength.flatMap { Int($0) }
+        isMultipart = headers.contentType?.starts(withLowercase: "multipart/") ?? false
+        let isForeign = configuration.origins.rejects(headers)
+        origin = isForeign ? nil : headers.origin
         isPreflight =
             origin != nil && head.method == .OPTIONS
             && head.headers.contains(name: "access-control-request-method")
@@ -93,7 +93,10 @@ final class HTTPExchange {
             switch route {
             // These routes pass the body to their handlers unchanged, so it may be compressed.
             case .actor(_, .request, _), .webhook: break
-            default: if let rejection = head.encodingRejection { throw HTTPRoute.Rejection(error: rejection) }
+            default:
+                if headers.hasContentEncoding, let rejection = head.encodingRejection {
+                    throw HTTPRoute.Rejection(error: rejection)
+                }
             }
             if case .upload(let address, let name) = route {
                 upload = try BlobUpload(to: address, name: name, head.headers)
@@ -144,22 +147,20 @@ final class HTTPExchange {
         return TraceContext(traceparent: parents[0], tracestate: headers["tracestate"].joined(separator: ","))
     }
 
-    static func accessToken(_ head: HTTPRequestHead) -> String? {
-        if let header = head.headers.first(name: "authorization") {
+    static func accessToken(_ head: HTTPRequestHead, _ headers: RequestHeaders) -> String? {
+        if let header = headers.authorization {
             let words = header.split(separator: " ")
             return words.count == 2 && words[0].lowercased() == "bearer" ? String(words[1]) : ""
         }
         guard let query = head.uri.utf8.firstIndex(of: UInt8(ascii: "?")) else { return nil }
         return head.uri[query...].dropFirst().split(separator: "&").first { $0.hasPrefix("access_token=") }
-            .flatMap { HTTPRoute.percentDecoded($0.dropFirst(13)) }
+            .flatMap { $0.dropFirst(13).percentDecoded }
     }
 
     /// Returns the client's request ID or generates one. The ID must be short and printable, to prevent log
     /// injection.
-    private static func requestID(_ headers: HTTPHeaders) -> String {
-        if let given = headers.first(name: "x-request-id"), 1...128 ~= given.utf8.count,
-            given.utf8.allSatisfy({ 0x21...0x7E ~= $0 })
-        {
+    private static func requestID(_ given: String?) -> String {
+        if let given, 1...128 ~= given.utf8.count, given.utf8.allSatisfy({ 0x21...0x7E ~= $0 }) {
             return given
         }
         let number = generator.withLock { $0.next() }
@@ -180,7 +181,7 @@ final class HTTPExchange {
         guard !isMultipart else {
             throw .badRequest("the body is multipart form data (curl -F); send JSON instead (curl --json)")
         }
-        let text = UserJSON.utf8(Array(body.readableBytesView))
+        let text = UserJSON.utf8(body.withUnsafeReadableBytes { [UInt8]($0) })
         // The conversion can make the body longer.
         guard text.count <= bodyBytesMax else { throw .tooLarge("the body", limit: bodyBytesMax) }
         return text
@@ -392,7 +393,7 @@ struct GatewayResponse {
     private static func wrap(_ before: String, _ payload: [UInt8]) -> [UInt8] {
         var body: [UInt8] = []
         body.reserveCapacity(before.utf8.count + payload.count + 1)
-        body.append(contentsOf: before.utf8)
+        JSONWriter.append(raw: before, to: &body)
         body.append(contentsOf: payload)
         body.append(UInt8(ascii: "}"))
         return body

@@ -55,14 +55,13 @@ package enum HTTPRoute: Hashable, Sendable {
     }
 
     package init(method: String, uri: String) throws(Rejection) {
-        let parts = uri.utf8.split(
-            separator: UInt8(ascii: "?"), maxSplits: 1, omittingEmptySubsequences: false
-        ).map(Substring.init)
-        let (path, query) = (parts[0], parts.count > 1 ? parts[1] : "")
-        guard path.first == "/" else { throw Rejection(error: .badRequest("the path must begin with /")) }
+        let parts = uri.split(atByte: UInt8(ascii: "?"), maxSplits: 1)
+        let (path, query): (String, Substring) = (parts[0], parts.count > 1 ? parts[1][...] : "")
+        guard path.utf8.first == UInt8(ascii: "/") else {
+            throw Rejection(error: .badRequest("the path must begin with /"))
+        }
         let segments = Self.segments(of: path, method)
-        // Convert to `String`, because comparing a `Substring` character by character is slower.
-        switch (String(segments[0]), segments.count) {
+        switch (segments[0], segments.count) {
         case ("webhooks", 3):
             guard let kind = segments[1].percentDecoded, let name = segments[2].percentDecoded else {
                 throw Self.notFoundRejection
@@ -70,7 +69,7 @@ package enum HTTPRoute: Hashable, Sendable {
             self = .webhook(kind: kind, name: name)
         case ("api", 2): self = try Self.readOnly(.document("/" + segments.joined(separator: "/")), method)
         case ("actors", 1) where method == "POST" && parts.count > 1:
-            self = try Self.parseBulkCommand(query: parts[1])
+            self = try Self.parseBulkCommand(query: query)
         case ("actors", 1):
             self = try Self.readOnly(.search(Self.parseSearch(query: query)), method)
         case ("actors", 2) where segments[1] == "count":
@@ -85,7 +84,7 @@ package enum HTTPRoute: Hashable, Sendable {
             guard let name = segments[1].percentDecoded?.nonEmpty else { throw Self.notFoundRejection }
             self = try Self.choose(["DELETE": .access(.revoke(name))], method)
         case ("limits", _):
-            self = .limits(try LimitRoute(method: method, path: path, query: query))
+            self = .limits(try LimitRoute(method: method, path: path[...], query: query))
         case ("backup", 2...3): self = .backup(try Self.parseBackup(segments.dropFirst(), method))
         case ("audit", 1): self = try Self.readOnly(.audit(limit: Self.limit(query, default: 100)), method)
         case ("busiest", 1): self = try Self.readOnly(.busiest(limit: Self.limit(query, default: 10)), method)
@@ -93,9 +92,9 @@ package enum HTTPRoute: Hashable, Sendable {
             self = try Self.readOnly(
                 .cluster(.map(after: Self.integer("after", query), waitMillis: 0)), method)
         case ("cluster", 3) where segments[1] == "tokens" && !segments[2].isEmpty:
-            self = try Self.choose(["DELETE": .cluster(.revokeToken(String(segments[2])))], method)
-        case _ where InspectorPage.all[String(path)] != nil:
-            self = try Self.readOnly(.page(String(path)), method)
+            self = try Self.choose(["DELETE": .cluster(.revokeToken(segments[2]))], method)
+        case _ where InspectorPage.all[path] != nil:
+            self = try Self.readOnly(.page(path), method)
         default: self = try Self.choose(Self.staticRoutes[segments.joined(separator: "/")] ?? [:], method)
         }
     }
@@ -153,10 +152,9 @@ package enum HTTPRoute: Hashable, Sendable {
     }
 
     /// Splits a path. A trailing slash is ignored, except in a key, whose parts may be empty.
-    private static func segments(of path: Substring, _ method: String) -> [Substring] {
-        var segments = path.utf8.dropFirst().split(
-            separator: UInt8(ascii: "/"), omittingEmptySubsequences: false
-        ).map(Substring.init)
+    private static func segments(of path: String, _ method: String) -> [String] {
+        var segments = path.split(atByte: UInt8(ascii: "/"))
+        segments.removeFirst()
         guard segments.count > 1, segments.last?.isEmpty == true else { return segments }
         // Keep the trailing slash for `onRequest`, because the actor interprets that path.
         if segments[0] == "v2", segments.count > 5, segments[4] == "request" { return segments }
@@ -174,9 +172,9 @@ package enum HTTPRoute: Hashable, Sendable {
 
     /// Parses the path after `/backup`.
     private static func parseBackup(
-        _ segments: ArraySlice<Substring>, _ method: String
+        _ segments: ArraySlice<String>, _ method: String
     ) throws(Rejection) -> BackupOperation {
-        if let step = segments.first.flatMap(BackupOperation.init(step:)), segments.count == 1 {
+        if let step = segments.first.flatMap({ BackupOperation(step: $0[...]) }), segments.count == 1 {
             guard method == "POST" else { throw notAllowed(method, ["POST"]) }
             return step
         }
@@ -232,7 +230,26 @@ package enum HTTPRoute: Hashable, Sendable {
         }
         return .bulkCommand(command, search)
     }
+}
 
-    /// Percent-decodes a path segment. Returns `nil` if it contains an invalid escape or invalid UTF-8.
-    static func percentDecoded(_ segment: Substring) -> String? { segment.percentDecoded }
+extension String {
+    /// Splits the text at an ASCII character, and keeps empty parts. The parts are strings, because creating
+    /// and comparing substrings is several times slower.
+    func split(atByte separator: UInt8, maxSplits: Int = .max) -> [String] {
+        var text = self
+        return text.withUTF8 { bytes in
+            var (parts, start) = ([String](), 0)
+            parts.reserveCapacity(8)
+            for end in 0...bytes.count
+            where end == bytes.count || bytes[end] == separator && parts.count < maxSplits {
+                parts.append(
+                    String(decoding: UnsafeBufferPointer(rebasing: bytes[start..<end]), as: UTF8.self))
+                start = end + 1
+            }
+            return parts
+        }
+    }
+
+    /// The text without its percent escapes; nil for an invalid escape or invalid UTF-8.
+    var percentDecoded: String? { utf8.contains(UInt8(ascii: "%")) ? self[...].percentDecoded : self }
 }

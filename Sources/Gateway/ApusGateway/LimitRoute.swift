@@ -39,7 +39,7 @@ package enum LimitRoute: Hashable, Sendable {
     }
 
     private static func address(_ text: Substring, field: String) throws(HTTPRoute.Rejection) -> ActorAddress {
-        guard let address = HTTPRoute.percentDecoded(text).flatMap(ActorAddress.init(limit:)) else {
+        guard let address = text.percentDecoded.flatMap(ActorAddress.init(limit:)) else {
             let message = "a limit key must be 1 to \(ActorKey.partBytesMax) bytes of percent-encoded UTF-8"
             throw .init(error: .validation(message, field: field))
         }

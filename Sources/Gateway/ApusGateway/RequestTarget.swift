@@ -34,8 +34,8 @@ extension HTTPRequestHead {
 extension GatewayConfiguration {
     /// Returns an error if the `Host` header may result from DNS rebinding. With authentication enabled, any
     /// host is safe, because an attacker's page has no token.
-    func hostRejection(of head: HTTPRequestHead) -> ActorError? {
-        guard access.operatorDigest == nil, let host = head.headers.first(name: "host"),
+    func hostRejection(of headers: RequestHeaders) -> ActorError? {
+        guard access.operatorDigest == nil, let host = headers.host,
             !access.hosts.allows(host), !origins.includes(host: host)
         else { return nil }
         return ActorError(

@@ -95,9 +95,10 @@ final class WebSocketUpgrader: HTTPServerProtocolUpgrader, Sendable {
         handshake = NIOWebSocketServerUpgrader(
             shouldUpgrade: { channel, head in
                 let head = head.inOriginForm
+                let received = RequestHeaders(head.headers)
                 let isPath = head.uri == path || head.uri.hasPrefix(path + "?")
-                guard head.method == .GET, isPath, !configuration.origins.rejects(head.headers),
-                    configuration.hostRejection(of: head) == nil,
+                guard head.method == .GET, isPath, !configuration.origins.rejects(received),
+                    configuration.hostRejection(of: received) == nil,
                     let spoken = Self.selectSubprotocol(head.headers, subprotocols)
                 else { return channel.eventLoop.makeSucceededFuture(nil) }
                 var headers = HTTPHeaders()
@@ -127,7 +128,8 @@ final class WebSocketUpgrader: HTTPServerProtocolUpgrader, Sendable {
         let channel = context.channel
         let spoken = Self.selectSubprotocol(upgradeRequest.headers, subprotocols) ?? ""
         return context.eventLoop.makeCompletedFuture {
-            try start(channel, spoken, HTTPExchange.accessToken(upgradeRequest))
+            let headers = RequestHeaders(upgradeRequest.headers)
+            try start(channel, spoken, HTTPExchange.accessToken(upgradeRequest, headers))
         }
     }
 }
