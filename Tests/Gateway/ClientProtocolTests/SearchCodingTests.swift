@@ -77,6 +77,24 @@ import Testing
         #expect(try ActorSearch(query: search.query[...]) == search)
     }
 
+    @Test("A search that was built in code is normalized and validated")
+    func aSearchFromCodeIsValidated() throws {
+        var search = ActorSearch(ActorFilter(statuses: ["Failed"], fields: ["key"]))
+        try search.validate()
+        #expect(search.filter == ActorFilter(statuses: ["failed"], fields: ["key"]))
+        search.filter.kinds = Set((0..<ActorSearch.parametersMax).map { "k\($0)" })
+        let invalid: [ActorSearch] = [
+            search, ActorSearch(limit: 0), ActorSearch(ActorFilter(step: "")),
+            ActorSearch(after: SearchPosition("0aff~k/a")),
+        ]
+        for original in invalid {
+            #expect(throws: ActorError.self) {
+                var copy = original
+                try copy.validate()
+            }
+        }
+    }
+
     @Test("A merged page ends where a node may have more")
     func aMergedPageEndsWhereANodeMayHaveMore() throws {
         func result(_ keys: [String], hasMore: Bool) throws -> SearchResult {

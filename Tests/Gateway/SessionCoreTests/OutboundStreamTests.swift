@@ -55,6 +55,19 @@ import Testing
         #expect(session.streams.openCount == 0 && session.inFlightCount == 0)
     }
 
+    @Test("A value skips the buffer only within its credit and behind no other value")
+    func aValueSkipsTheBufferOnlyWithinItsCredit() throws {
+        var session = session()
+        try open(1, credit: 1, in: &session)
+        var taken: [Bool] = [2, 1, 1].map { session.streams.takeCredit(of: $0) }
+        session.streams.append(Payload("7"), position: nil, to: 1)
+        _ = session.receive(.credit(id: 1, 2))
+        taken.append(session.streams.takeCredit(of: 1))
+        #expect(drain(&session) == ["1:7"])
+        taken.append(session.streams.takeCredit(of: 1))
+        #expect(taken == [false, true, false, false, true])
+    }
+
     @Test("Open streams are limited and do not pause reading")
     func openStreamsAreLimitedAndDoNotPauseReading() throws {
         var session = session(streamsMax: 3)
