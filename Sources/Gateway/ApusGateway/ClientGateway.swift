@@ -195,8 +195,9 @@ package final class ClientGateway: Sendable {
             HTTPRequestDecoder(leftOverBytesStrategy: .forwardBytes, limitConfiguration: limits)
         }
         let decoding = ByteToMessageHandler(decoder)
-        let pipeline = HTTPServerPipelineHandler()
-        let handler = HTTPConnectionHandler(gateway: context, inbox: inbox, activity: activity)
+        let sequencer = RequestSequencer()
+        let handler = HTTPConnectionHandler(
+            gateway: context, inbox: inbox, activity: activity, sequencer: sequencer)
         let activityBound = NIOLoopBound(activity, eventLoop: channel.eventLoop)
         let upgrader = WebSocketUpgrader(
             path: ClientWire.path, subprotocols: [ClientWire.subprotocol, ClientWire.subprotocolCBOR],
@@ -210,10 +211,11 @@ package final class ClientGateway: Sendable {
             try channel.pipeline.syncOperations.addHandlers(ByteToMessageHandler(decoder), handler)
         }
         let gate = UpgradeGate(
-            upgrader, encoder: encoder, decoder: decoder, decoding: decoding, others: [handler, pipeline])
+            upgrader, encoder: encoder, decoder: decoder, decoding: decoding, others: [handler, sequencer])
         try channel.pipeline.syncOperations.addHandlers([
-            activity, encoder, decoding, pipeline, gate, handler,
+            activity, encoder, decoding, sequencer, gate, handler,
         ])
+        handler.onResponseEnd = gate.responseEnded
     }
 }
 

@@ -97,8 +97,13 @@ final class ActivityHandler: ChannelInboundHandler {
     /// Returns the connection's current activity. The active protocol handler sets this closure.
     var activity: (_ hasUnfinishedBytes: Bool) -> ConnectionDeadlines.Activity = { _ in .handshake }
     let timer: ConnectionTimer
+    /// The context for writing encoded bytes, which bypass the protocol handlers but not TLS.
+    private(set) var context: ChannelHandlerContext?
 
     init(watch: ConnectionTimer) { self.timer = watch }
+
+    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+    func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
 
     func messageEnded() { hasUnfinishedBytes = false }
 

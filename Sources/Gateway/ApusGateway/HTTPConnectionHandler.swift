@@ -8,7 +8,7 @@ import NIOHTTP1
 struct GatewayStopping: Sendable {}
 
 /// Serves the HTTP requests of one connection sequentially, on its event loop. The preceding
-/// `HTTPServerPipelineHandler` buffers pipelined requests.
+/// `RequestSequencer` buffers pipelined requests.
 final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandler, DeliveryReceiver,
     TokenHolder
 {
@@ -21,7 +21,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         case answering(HTTPExchange)
         /// The response body is being streamed.
         case streaming(any StreamedBody, keepAlive: Bool)
-        /// The response is written except for its end, which waits until the channel is writable.
+        /// The response is complete, but the socket has not accepted all of it yet.
         case finishing(ClosePolicy)
         /// The last response has been sent. Input is discarded until the client closes.
         case draining
@@ -37,6 +37,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     let gateway: GatewayContext
     let inbox: LoopWorkQueue
     private let activity: ActivityHandler
+    private let sequencer: RequestSequencer
+    /// Called after each response, before the next request is received.
+    var onResponseEnd: (ChannelHandlerContext) -> Void = { _ in }
     private(set) var context: ChannelHandlerContext?
     private var phase = Phase.idle
     private var exchangeCount: UInt64 = 0
@@ -45,10 +48,13 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     private(set) var isStopping = false
     var pendingDeliveries: Int = 0
 
-    init(gateway: GatewayContext, inbox: LoopWorkQueue, activity: ActivityHandler) {
+    init(
+        gateway: GatewayContext, inbox: LoopWorkQueue, activity: ActivityHandler, sequencer: RequestSequencer
+    ) {
         self.gateway = gateway
         self.inbox = inbox
         self.activity = activity
+        self.sequencer = sequencer
     }
 
     func handlerAdded(context: ChannelHandlerContext) {
@@ -63,6 +69,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     func handlerRemoved(context: ChannelHandlerContext) {
         self.context = nil
+        onResponseEnd = { _ in }
         releaseResources()
         activity.activity = { _ in .handshake }
         // Until the WebSocket handler is added, a timeout closes the channel directly.
@@ -115,6 +122,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             exchange.upload?.sendNextPart(exchange, self)
         case (.end, .receiving(let exchange)):
             activity.messageEnded()
+            sequencer.pause()
             phase = .answering(exchange)
             perform(exchange)
             activity.timer.record(currentActivity(false))
@@ -260,59 +268,46 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     /// Writes the response to the current request. If `closing` is true, the connection closes afterwards.
     func respond(_ answer: GatewayResponse, closing: Bool = false) {
-        guard let context else { return }
+        guard let socket = activity.context, context != nil else { return }
         let exchange = currentExchange
         let answer = exchange?.mcpCall?.result(from: answer) ?? answer.adapted(to: exchange)
         let keepAlive =
             exchange?.keepAlive == true && !closing && !isStopping && !gateway.drainTracker.hasBegun
         let isMidRequest = if case .receiving = phase { true } else { false }
         phase = .finishing(ClosePolicy(keepAlive: keepAlive, lingers: isMidRequest || closing))
-        activity.timer.setWriteState(pending: true)
-        context.write(wrapOutboundOut(.head(answer.head(for: exchange, keepAlive: keepAlive))), promise: nil)
-        if exchange?.method != .HEAD, !answer.body.isEmpty { write(answer.body, context) }
-        // A short response is flushed together with its end.
-        if !context.channel.isWritable { context.flush() }
-        // Ending the response starts the next pipelined request. Wait until the client reads, because unread
-        // responses would otherwise accumulate in memory.
-        if context.channel.isWritable { finishResponse() }
-    }
-
-    /// Writes the body in chunks, so that each chunk restarts the write timeout of a slow reader.
-    private func write(_ body: [UInt8], _ context: ChannelHandlerContext) {
-        var rest = ByteBuffer(bytes: body)
-        let watch = NIOLoopBound(activity.timer, eventLoop: context.eventLoop)
-        while let piece = rest.readSlice(length: min(rest.readableBytes, 256 << 10)), piece.readableBytes > 0
-        {
-            let isLast = rest.readableBytes == 0
-            let written = isLast ? nil : context.eventLoop.makePromise(of: Void.self)
-            written?.futureResult.whenComplete { _ in watch.value.recordWriteProgress() }
-            context.write(wrapOutboundOut(.body(.byteBuffer(piece))), promise: written)
+        sequencer.pause()
+        var rest = answer.encoded(for: exchange, keepAlive: keepAlive)
+        // Write a large response in chunks, so that each chunk restarts the write timeout of a slow reader.
+        while rest.readableBytes > Self.chunkBytes, let chunk = rest.readSlice(length: Self.chunkBytes) {
+            let timer = activity.timer
+            socket.write(NIOAny(chunk)).assumeIsolated().whenSuccess { timer.recordWriteProgress() }
         }
+        finishResponse(after: socket.writeAndFlush(NIOAny(rest)))
     }
 
-    func channelWritabilityChanged(context: ChannelHandlerContext) {
-        if context.channel.isWritable { finishResponse() }
-        context.fireChannelWritabilityChanged()
-    }
-
-    /// Writes the end of the current response.
-    private func finishResponse() {
-        guard case .finishing(let ending) = phase, let context else { return }
-        // Set the phase first, because the write delivers the next pipelined request reentrantly.
-        phase = ending.keepAlive ? .idle : .draining
-        let written = context.eventLoop.makePromise(of: Void.self)
-        let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
-        written.futureResult.whenComplete { _ in
-            bound.value.responseWritten(closes: !ending.keepAlive, lingers: ending.lingers)
+    /// Starts the next request only after the last write, so that unread responses cannot accumulate.
+    private func finishResponse(after write: EventLoopFuture<Void>) {
+        write.assumeIsolated().whenComplete { result in
+            if case .success = result { self.responseWritten() } else { self.context?.close(promise: nil) }
         }
-        context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: written)
-        if ending.keepAlive { activity.timer.record(currentActivity(activity.hasUnfinishedBytes)) }
+        // Most writes complete immediately, and need no timeout.
+        if case .finishing = phase { activity.timer.setWriteState(pending: true) }
     }
 
-    private func responseWritten(closes: Bool, lingers: Bool) {
+    private func responseWritten() {
+        guard case .finishing(let policy) = phase, let context else { return }
         activity.timer.setWriteState(pending: false)
-        guard closes, let context else { return }
-        guard lingers else { return context.close(promise: nil) }
+        onResponseEnd(context)
+        if policy.keepAlive, !isStopping {
+            phase = .idle
+            sequencer.resume()
+            // A pipelined request may have upgraded the connection.
+            if self.context != nil { activity.timer.record(currentActivity(activity.hasUnfinishedBytes)) }
+            return
+        }
+        phase = .draining
+        guard policy.lingers else { return context.close(promise: nil) }
+        sequencer.discardInput()
         // Closing with unread input would reset the connection and could lose the response (RFC 9112 section
         // 9.6). Close only the output, and discard input for a short time.
         context.close(mode: .output, promise: nil)
@@ -438,14 +433,15 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         guard case .streaming(let stream, let keepAlive) = phase else { return }
         let isComplete = error.map(stream.fail) ?? true
         if let output = stream.takeOutput() { write(output.bytes, units: output.units) }
+        // The write may have ended the stream reentrantly.
+        guard case .streaming(let current, _) = phase, current === stream, let context else { return }
         stream.end()
         guard isComplete else {
             phase = .closed
-            context?.close(promise: nil)
-            return
+            return context.close(promise: nil)
         }
         phase = .finishing(ClosePolicy(keepAlive: keepAlive && !isStopping, lingers: false))
-        if context?.channel.isWritable == true { finishResponse() }
+        finishResponse(after: context.writeAndFlush(wrapOutboundOut(.end(nil))))
     }
 
     // MARK: Closing
@@ -496,5 +492,6 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         }
     }
 
+    private static let chunkBytes: Int = 256 << 10
     private static let anonymousBodyMax = 64 << 10
 }

@@ -352,27 +352,44 @@ struct GatewayResponse {
         exchange.raw?.allowPreflight(in: &headers)
     }
 
-    func head(for exchange: HTTPExchange?, keepAlive: Bool) -> HTTPResponseHead {
-        var head = HTTPResponseHead(version: .http1_1, status: status)
-        head.headers.reserveCapacity(4)
-        if let exchange { Self.addCORSHeaders(exchange, to: &head.headers) }
-        head.headers.add(name: "content-type", value: contentType)
-        for (name, value) in headers { head.headers.add(name: name, value: value) }
-        head.headers.add(name: "content-length", value: String(body.count))
-        if let exchange { head.headers.add(name: "x-request-id", value: exchange.requestID) }
-        if status == .unauthorized { head.headers.add(name: "www-authenticate", value: "Bearer") }
-        if status == .unsupportedMediaType { head.headers.add(name: "accept-encoding", value: "identity") }
-        if let retryAfterSeconds { head.headers.add(name: "retry-after", value: String(retryAfterSeconds)) }
-        if !allowedMethods.isEmpty { head.headers.add(name: "allow", value: allowedMethods.joined(separator: ", ")) }
-        if status == .upgradeRequired {
-            head.headers.add(name: "upgrade", value: "websocket")
-            head.headers.add(name: "connection", value: keepAlive ? "upgrade" : "upgrade, close")
-        } else if !keepAlive {
-            head.headers.add(name: "connection", value: "close")
-        } else if exchange?.isHTTP10 == true {
-            head.headers.add(name: "connection", value: "keep-alive")
+    /// Encodes the head and the body into one buffer, which takes one write.
+    func encoded(for exchange: HTTPExchange?, keepAlive: Bool) -> ByteBuffer {
+        var buffer = ByteBufferAllocator().buffer(capacity: 192 + body.count)
+        buffer.writeString(status.code == 200 ? "HTTP/1.1 200 OK" : "HTTP/1.1 \(status.code) \(status.reasonPhrase)")
+        buffer.writeStaticString("\r\ncontent-type: ")
+        buffer.writeString(contentType)
+        if status.mayHaveResponseBody {
+            buffer.writeStaticString("\r\ncontent-length: ")
+            buffer.writeString(String(body.count))
         }
-        return head
+        if let exchange {
+            buffer.writeStaticString("\r\nx-request-id: ")
+            buffer.writeString(exchange.requestID)
+        }
+        for (name, value) in optionalHeaders(for: exchange, keepAlive: keepAlive) {
+            buffer.writeString("\r\n\(name): \(value)")
+        }
+        buffer.writeStaticString("\r\n\r\n")
+        if status.mayHaveResponseBody, exchange?.method != .HEAD { buffer.writeBytes(body) }
+        return buffer
+    }
+
+    private func optionalHeaders(for exchange: HTTPExchange?, keepAlive: Bool) -> HTTPHeaders {
+        var all = HTTPHeaders(headers)
+        if let exchange { Self.addCORSHeaders(exchange, to: &all) }
+        if case .unauthorized = status { all.add(name: "www-authenticate", value: "Bearer") }
+        if case .unsupportedMediaType = status { all.add(name: "accept-encoding", value: "identity") }
+        if let retryAfterSeconds { all.add(name: "retry-after", value: String(retryAfterSeconds)) }
+        if !allowedMethods.isEmpty { all.add(name: "allow", value: allowedMethods.joined(separator: ", ")) }
+        if case .upgradeRequired = status {
+            all.add(name: "upgrade", value: "websocket")
+            all.add(name: "connection", value: keepAlive ? "upgrade" : "upgrade, close")
+        } else if !keepAlive {
+            all.add(name: "connection", value: "close")
+        } else if exchange?.isHTTP10 == true {
+            all.add(name: "connection", value: "keep-alive")
+        }
+        return all
     }
 
     /// Returns the response head for server-sent events.

@@ -50,11 +50,9 @@ final class ResettableDecoder: ByteToMessageDecoder {
 /// Allows an upgrade on any request of a connection, and keeps serving HTTP if it is declined.
 ///
 /// NIO's upgrade handler examines only the first request, but proxies reuse connections.
-final class UpgradeGate: ChannelDuplexHandler, RemovableChannelHandler {
+final class UpgradeGate: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias InboundOut = HTTPServerRequestPart
-    typealias OutboundIn = HTTPServerResponsePart
-    typealias OutboundOut = HTTPServerResponsePart
 
     private let upgrader: any HTTPServerProtocolUpgrader & Sendable
     private let encoder: HTTPResponseEncoder
@@ -110,14 +108,12 @@ final class UpgradeGate: ChannelDuplexHandler, RemovableChannelHandler {
         context.fireChannelRead(data)
     }
 
-    func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
-        guard isUpgradeRequested, case .end = unwrapOutboundIn(data) else {
-            return context.write(data, promise: promise)
-        }
+    /// Continues decoding HTTP if the response declined an upgrade.
+    func responseEnded(_ context: ChannelHandlerContext) {
+        guard isUpgradeRequested else { return }
         isUpgradeRequested = false
         // A response before the end of the request closes the connection, so it needs no new decoder.
         if isRequestComplete { decoder.reset() }
-        context.write(data, promise: promise)
         guard isRequestComplete, decoder.hasUndecodedBytes,
             let place = try? context.pipeline.syncOperations.context(handler: decoderHandler)
         else { return }
