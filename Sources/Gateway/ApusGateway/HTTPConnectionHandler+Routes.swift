@@ -21,11 +21,10 @@ extension HTTPConnectionHandler {
 
     func perform(_ exchange: HTTPExchange) {
         if exchange.isPreflight { return respond(.preflight) }
-        let resume = { [self] (_: KindDecision) in if isPending(exchange) { route(exchange) } }
-        if gateway.access.awaitKey(for: exchange.credentials, reply: inbox.authCallback(for: self, resume)) {
-            return
-        }
-        route(exchange)
+        let awaitsKey = gateway.access.awaitKey(
+            for: exchange.credentials,
+            reply: inbox.authCallback(for: self) { _ in if self.isPending(exchange) { self.route(exchange) } })
+        if !awaitsKey { route(exchange) }
     }
 
     private func route(_ exchange: HTTPExchange) {

@@ -12,11 +12,11 @@ package enum HTTPRoute: Hashable, Sendable {
     /// Metrics in the Prometheus format.
     case metrics
     /// A page of actors, or their counts.
-    case search(ActorSearch)
+    indirect case search(ActorSearch)
     /// The search attributes of all kinds.
     case attributes
     /// A management command that applies to one page of search results.
-    case bulkCommand(String, ActorSearch)
+    indirect case bulkCommand(String, ActorSearch)
     /// An operation on an actor, with the values from the path and the query.
     case actor(ActorAddress, OperationDefinition, [String: String] = [:])
     /// An ambiguous path that ends with `/database`. It refers to the second actor, whose key includes that

@@ -12,7 +12,7 @@ enum Delivery: Sendable {
     case verdict(KindDecision, then: NIOLoopBound<(KindDecision) -> Void>)
     case result(Result<ActorReply, ActorError>, then: NIOLoopBound<(Result<ActorReply, ActorError>) -> Void>)
     case document(Result<Payload, ActorError>)
-    case response(GatewayResponse)
+    indirect case response(GatewayResponse)
     case map(id: UInt64, Result<Payload, ActorError>)
 }
 

@@ -26,6 +26,8 @@ package enum RequestIdentity: Hashable, Sendable {
 package struct ActorRequest: Sendable {
     /// The parsed input of an `OperationDefinition`. Each case has its own handler in the runtime.
     package enum Operation: Sendable {
+        // Large, rare cases are indirect, because every request is copied several times.
+
         /// Creates the actor with an optional input, unless it exists.
         case getOrCreate(input: Payload?)
         /// Creates the actor, or fails with `actor.duplicate_key`.
@@ -35,7 +37,7 @@ package struct ActorRequest: Sendable {
         /// The history of the run. Never wakes or creates the actor.
         case history
         /// Performs a read-only operation that has no case of its own. Never wakes or creates the actor.
-        case read(any ReadOperation)
+        indirect case read(any ReadOperation)
         /// Waits until the run ends, and returns its output. Never wakes the actor.
         case awaitRun
         /// Performs an action or a query; creates the actor if it is absent.
@@ -51,17 +53,17 @@ package struct ActorRequest: Sendable {
         /// Destroys the actor and deletes its data.
         case destroy
         /// Destroys the actor if it meets a condition. The reply is an `output` with a `SteeringOutcome`.
-        case delete(CommandCondition)
+        indirect case delete(CommandCondition)
         /// Applies a management command. The reply is an `output` with a `SteeringOutcome`.
-        case steer(Steering)
+        indirect case steer(Steering)
         /// Accesses the actor's database directly, bypassing its code. The reply is an `output`.
-        case database(DatabaseRequest)
+        indirect case database(DatabaseRequest)
         /// Passes an HTTP request to `onRequest`; creates the actor if it is absent. The reply is streamed.
-        case http(RawRequest)
+        indirect case http(RawRequest)
         /// Opens, uses, closes or lists connections.
         case connection(ConnectionRequest)
         /// Writes, reads, lists or deletes blobs. The reply is an `output`.
-        case blob(BlobRequest)
+        indirect case blob(BlobRequest)
     }
 
     package var target: ActorAddress

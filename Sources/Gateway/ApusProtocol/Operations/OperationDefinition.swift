@@ -81,7 +81,7 @@ package final class OperationDefinition: Sendable, Hashable {
 
     /// Returns the definition of a reserved action, or `nil` for any other name.
     package static func named(action: String) -> OperationDefinition? {
-        action.utf8.starts(with: "apus:".utf8) ? byAction[action] : nil
+        action.hasPrefix("apus:") ? byAction[action] : nil
     }
 
     package static func == (a: OperationDefinition, b: OperationDefinition) -> Bool { a === b }
