@@ -184,6 +184,21 @@ import Testing
         }
     }
 
+    @Test("A half-close or a malformed request waits behind pipelined requests", arguments: ["", "?\r\n\r\n"])
+    func endOfInputWaitsBehindPipelinedRequests(tail: String) async throws {
+        try await RunningGateway.with { running in
+            let http = try await running.connect()
+            let action = "POST /actors/counter/a/actions/increment HTTP/1.1\r\nCONTENT-Length: 1\r\n\r\n1"
+            // The gateway responds to an unknown path without leaving its thread.
+            let unknown = String(repeating: "GET /nothing HTTP/1.1\r\n\r\n", count: 20)
+            try await http.send(action + unknown + action + tail)
+            try await http.closeOutput()
+            let expected: [Int] = [200] + [Int](repeating: 404, count: 20) + [200]
+            for status in expected { #expect(try await http.takeResponse().status == status) }
+            #expect(await http.takeAll().prefix(12) == (tail.isEmpty ? "" : "HTTP/1.1 400"))
+        }
+    }
+
     @Test("Pipelined requests get responses in order, and HTTP/1.0 closes the connection")
     func pipelinedResponsesKeepOrder() async throws {
         try await RunningGateway.with { running in

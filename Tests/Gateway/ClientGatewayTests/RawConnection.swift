@@ -72,6 +72,7 @@ final class RawConnection {
         channel.writeAndFlush(ByteBuffer(bytes: bytes), promise: nil)
     }
     func close() async throws { try await channel.close() }
+    func closeOutput() async throws { try await channel.close(mode: .output) }
     /// Waits until the connection closes, without reading.
     func waitUntilClosed() async { try? await channel.closeFuture.get() }
     func stopReading() async throws { try await channel.setOption(.autoRead, value: false).get() }
