@@ -219,6 +219,9 @@ package final class ClientGateway: Sendable {
     }
 }
 
+/// The event that every connection receives when the node begins to shut down.
+struct GatewayStopping: Sendable {}
+
 /// The open connections of a gateway.
 final class ConnectionRegistry: Sendable {
     private struct State {

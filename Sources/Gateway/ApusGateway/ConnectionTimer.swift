@@ -41,7 +41,11 @@ final class ConnectionTimer {
         if pending { arm() }
     }
 
-    func recordWriteProgress() { deadlines.recordWriteProgress(now: Self.now(loop)) }
+    /// Restarts the write timeout, or stops it if all output has been written.
+    func recordWriteProgress(isComplete: Bool = false) {
+        guard !isComplete else { return setWriteState(pending: false) }
+        deadlines.recordWriteProgress(now: Self.now(loop))
+    }
 
     /// Disables the timer and releases the callbacks, which retain the connection.
     func end() {

@@ -4,9 +4,6 @@ import Logging
 import NIOCore
 import NIOHTTP1
 
-/// The event that every connection receives when the node begins to shut down.
-struct GatewayStopping: Sendable {}
-
 /// Serves the HTTP requests of one connection sequentially, on its event loop. The preceding
 /// `RequestSequencer` buffers pipelined requests.
 final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandler, DeliveryReceiver,
@@ -419,11 +416,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     private func streamOutputWritten(_ stream: any StreamedBody, bytes: Int, units: Int) {
         guard case .streaming(let current, _) = phase, current === stream else { return }
         let canContinue = stream.didWrite(bytes: bytes, units: units)
-        if stream.isWritten {
-            activity.timer.setWriteState(pending: false)
-        } else {
-            activity.timer.recordWriteProgress()
-        }
+        activity.timer.recordWriteProgress(isComplete: stream.isWritten)
         if !canContinue { endStream() }
     }
 

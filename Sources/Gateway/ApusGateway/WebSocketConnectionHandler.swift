@@ -405,11 +405,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
 
     private func didWrite(_ bytes: Int, frames: Int) {
         session.outbound.recordFlush(bytes: bytes, frames: frames)
-        if session.outbound.pendingFrames == 0 {
-            activity.timer.setWriteState(pending: false)
-        } else {
-            activity.timer.recordWriteProgress()
-        }
+        activity.timer.recordWriteProgress(isComplete: session.outbound.pendingFrames == 0)
         resumeSubscriptions()
         resumeReading()
         closeIfDrained()
