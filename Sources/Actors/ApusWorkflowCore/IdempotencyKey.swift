@@ -10,7 +10,7 @@ package enum StableNames {
         path.write(to: &writer)
         let high = XXH64.hash(writer.bytes, seed: 0x6170_7573)
         let low = XXH64.hash(writer.bytes, seed: high)
-        return hex(high) + hex(low)
+        return high.hexadecimal(digits: 16) + low.hexadecimal(digits: 16)
     }
 
     /// Returns the seed for a scope's random numbers, starting with number `count`.
@@ -20,11 +20,6 @@ package enum StableNames {
         path.write(to: &writer)
         writer.varint(count)
         return XXH64.hash(writer.bytes, seed: 0x7365_6564)
-    }
-
-    private static func hex(_ word: UInt64) -> String {
-        let digits = String(word, radix: 16)
-        return String(repeating: "0", count: 16 - digits.count) + digits
     }
 }
 

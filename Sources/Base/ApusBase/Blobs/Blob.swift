@@ -37,9 +37,7 @@ public struct Blob: Codable, Hashable, Sendable {
 
     /// Returns an identifier that cannot be guessed, so that clients cannot forge a reference to the blob.
     package static func randomID() -> String {
-        SessionID(high: .random(in: 0 ... .max), low: .random(in: 0 ... .max)).description.filter {
-            $0 != "-"
-        }
+        (0..<2).map { _ in UInt64.random(in: 0 ... .max).hexadecimal(digits: 16) }.joined()
     }
 
     package static func isValid(id: String) -> Bool {
