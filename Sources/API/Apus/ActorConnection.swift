@@ -15,6 +15,8 @@ import ApusProtocol
 public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable {
     private var storedRecord: ConnectionRecord
     private var changedState: Definition.PerConnectionState?
+    /// The coding of `changedState`, with the stored members that its type does not read.
+    private var stateCoding: EvolvingValue<Definition.PerConnectionState>?
     private var changedPresence: Definition.ConnectionPresence??
 
     init(_ record: ConnectionRecord) { storedRecord = record }
@@ -50,7 +52,18 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
             else { return changedState ?? Definition.PerConnectionState() }
             return decoded
         }
-        set { changedState = newValue }
+        _modify {
+            var value = changedState.take() ?? loadState()
+            defer { changedState = value }
+            yield &value
+        }
+    }
+
+    private mutating func loadState() -> Definition.PerConnectionState {
+        var coding = EvolvingValue<Definition.PerConnectionState>()
+        let loaded = storedRecord.state.isEmpty ? nil : try? coding.load(storedRecord.state)
+        stateCoding = coding
+        return loaded ?? state
     }
 
     /// The value that all connected clients see for this user, up to 1 KiB of JSON.
@@ -68,11 +81,7 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
     /// Returns the record to store, including any changes to `state` and `presence`.
     func updatedRecord() throws -> ConnectionRecord {
         var record = storedRecord
-        if let changedState {
-            var coding = EvolvingValue<Definition.PerConnectionState>()
-            if !storedRecord.state.isEmpty { try? coding.keepUnreadMembers(of: storedRecord.state) }
-            record.state = try coding.encode(changedState)
-        }
+        if let changedState, var stateCoding { record.state = try stateCoding.encode(changedState) }
         if let changedPresence { record.presence = try changedPresence.map(PayloadCoding.encode) }
         return record
     }

@@ -43,15 +43,16 @@ extension Workflow {
 }
 
 extension RecordReader {
-    /// Keeps the members of a loop's state that its type does not read, and reports them to a deploy check.
-    func keepUnreadMembers<Value>(of stored: [UInt8], in coding: inout EvolvingValue<Value>) throws {
-        guard stored.contains(UInt8(ascii: "{")) else { return }
-        try read(Value.self) { try coding.keepUnreadMembers(of: stored) }
+    /// Decodes a loop's state. Keeps the members that its type does not read, and reports them to a deploy
+    /// check.
+    func load<Value>(_ stored: [UInt8], with coding: inout EvolvingValue<Value>) throws -> Value {
+        let value = try read(Value.self) { try coding.load(stored) }
         for path in coding.unreadPaths {
             let remedy = StateCoding.remedy(
                 forUnread: path, in: "\(Value.self), which must be a DurableState")
             driver.reportDeployProblem?("the loop \"\(name)\" does not read \"\(path)\" in its state; \(remedy)")
         }
+        return value
     }
 
     /// Stalls the run because its history is incompatible with the code. Returns the error to throw.

@@ -50,9 +50,8 @@ extension Workflow {
         var place = try await driver.enterLoop(name, in: scope, state: try coding.encode(state))
         let record = recordReader(for: name)
         if let result = place.result { return try record.read(Result.self, from: result) }
-        try record.keepUnreadMembers(of: place.state, in: &coding)
+        var state = try record.load(place.state, with: &coding)
         while true {
-            var state = try record.read(LoopState.self) { try coding.decode(place.state) }
             var iteration = iteration(place.iteration, of: name, scope: place.scope)
             let step: LoopStep<Result>
             do { step = try await body(&iteration, &state) } catch {
@@ -71,6 +70,8 @@ extension Workflow {
                     of: place.loop, after: place.iteration, scope: place.scope, state: place.state,
                     keepsIterations: keepsIterations)
                 place.iteration += 1
+                // Continue from the recorded state, as a replay would.
+                state = try record.read(LoopState.self) { try coding.decode(place.state) }
             }
         }
     }

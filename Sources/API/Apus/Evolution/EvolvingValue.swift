@@ -1,15 +1,19 @@
+import Synchronization
+
 /// Decodes and encodes a loop state or a connection state without losing the members that its type does not
 /// read. If the type is a `DurableState`, its `propertyChanges` apply.
 struct EvolvingValue<Value: Codable> {
-    private let coding: StateCoding = StateCoding(
-        Value.self as? any DurableState.Type ?? NoState.self, migrates: false)
+    private let coding: StateCoding = .shared(for: Value.self)
     private var unreadValues: UnreadValues?
 
     var unreadPaths: [String] { Set(unreadValues?.paths ?? []).sorted() }
 
-    /// Collects the unread members of a stored value, which `encode` then adds to each new value.
-    mutating func keepUnreadMembers(of stored: [UInt8]) throws {
-        unreadValues = try coding.read(Value.self, from: stored, coding.removals).unreadValues
+    /// Decodes a stored value and collects its unread members, which `encode` then adds to each new value.
+    mutating func load(_ stored: [UInt8]) throws -> Value {
+        guard stored.contains(UInt8(ascii: "{")) else { return try decode(stored) }
+        let loaded = try coding.read(Value.self, from: stored, coding.removals)
+        unreadValues = loaded.unreadValues
+        return loaded.state
     }
 
     func decode(_ stored: [UInt8]) throws -> Value {
@@ -20,5 +24,17 @@ struct EvolvingValue<Value: Codable> {
         let plain = try PayloadCoding.encode(value)
         unreadValues = unreadValues?.reattached(plain)
         return try coding.storedForm(unreadValues?.mergedJSON ?? plain)
+    }
+}
+
+extension StateCoding {
+    private static let byType: Mutex<[ObjectIdentifier: StateCoding]> = Mutex([:])
+
+    fileprivate static func shared(for type: Any.Type) -> StateCoding {
+        if let coding = byType.withLock({ $0[ObjectIdentifier(type)] }) { return coding }
+        // `propertyChanges` is user code and may trap, so it must not run under the lock.
+        let coding = StateCoding(type as? any DurableState.Type ?? NoState.self, migrates: false)
+        byType.withLock { $0[ObjectIdentifier(type)] = coding }
+        return coding
     }
 }
