@@ -10,15 +10,15 @@ import Logging
 struct StepRunner {
     struct State {
         /// The steps that have not ended.
-        fileprivate var activeSteps: [RunCore.Ticket: StepExecution] = [:]
+        fileprivate var activeSteps: TicketTable<StepExecution> = TicketTable()
     }
 
     let run: RunContext
 
     var emitter: StepEmitter { StepEmitter(runner: self) }
-    var runningSteps: [StepExecution] { run.state.steps.activeSteps.values.filter(\.isRunning) }
+    var runningSteps: [StepExecution] { run.state.steps.activeSteps.map(\.value).filter(\.isRunning) }
 
-    /// Frees the storage that the empty dictionary would otherwise keep.
+    /// Frees the storage that the empty table would otherwise keep.
     func releaseMemory() { if run.state.steps.activeSteps.isEmpty { run.state.steps = State() } }
 
     // MARK: Starting a step

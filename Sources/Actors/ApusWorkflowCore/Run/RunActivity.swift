@@ -33,7 +33,7 @@ struct RunActivity {
     private(set) var diagnosis = RunDiagnosis()
 
     init(
-        steps: [RunCore.Ticket: StepProgress], waits: [RunCore.Ticket: RunCore.Wait],
+        steps: TicketTable<StepProgress>, waits: [RunCore.Ticket: RunCore.Wait],
         forks: [WorkflowCore.Node: Fork], history: WorkflowCore
     ) {
         startedAt = history.replayTime()
@@ -54,7 +54,7 @@ struct RunActivity {
 
     /// Returns the running attempts, then the retry waits, then the other waits, each in start order.
     private static func activeBranches(
-        _ steps: [RunCore.Ticket: StepProgress], _ waits: [RunCore.Ticket: RunCore.Wait]
+        _ steps: TicketTable<StepProgress>, _ waits: [RunCore.Ticket: RunCore.Wait]
     ) -> [ActiveBranch] {
         let attempts = steps.filter { $0.value.phase == .running }.sorted { $0.key < $1.key }
         let ordered = waits.sorted {

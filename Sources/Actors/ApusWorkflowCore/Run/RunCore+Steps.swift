@@ -170,7 +170,7 @@ extension RunCore {
     /// Starts the held steps, because this node keeps the partition.
     package mutating func releaseHeldSteps(at time: Timestamp) -> [(ticket: Ticket, move: StepDecision)] {
         heldStepCount = 0
-        return steps.filter { $0.value.phase == .held }.keys.sorted().compactMap { ticket in
+        return steps.filter { $0.value.phase == .held }.map(\.key).sorted().compactMap { ticket in
             steps[ticket]?.phase = .due
             return begin(ticket, isHeld: false, at: time).map { (ticket, $0) }
         }
@@ -207,11 +207,11 @@ extension RunCore {
 
     /// Returns the steps whose attempts have timed out, in ticket order.
     package func overdueSteps(at time: Timestamp) -> [Ticket] {
-        steps.filter { ($0.value.deadline ?? .max) <= time.rawValue }.keys.sorted()
+        steps.filter { ($0.value.deadline ?? .max) <= time.rawValue }.map(\.key).sorted()
     }
 
     /// The earliest deadline of any running attempt.
-    package var nextTimeout: UInt64? { steps.values.compactMap(\.deadline).min() }
+    package var nextTimeout: UInt64? { steps.lazy.compactMap(\.value.deadline).min() }
 
     // MARK: After an attempt
 
@@ -304,7 +304,7 @@ extension RunCore {
     }
 
     private func tickets(under scope: Node) -> [Ticket] {
-        steps.filter { history.isUnder($0.value.scope.index, scope.index) }.keys.sorted()
+        steps.filter { history.isUnder($0.value.scope.index, scope.index) }.map(\.key).sorted()
     }
 
     /// Returns the operation to record for an interrupted step, or nil if its stored entry is still correct.
@@ -339,10 +339,11 @@ extension RunCore {
     }
 
     /// The number of running attempts.
-    package var runningAttemptCount: Int { steps.values.count { $0.phase == .running } }
+    package var runningAttemptCount: Int { steps.count { $0.value.phase == .running } }
 
     /// The path of a running step that cannot be retried, if there is one.
     package var runningUnretryableStep: HistoryPath? {
-        steps.values.first { $0.phase == .running && $0.isSingleAttempt }.map { history.path(of: $0.node) }
+        steps.first { $0.value.phase == .running && $0.value.isSingleAttempt }
+            .map { history.path(of: $0.value.node) }
     }
 }

@@ -46,7 +46,7 @@ package struct RunCore: ~Copyable, Sendable {
     /// The failure that caused the rollback in progress.
     package private(set) var rollbackCause: FailureRecord?
     /// Steps that have not ended, by their tickets.
-    package internal(set) var steps: [Ticket: StepProgress] = [:]
+    package internal(set) var steps: TicketTable<StepProgress> = TicketTable()
     package internal(set) var waits: [Ticket: Wait] = [:]
     /// The unfinished joins and races.
     package private(set) var forks: [Node: Fork] = [:]
@@ -120,8 +120,8 @@ package struct RunCore: ~Copyable, Sendable {
     /// Stops the current execution, and returns its pending operations (W45).
     package mutating func close() -> PendingOperations {
         isClosed = true
-        defer { (steps, waits, forks, heldStepCount) = ([:], [:], [:], 0) }
-        return PendingOperations(steps: Array(steps.keys), waits: Array(waits.keys), forks: Array(forks.keys))
+        defer { (steps, waits, forks, heldStepCount) = (TicketTable(), [:], [:], 0) }
+        return PendingOperations(steps: steps.map(\.key), waits: Array(waits.keys), forks: Array(forks.keys))
     }
 
     /// Requests a new execution, now or in the actor's next activation.
@@ -227,7 +227,7 @@ package struct RunCore: ~Copyable, Sendable {
 
     /// Whether the replay has reached a step or a wait in every active branch.
     var hasReplayedAllBranches: Bool {
-        let atSteps = steps.keys.count { waits[$0] == nil }
+        let atSteps = steps.count { waits[$0.key] == nil }
         return waits.count + atSteps >= activeBranchCount
     }
 
@@ -278,8 +278,8 @@ extension RunCore {
         transition(to: status, at: time, failure: failure)
         if status == .failed, let failure { record.diagnosis = RunDiagnosis(of: failure, in: history) }
         isClosed = true
-        // Release the dictionary's capacity.
-        if steps.isEmpty { steps = [:] }
+        // Release the table's capacity.
+        if steps.isEmpty { steps = TicketTable() }
     }
 
     /// Starts the rollback of a run whose code has failed.
