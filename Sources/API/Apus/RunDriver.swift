@@ -20,7 +20,11 @@ package protocol RunDriver: AnyObject, Sendable {
 
     /// Searches the actors of all partitions.
     @concurrent func search(_ search: ActorSearch) async throws -> SearchResult
-    @concurrent func step(_ request: StepRequest) async throws -> OperationResult
+    /// Whether a step must call `waitUntilAllowed` before it starts.
+    var gatesSteps: Bool { get }
+    @concurrent func waitUntilAllowed(_ request: StepRequest) async throws
+    /// Starts a step, and resumes the continuation with its outcome. Callable from any thread.
+    func startStep(_ request: StepRequest, _ continuation: UnsafeContinuation<OperationResult, any Error>)
     /// Waits until the named step could start immediately. Does not wait if the operation `earlier` is
     /// already recorded.
     @concurrent func reserve(
@@ -95,6 +99,15 @@ package protocol RunDriver: AnyObject, Sendable {
     ) async throws
     /// Runs the branches of a join or race concurrently, and returns their outcomes in order.
     @concurrent func fork(_ request: ForkRequest) async throws -> [BranchResult]
+}
+
+extension RunDriver {
+    /// Performs a step. The request is an autoclosure so that the suspended task does not retain it.
+    @inline(__always)
+    func step(_ request: @autoclosure () -> StepRequest) async throws -> OperationResult {
+        if gatesSteps { try await waitUntilAllowed(request()) }
+        return try await withUnsafeThrowingContinuation { startStep(request(), $0) }
+    }
 }
 
 package enum SleepDeadline: Sendable {

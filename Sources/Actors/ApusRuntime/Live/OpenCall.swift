@@ -36,13 +36,13 @@ class OpenCall: OpenEntry, @unchecked Sendable {
 /// `@unchecked Sendable`: used only on its actor's shard.
 final class OpenOperation<Value: Sendable>: OpenCall, @unchecked Sendable {
     private let continuation: UnsafeContinuation<Value, any Error>
-    private let epochEndError: any Error
+    private let epochEndError: (any Error)?
 
-    /// Registers the call with `actor`. The continuation throws `lost` if the epoch ends before the call
-    /// completes.
+    /// Registers the call with `actor`. The continuation throws `lost`, or `RunClosed` by default, if the
+    /// epoch ends before the call completes.
     init(
         _ continuation: UnsafeContinuation<Value, any Error>, of actor: any OpenCallOwner,
-        lost: any Error = RunClosed()
+        lost: (any Error)? = nil
     ) {
         self.continuation = continuation
         self.epochEndError = lost
@@ -53,5 +53,5 @@ final class OpenOperation<Value: Sendable>: OpenCall, @unchecked Sendable {
 
     func succeed() where Value == Void { resume(.success(())) }
 
-    override func failAtEpochEnd() { resume(.failure(epochEndError)) }
+    override func failAtEpochEnd() { resume(.failure(epochEndError ?? RunClosed())) }
 }

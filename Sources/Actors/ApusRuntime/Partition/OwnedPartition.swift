@@ -294,14 +294,14 @@ final class OwnedPartition: @unchecked Sendable {
 enum Release {
     case call(() -> Void)
     /// Resumes a run with the result of its step.
-    case step(StepExecution, value: any Sendable)
+    case step(OpenOperation<OperationResult>, value: any Sendable)
     /// A closure that receives true after the commit, or false if the epoch ends first.
     case callback((_ isCommitted: Bool) -> Void)
 
     func perform() {
         switch self {
         case .call(let body): body()
-        case .step(let step, let value): step.resume(.success(.fresh(value)))
+        case .step(let call, let value): call.resume(.success(.fresh(value)))
         case .callback(let body): body(true)
         }
     }

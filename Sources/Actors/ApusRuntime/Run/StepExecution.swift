@@ -8,12 +8,14 @@ import ApusWorkflowCore
 /// A step in progress, and the executor of its body (the *effect*). `RunCore` counts its attempts.
 ///
 /// `@unchecked Sendable`: the mutable state is used only on its actor's shard.
-final class StepExecution: OpenCall, @unchecked Sendable {
+final class StepExecution: @unchecked Sendable {
     let runner: StepRunner
     let request: StepRequest
     let node: WorkflowCore.Node
     let ticket: RunCore.Ticket
-    private let continuation: StepContinuation
+    /// The suspended workflow code. Only this small object waits for the commit of the result, so the step
+    /// is freed while it is still in the CPU cache.
+    let call: OpenOperation<OperationResult>
     var task: Task<Void, Never>?
     /// The number of the latest attempt; 0 before the first.
     var attempt: UInt64 = 0
@@ -56,13 +58,7 @@ final class StepExecution: OpenCall, @unchecked Sendable {
         self.request = request
         self.node = node
         self.ticket = ticket
-        self.continuation = continuation
-        super.init(of: runner.run.host)
-    }
-
-    /// Resumes the run's code, at most once.
-    func resume(_ result: Result<OperationResult, any Error>) {
-        if unregister() { continuation.resume(with: result) }
+        call = OpenOperation(continuation, of: runner.run.host)
     }
 
     /// Ends the running attempt and reports its duration. `error`, if set, is recorded on the attempt's span.
@@ -73,8 +69,6 @@ final class StepExecution: OpenCall, @unchecked Sendable {
             runner.run.host.report(.attemptEnded(micros: SystemClock.uptimeMicros - start))
         }
     }
-
-    override func failAtEpochEnd() { resume(.failure(RunClosed())) }
 }
 
 extension StepExecution: UserCode {

@@ -272,7 +272,7 @@ struct StepRunner {
                 return finish(step, value.bytes, .fresh(value.value))
             }
             guard let entry = end(step, .completed(value: value.bytes)) else { return }
-            run.host.record([], noting: entry, .step(step, value: value.value))
+            run.host.record([], noting: entry, .step(step.call, value: value.value))
         case .failure(let error): attemptThrew(step, error)
         }
     }
@@ -299,9 +299,9 @@ struct StepRunner {
             run.host.pendingByteCount + operations.byteCount <= ActorCommit.pendingBytesMax
         {
             run.host.addToCommit(operations)
-            return step.resume(.success(result))
+            return step.call.resume(.success(result))
         }
-        run.host.record(turn, also: operations) { step.resume(.success(result)) }
+        run.host.record(turn, also: operations) { [call = step.call] in call.resume(.success(result)) }
         if !turn.posts.isEmpty { run.outbox.refresh() }
     }
 
@@ -320,7 +320,7 @@ struct StepRunner {
         guard let entry = end(step, .uncommitted(value: bytes, pending)) else { return }
         let operations = [TurnOperation(entry)] + run.compensations.add(step, result)
         run.host.addToCommit(operations)
-        step.resume(.failure(run.stall(reason, cause: error)))
+        step.call.resume(.failure(run.stall(reason, cause: error)))
     }
 
     /// Ends a step and returns its final history entry, or nil if the step was already closed.
@@ -431,7 +431,7 @@ struct StepRunner {
         let error = error(at: step.node, failure, timedOut: timedOut, progress.attempts, progress.failures)
         let hook = run.execution.runFailureHook(subject, failure)
         run.host.record(hook, also: [run.put(entry, at: step.node)] + compensation) {
-            step.resume(.failure(error))
+            step.call.resume(.failure(error))
         }
     }
 
@@ -471,7 +471,7 @@ struct StepRunner {
             }
             abandonAttempt(of: step, "cancelled")
             if run.host.isAwake { emitter.end(step, .cancelled) }
-            step.failAtEpochEnd()
+            step.call.failAtEpochEnd()
         }
     }
 

@@ -41,22 +41,27 @@ final class WorkflowDriver: RunDriver {
         run.host.onShard { [run] in if run.isOpen(scope) { run.stall(reason) } }
     }
 
-    /// Equivalent to `RunContext.performOperation`, with fewer closures, because steps are the hot path.
-    @concurrent func step(_ request: StepRequest) async throws -> OperationResult {
+    var gatesSteps: Bool { audit != nil || run.outbox.isClosed }
+
+    @concurrent func waitUntilAllowed(_ request: StepRequest) async throws {
         try await audit?.check(request.name, in: request.scope)
         if run.outbox.isClosed, request.commit != nil || run.outbox.gatesAllSteps {
             try await run.outbox.waitUntilOpen(request.name, in: request.scope)
         }
-        return try await withUnsafeThrowingContinuation { continuation in
-            let executor = run.host.executor
-            let entry = executor.enterRuntime()
-            guard entry.ownsExecutor, !run.host.isInTurn else {
-                executor.leaveRuntime(entry)
-                return executor.post { [run] in run.host.whenOutsideTurn { run.steps.start(request, continuation) } }
-            }
-            run.steps.start(request, continuation)
+    }
+
+    /// Equivalent to `RunContext.performOperation`, with fewer closures, because steps are the hot path.
+    func startStep(_ request: StepRequest, _ continuation: StepContinuation) {
+        let executor = run.host.executor
+        let entry = executor.enterRuntime()
+        guard entry.ownsExecutor, !run.host.isInTurn else {
             executor.leaveRuntime(entry)
+            return executor.post { [run] in
+                run.host.whenOutsideTurn { run.steps.start(request, continuation) }
+            }
         }
+        run.steps.start(request, continuation)
+        executor.leaveRuntime(entry)
     }
 
     @concurrent func reserve(
