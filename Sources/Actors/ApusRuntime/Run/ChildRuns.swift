@@ -65,8 +65,9 @@ struct ChildRuns {
 
     /// Returns the operations that cancel the children which end with this run.
     func cancelAll() -> [TurnOperation] {
-        let steering = Steering(.cancel(rollback: true), by: run.host.address.description)
         let children = run.state.core.takeChildren()
+        if children.unlinked.isEmpty, children.linked.isEmpty { return [] }
+        let steering = Steering(.cancel(rollback: true), by: run.host.address.description)
         var calls = children.unlinked.map { ($0, steering.action, steering.document.bytes) }
         calls += children.linked.map {
             ($0, ChildCall.action, ChildCall(.cancel, from: link("", in: .root)).encoded())

@@ -7,29 +7,33 @@ import Synchronization
 /// send messages then wait here. Replayed operations never wait. Steps without `commit:` wait only if the
 /// run's hooks send messages.
 struct OutboxGate {
-    /// The gate's state. It is a class so that reading it does not conflict with exclusive access to
-    /// `RunState`.
-    final class State {
-        /// Whether new operations must check the outbox. Workflow code reads this from any thread.
-        fileprivate let isClosed = Atomic<Bool>(false)
-        fileprivate let hasHookMessages: Atomic<Bool> = Atomic(false)
+    /// Workflow code reads this state from any thread.
+    struct State: ~Copyable, Sendable {
+        private let closedFlag: Atomic<Bool> = Atomic(false)
+        private let hookFlag: Atomic<Bool> = Atomic(false)
+
+        fileprivate func isClosed() -> Bool { closedFlag.load(ordering: .relaxed) }
+        fileprivate func setClosed(_ isClosed: Bool) { closedFlag.store(isClosed, ordering: .relaxed) }
+        fileprivate func hasHookMessages() -> Bool { hookFlag.load(ordering: .relaxed) }
+        fileprivate func markHookMessages() { hookFlag.store(true, ordering: .relaxed) }
     }
 
     let run: RunContext
 
-    var isClosed: Bool { run.state.outbox.isClosed.load(ordering: .relaxed) }
+    /// Whether new operations must check the outbox.
+    var isClosed: Bool { run.state.outbox.isClosed() }
 
-    var gatesAllSteps: Bool { run.state.outbox.hasHookMessages.load(ordering: .relaxed) }
+    var gatesAllSteps: Bool { run.state.outbox.hasHookMessages() }
 
     /// Makes the next step check the outbox, because `onFailure` can send messages after each step.
     func markHookMessages() {
-        run.state.outbox.hasHookMessages.store(true, ordering: .relaxed)
-        run.state.outbox.isClosed.store(true, ordering: .relaxed)
+        run.state.outbox.markHookMessages()
+        run.state.outbox.setClosed(true)
     }
 
     /// Updates `isClosed` from the outbox. Call this when the workflow starts and after a turn sends
     /// messages.
-    func refresh() { run.state.outbox.isClosed.store(run.host.overflowTarget != nil, ordering: .relaxed) }
+    func refresh() { run.state.outbox.setClosed(run.host.overflowTarget != nil) }
 
     @concurrent func waitUntilOpen(_ name: String, in scope: WorkflowCore.Node) async throws {
         try await run.performOperation { call in

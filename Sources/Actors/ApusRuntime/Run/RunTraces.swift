@@ -15,12 +15,18 @@ struct RunTraces {
         fileprivate var tracesByScope: [WorkflowCore.Node: TraceContext] = [:]
         /// The size of `tracesByScope` at which the entries of finished scopes are removed.
         fileprivate var pruneThreshold = 16
+        /// False once the actor is known to have been created outside of any trace.
+        fileprivate var mayHaveOrigin: Bool = true
     }
 
     let run: RunContext
 
     func trace(at node: WorkflowCore.Node) -> TraceContext? {
-        messageTrace(at: node) ?? run.host.traces.origin(run.host)
+        if let trace = messageTrace(at: node) { return trace }
+        guard run.state.traces.mayHaveOrigin else { return nil }
+        let origin = run.host.traces.origin(run.host)
+        run.state.traces.mayHaveOrigin = origin != nil
+        return origin
     }
 
     private func messageTrace(at node: WorkflowCore.Node) -> TraceContext? {
@@ -46,6 +52,7 @@ struct RunTraces {
     /// Starts the span of a step's or a compensation's attempt.
     func startSpan(of step: StepExecution) -> TraceSpan? {
         let (host, parent) = (run.host, trace(at: step.node))
+        guard parent != nil || host.settings.tracer != nil else { return nil }
         let span = TraceSpan.start(spanName(of: step), tracer: host.settings.tracer, parent: parent) {
             $0.setActor(host.address)
             $0["apus.step"] = run.state.core.history.path(of: step.node).description
