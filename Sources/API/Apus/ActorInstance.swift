@@ -459,6 +459,7 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         var workflow = Workflow<Definition>(
             instance: self, driver: driver, scope: .root, branch: .root, path: HistoryPath([]))
         let output: Definition.RunOutput = try await kind.definition.run(&workflow)
+        if Definition.RunOutput.self == Void.self { return Payload.null.bytes }
         guard let output = output as? any Encodable else { return Payload.null.bytes }
         return try PayloadCoding.encode(output)
     }

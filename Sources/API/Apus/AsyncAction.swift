@@ -143,12 +143,8 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
         }
         switch result {
         case .recorded(let bytes): return try PayloadCoding.decode(Value.self, from: bytes)
-        case .fresh(let value):
-            guard let value = value as? Value else {
-                // Unreachable: the body and the caller share the type parameter.
-                preconditionFailure("the result of a turn is not of the expected type \(Value.self)")
-            }
-            return value
+        // The body and the caller share the type parameter.
+        case .fresh(let value): return value as! Value
         }
     }
 

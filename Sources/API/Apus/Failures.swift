@@ -187,26 +187,42 @@ package struct RunClosed: Error, Sendable {
 /// }
 /// ```
 public struct StepAttempt: Sendable {
+    /// A class, because the task-local value is copied several times for each attempt.
+    private final class Details: Sendable {
+        let runName: [UInt8]
+        let digest: InputDigest
+        let path: HistoryPath
+        let address: ActorAddress?
+
+        init(runName: [UInt8], digest: InputDigest, path: HistoryPath, address: ActorAddress?) {
+            self.runName = runName
+            self.digest = digest
+            self.path = path
+            self.address = address
+        }
+    }
+
     /// A key of 32 hexadecimal digits that is the same for all attempts of this step.
-    public var idempotencyKey: String { StableNames.idempotencyKey(run: runName, path: path) }
+    public var idempotencyKey: String {
+        StableNames.idempotencyKey(run: details.digest.qualifying(details.runName), path: details.path)
+    }
     /// The attempt's number, starting at 1.
     public let number: Int
     /// The step's path in its run, for logs.
-    public var step: String { path.description }
+    public var step: String { details.path.description }
     /// The actor's address as `KIND/KEY`, for logs.
-    public var actor: String { address.map { "\($0)" } ?? "" }
+    public var actor: String { details.address.map { "\($0)" } ?? "" }
     /// The maximum duration of the attempt, if it has one.
     package var timeout: Duration?
-    private let runName: [UInt8]
-    private let path: HistoryPath
-    private let address: ActorAddress?
+    private let details: Details
     /// Connects a running attempt to its host.
     package var control: (any AttemptControl)?
 
-    package init(run: [UInt8], path: HistoryPath, number: Int, of address: ActorAddress? = nil) {
-        self.address = address
-        self.runName = run
-        self.path = path
+    package init(
+        run: [UInt8], digest: InputDigest = .empty, path: HistoryPath, number: Int,
+        of address: ActorAddress? = nil
+    ) {
+        details = Details(runName: run, digest: digest, path: path, address: address)
         self.number = number
     }
 

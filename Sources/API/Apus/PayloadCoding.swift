@@ -85,8 +85,9 @@ package enum PayloadCoding {
     }
 
     private static func encodeScalar<Value: Encodable>(_ value: Value) -> [UInt8]? {
-        if Value.self == Int.self, let number = value as? Int { return Array(String(number).utf8) }
-        if Value.self == String.self, let text = value as? String { return encodeScalar(text) }
+        // Safe: the types are equal. `as?` would cost a runtime call for each step.
+        if Value.self == Int.self { return Array(unsafeBitCast(value, to: Int.self).description.utf8) }
+        if Value.self == String.self { return encodeScalar(unsafeBitCast(value, to: String.self)) }
         if Value.self == Bool.self, let flag = value as? Bool { return Array((flag ? "true" : "false").utf8) }
         if Value.self == NoOutput.self || Value.self == NoInput.self { return Payload.null.bytes }
         if Value.self == NoState.self { return Array("{}".utf8) }

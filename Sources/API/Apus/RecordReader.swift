@@ -14,12 +14,8 @@ struct RecordReader: Sendable {
 
     func value<Value: Decodable & Sendable>(of result: OperationResult, as type: Value.Type) throws -> Value {
         switch result {
-        case .fresh(let value):
-            guard let typed = value as? Value else {
-                // Unreachable: the effect and the caller share the type parameter.
-                preconditionFailure("the result of a step is not of the expected type \(type)")
-            }
-            return typed
+        // The effect and the caller share the type parameter. `as?` would add a metadata lookup.
+        case .fresh(let value): return value as! Value
         case .recorded(let bytes): return try read(type, from: bytes)
         }
     }

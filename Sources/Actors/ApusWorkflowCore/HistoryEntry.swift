@@ -149,7 +149,7 @@ package enum OperationKind: UInt8, Sendable, CaseIterable {
     /// themselves.
     var isAttachment: Bool { self == .completion || self == .rollback || self == .items }
     /// Whether operations of this kind contain other operations.
-    var isScope: Bool { [.loop, .join, .race, .attempt].contains(self) }
+    var isScope: Bool { self == .loop || self == .join || self == .race || self == .attempt }
     /// Whether a replay must visit entries of this kind.
     var isVisitedByCode: Bool { !isAttachment && self != .iteration }
 }

@@ -360,6 +360,11 @@ package struct WorkflowCore: Sendable {
     func node(_ index: Int32) -> Node { Node(index: index, generation: items[Int(index)].generation) }
 
     private mutating func insert(_ component: PathComponent, under parent: Int32, visited: Bool) -> Int32 {
+        if items.count == 1 {
+            // Skip the smallest capacities, which most runs outgrow at once.
+            items.reserveCapacity(6)
+            items[0].children.reserveCapacity(6)
+        }
         var item = Item(
             component: component, parent: parent, entry: nil, isVisited: visited,
             depth: items[Int(parent)].depth + 1, branch: items[Int(parent)].branch)

@@ -99,7 +99,7 @@ struct RunContext: Sendable {
         try await performOperation { $0.resume(.success(try body())) }
     }
 
-    func isOpen(_ scope: Node) -> Bool { !state.core.isClosed && state.core.history.isOpen(scope) }
+    func isOpen(_ scope: Node) -> Bool { state.core.isOpen(scope) }
 
     func requireOpen(_ scope: Node) throws(RunClosed) { if !isOpen(scope) { throw RunClosed() } }
 
@@ -129,13 +129,13 @@ struct RunContext: Sendable {
         {
             try ScopeRunner(run: self).trimFullHistory(in: scope)
         }
-        let place: (node: Node, recorded: HistoryOperation?)
-        do { place = try state.core.history.visit(.name(name), kind: kind, in: scope) } catch {
+        let place: (node: Node, recorded: HistoryOperation?)?
+        do { place = try state.core.visit(name, kind, in: scope) } catch {
             // During a replay-only execution, code that catches `RunClosed` and retries reuses the name.
             let isRepeat = error.reason == .nameReused && state.core.history.isReplayOnly(scope)
             throw isRepeat && execution.countCallAfterEnd() ? RunClosed() : stall(error)
         }
-        guard state.core.history.mayVisit(place.node, place.recorded) else { throw RunClosed() }
+        guard let place else { throw RunClosed() }
         publishPosition(at: place.node)
         return place
     }

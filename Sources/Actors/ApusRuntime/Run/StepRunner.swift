@@ -216,11 +216,9 @@ struct StepRunner {
 
     /// Describes an attempt of the step or the compensation at a node.
     func attempt(_ number: UInt64, at node: WorkflowCore.Node) -> StepAttempt {
-        let name = run.state.core.record.lineage.stepKeySeed(
-            run.state.execution.name, run.state.core.history.sequence(of: node))
+        let (name, digest, path) = run.state.core.identity(ofStep: node, inRun: run.state.execution.name)
         return StepAttempt(
-            run: run.state.core.history.inputDigest(ofStep: node).qualifying(name),
-            path: run.state.core.history.path(of: node), number: Int(clamping: number), of: run.host.address)
+            run: name, digest: digest, path: path, number: Int(clamping: number), of: run.host.address)
     }
 
     /// Whether an attempt is running and its outcome is still needed.

@@ -195,6 +195,14 @@ extension RunCore {
         steps[ticket]?.beginAttempt(at: time) ?? 0
     }
 
+    /// Returns the values that determine the idempotency key of a step or a compensation.
+    package func identity(
+        ofStep node: Node, inRun name: [UInt8]
+    ) -> (run: [UInt8], digest: InputDigest, path: HistoryPath) {
+        let seed = record.lineage.stepKeySeed(name, history.sequence(of: node))
+        return (seed, history.inputDigest(ofStep: node), history.path(of: node))
+    }
+
     /// Sets the timeout of the running attempt. A deadline never moves to an earlier time.
     /// - Parameter heartbeat: when the attempt last reported progress; nil counts from its start.
     package mutating func setAttemptTimeout(

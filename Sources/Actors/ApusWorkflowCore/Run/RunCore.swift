@@ -98,6 +98,18 @@ package struct RunCore: ~Copyable, Sendable {
 
     // MARK: Execution
 
+    /// Whether the current execution may start operations in a scope.
+    package func isOpen(_ scope: Node) -> Bool { !isClosed && history.isOpen(scope) }
+
+    /// Looks up an operation that the code has reached.
+    /// - Returns: nil if the execution may only replay, and the operation has no recorded outcome.
+    package mutating func visit(
+        _ name: String, _ kind: OperationKind, in scope: Node
+    ) throws(Divergence) -> (node: Node, recorded: HistoryOperation?)? {
+        let place = try history.visit(.name(name), kind: kind, in: scope)
+        return history.mayVisit(place.node, place.recorded) ? place : nil
+    }
+
     /// Starts an execution from the top. Recorded operations return their recorded results (W2, W5).
     package mutating func begin() {
         needsReplay = false
