@@ -171,10 +171,8 @@ struct RunContext: Sendable {
     }
 
     func publishPosition(at node: Node) {
-        let branch = state.core.history.branch(of: node)
-        state.positions.set(
-            (state.core.history.replayTime(in: branch), state.core.history.inputDigest(in: branch)),
-            of: branch)
+        let (branch, time, digest) = state.core.position(at: node)
+        state.positions.set((time, digest), of: branch)
     }
 }
 

@@ -6,27 +6,31 @@ protocol OpenEntry: AnyObject {
 
 /// An unordered, intrusive set with constant-time insertion and removal.
 struct OpenSet<Entry: OpenEntry> {
-    /// An entry that is stored inline, with the index -1. An actor rarely has more than one open call.
-    private var inline: Entry?
-    private var entries: [Entry] = []
+    /// The entry at index 0. It is stored inline, because an actor rarely has more than one open call.
+    private var first: Entry?
+    private var others: [Entry] = []
+    private(set) var count: Int = 0
+
+    subscript(index: Int) -> Entry? { index == 0 ? first : others[index - 1] }
+
+    func entry(where matches: (Entry) -> Bool) -> Entry? {
+        if let first, matches(first) { first } else { others.first(where: matches) }
+    }
 
     mutating func insert(_ entry: Entry) {
-        entry.openSetIndex = inline == nil ? -1 : entries.count
-        if inline == nil { inline = entry } else { entries.append(entry) }
+        entry.openSetIndex = count
+        if count == 0 { first = entry } else { others.append(entry) }
+        count += 1
     }
 
     mutating func remove(_ entry: Entry) {
-        guard let place = entry.openSetIndex else { return }
-        entry.openSetIndex = nil
-        guard place >= 0 else {
-            inline = nil
-            return
-        }
-        guard let last = entries.popLast(), last !== entry else { return }
-        entries[place] = last
-        last.openSetIndex = place
+        guard let index = entry.openSetIndex.take(), count > 0 else { return }
+        count -= 1
+        guard let last = count == 0 ? first.take() : others.popLast(), last !== entry else { return }
+        if index == 0 { first = last } else { others[index - 1] = last }
+        last.openSetIndex = index
     }
 
-    /// A snapshot of the entries, so that they can be removed during iteration.
-    var all: [Entry] { inline.map { [$0] + entries } ?? entries }
+    /// A copy of the entries, so that they can be removed during iteration.
+    var all: [Entry] { first.map { [$0] + others } ?? [] }
 }

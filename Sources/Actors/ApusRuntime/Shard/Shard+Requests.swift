@@ -37,7 +37,7 @@ extension Shard {
     /// Drops a waiting request whose caller is gone.
     func abandon(_ token: RequestToken, in id: PartitionID) {
         guard let partition = partitions[id],
-            let request = partition.openRequests.all.first(where: { $0.token == token })
+            let request = partition.openRequests.entry(where: { $0.token == token })
         else { return }
         partition.actors.slot(at: request.request.target)?.queue.cancel(request)
         partition.actors.dropSlotIfUnused(at: request.request.target)

@@ -16,7 +16,7 @@ final class LiveActors {
 
     init(_ capacity: StepCapacity) { self.capacity = capacity }
 
-    var count: Int { slots.all.count }
+    var count: Int { slots.count }
     var values: [LiveActor] { slots.all.compactMap(\.actor) }
 
     func insert(_ slot: ActorSlot) { slots.insert(slot) }
@@ -27,7 +27,7 @@ final class LiveActors {
         var evicted = 0
         for _ in 0..<min(64, count) where evicted < 2 && count > max(limit, 0) {
             if cursor >= count { cursor = 0 }
-            let actor = slots.all[cursor].actor
+            let actor = slots[cursor]?.actor
             cursor += 1
             if let actor, actor !== newcomer, actor.canHibernate {
                 actor.deactivation.hibernate()

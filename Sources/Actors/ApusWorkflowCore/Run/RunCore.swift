@@ -101,6 +101,12 @@ package struct RunCore: ~Copyable, Sendable {
     /// Whether the current execution may start operations in a scope.
     package func isOpen(_ scope: Node) -> Bool { !isClosed && history.isOpen(scope) }
 
+    /// Returns the branch that contains a node, with its deterministic time and its input digest.
+    package func position(at node: Node) -> (branch: Node, time: UInt64, digest: InputDigest) {
+        let branch = history.branch(of: node)
+        return (branch, history.replayTime(in: branch), history.inputDigest(in: branch))
+    }
+
     /// Looks up an operation that the code has reached.
     /// - Returns: nil if the execution may only replay, and the operation has no recorded outcome.
     package mutating func visit(

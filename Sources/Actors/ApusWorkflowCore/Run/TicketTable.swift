@@ -2,20 +2,20 @@
 ///
 /// Most runs execute one step at a time. They need no hashing and no separate allocation, which would
 /// usually be a cache miss after a commit.
-package struct TicketTable<Value> {
-    package typealias Entry = (key: RunCore.Ticket, value: Value)
+@usableFromInline package struct TicketTable<Value> {
+    @usableFromInline package typealias Entry = (key: UInt64, value: Value)
 
     /// The ticket of `inline`. It is never a key of `others`.
-    private var inlineTicket: RunCore.Ticket = 0
-    private var inline: Value?
-    private var others: [RunCore.Ticket: Value] = [:]
+    @usableFromInline var inlineTicket: UInt64 = 0
+    @usableFromInline var inline: Value?
+    @usableFromInline var others: [UInt64: Value] = [:]
 
-    package init() {}
+    @inlinable package init() {}
 
-    package var isEmpty: Bool { count == 0 }
-    package var count: Int { others.count + (inline == nil ? 0 : 1) }
+    @inlinable package var isEmpty: Bool { count == 0 }
+    @inlinable package var count: Int { others.count + (inline == nil ? 0 : 1) }
 
-    package subscript(ticket: RunCore.Ticket) -> Value? {
+    @inlinable package subscript(ticket: UInt64) -> Value? {
         get { ticket == inlineTicket ? inline : others[ticket] }
         _modify {
             if ticket != inlineTicket, isEmpty { inlineTicket = ticket }
@@ -23,19 +23,19 @@ package struct TicketTable<Value> {
         }
     }
 
-    package mutating func removeValue(forKey ticket: RunCore.Ticket) -> Value? { self[ticket].take() }
+    @inlinable package mutating func removeValue(forKey ticket: UInt64) -> Value? { self[ticket].take() }
 }
 
 extension TicketTable: Sequence {
-    package struct Iterator: IteratorProtocol {
+    @usableFromInline package struct Iterator: IteratorProtocol {
         var inline: Entry?
-        var others: [RunCore.Ticket: Value].Iterator
+        var others: [UInt64: Value].Iterator
 
-        package mutating func next() -> Entry? { inline.take() ?? others.next() }
+        @usableFromInline package mutating func next() -> Entry? { inline.take() ?? others.next() }
     }
 
     /// Iterates over the entries in no particular order.
-    package func makeIterator() -> Iterator {
+    @usableFromInline package func makeIterator() -> Iterator {
         Iterator(inline: inline.map { (inlineTicket, $0) }, others: others.makeIterator())
     }
 }
