@@ -86,7 +86,7 @@ package final class ActorHost: ActorService {
         }
         store.setOnApplied { marks in
             Self.dispatchByShard(marks, shards, \.partition) { shard, marks in
-                for mark in marks { shard.partitions[mark.partition]?.didApply(through: mark.position) }
+                shard.partitions.didApply(marks[...], on: shard)
             }
         }
         for (index, shard) in shards.enumerated() { shard.start(index: index) }

@@ -5,6 +5,9 @@ import Synchronization
 
 /// The partitions that a shard owns. Creates an `OwnedPartition` for each epoch, and drops it afterwards.
 final class PartitionTable {
+    /// The number of unloaded actors after which `didApply` lets other work run.
+    private static let unloadsPerRound: UInt64 = 128
+
     private var byID: [PartitionID: OwnedPartition] = [:]
     /// The unprocessed events. Storing them here instead of on the stack preserves them if user code traps or
     /// blocks the thread.
@@ -57,6 +60,17 @@ final class PartitionTable {
             partition.outbox.didCommit()
             if partitionsWithOutput.last === partition { partitionsWithOutput.removeLast() }
         }
+    }
+
+    /// Notifies partitions that the state store has applied their records. This can unload thousands of
+    /// actors, so it may take several rounds. A mark that a newer one overtakes is harmless.
+    func didApply(_ marks: ArraySlice<DurableMark>, on shard: Shard) {
+        var (marks, limit) = (marks, shard.counters.hibernations + Self.unloadsPerRound)
+        while shard.counters.hibernations < limit, let mark = marks.popFirst() {
+            self[mark.partition]?.didApply(through: mark.position)
+        }
+        guard !marks.isEmpty else { return }
+        shard.executor.postToNextRound { [marks] in shard.partitions.didApply(marks, on: shard) }
     }
 
     func continueHandovers() {

@@ -130,10 +130,10 @@ final class Shard: @unchecked Sendable {
     /// Wakes the shard after an overdue timer is scheduled, which a manual clock would not do.
     func checkTimersSoon() { if !time.clock.isRealTime { executor.wakeUp() } }
 
-    /// Collects at most 64 timers per round, so that mass wakes do not starve requests.
+    /// Collects one batch of timers per round, so that mass wakes do not starve requests.
     private func collectDueTimers() {
         let now = reading.wall.rawValue
-        while round.dueTimers.count < 64, let id = timers.popDue(now) {
+        while round.dueTimers.count < round.pacing.batchSize, let id = timers.popDue(now) {
             guard let actor = partitions[id]?.timers.popDue(now) else { continue }
             round.dueTimers.append(TimerKey(partition: id, actor: actor))
         }
@@ -141,6 +141,15 @@ final class Shard: @unchecked Sendable {
 
     private func fireTimers() {
         if round.dueTimers.isEmpty { collectDueTimers() }
+        guard !round.due.isEmpty, time.clock.isReal else { return fireCollectedTimers() }
+        let (count, start) = (round.due.count, time.clock.reading().monotonic)
+        fireCollectedTimers()
+        round.pacing.didFire(
+            count, from: start, to: time.clock.reading().monotonic,
+            hasBacklog: timers.next() ?? .max <= reading.wall.rawValue)
+    }
+
+    private func fireCollectedTimers() {
         while let key = round.dueTimers.popFirst() {
             guard let partition = partitions[key.partition] else { continue }
             if key.actor == .partition {
@@ -223,6 +232,7 @@ final class ShardRound {
     var applyRequests: Set<PartitionID> = []
     /// Timers that are due and have not been handled.
     var dueTimers = Deque<Shard.TimerKey>()
+    var pacing: TimerPacing = TimerPacing()
     /// A reusable buffer for encoding.
     var scratch = ByteWriter()
 

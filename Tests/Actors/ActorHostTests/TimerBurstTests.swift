@@ -1,0 +1,90 @@
+import Apus
+import ApusBase
+import ApusProtocol
+import Synchronization
+import Testing
+import WorkflowTrials
+
+@testable import ApusRuntime
+
+@Suite("Bursts of timers") struct TimerBurstTests {
+    /// A clock that the shard treats as real, and that only the simulated work of actors advances.
+    private final class WorkClock: HostClock {
+        let time: ManualClock = ManualClock()
+        let wakes: Atomic<Int> = Atomic(0)
+        let isReal: Bool = true
+
+        func reading() -> ClockReading { time.reading() }
+        var wakeCount: Int { wakes.load(ordering: .relaxed) }
+    }
+
+    private struct Alarm: DurableActor {
+        struct State: DurableState { var count: Int = 0 }
+        struct Actions: Declarations {
+            let add = Action<Int, Int> { turn, amount in
+                turn.state.count += amount
+                return turn.state.count
+            }
+        }
+        let clock: WorkClock
+
+        func onWake(_ turn: inout Turn<Self>) {
+            clock.wakes.add(1, ordering: .relaxed)
+            clock.time.advance(by: .microseconds(100))
+        }
+
+        func run(_ workflow: inout Workflow<Self>) async throws {
+            try await workflow.sleep("ring", for: .hours(1))
+        }
+    }
+
+    private struct Alarms: Registry { let alarm: Alarm }
+
+    @Test("An action overtakes a burst of timers, and all timers still fire")
+    func actionOvertakesTimers() throws {
+        let (clock, count) = (WorkClock(), 200)
+        var settings = HostSettings(shards: 1, idleOverride: .seconds(10))
+        settings.steppedSeed = 1
+        let host = ActorHost(
+            kinds: try RegistryReader.kinds(of: Alarms(alarm: Alarm(clock: clock))), store: MemoryStore(),
+            clock: clock, settings: settings, logger: quietLogger()
+        ) { _ in }
+        defer { host.dissolve() }
+        func settle() {
+            while host.step() || host.hasWork(0)
+                || host.nextDeadline() ?? .max <= clock.reading().wall.rawValue
+            {}
+        }
+        func add(to key: String) throws -> ActorRequest {
+            let target = ActorAddress(kind: try ActorKind("alarm"), key: try ActorKey([key]))
+            return ActorRequest(target: target, operation: .action("add", input: Payload("1")))
+        }
+        for key in 0..<count { host.submit(try add(to: "\(key)")) { _ in } }
+        settle()
+        clock.time.advance(by: .seconds(60))
+        settle()
+        clock.time.advance(by: .hours(1))
+        host.step()
+
+        let (before, atReply) = (clock.wakeCount, Mutex<Int?>(nil))
+        host.submit(try add(to: "other")) { result in
+            if case .success = result { atReply.withLock { $0 = clock.wakeCount } }
+        }
+        settle()
+        // The action and its commit take a round each, with five timers. The new actor also calls `onWake`.
+        let wakes = atReply.withLock { $0 }
+        #expect(wakes == before + 11)
+        #expect(host.shards[0].counters.runsEnded == UInt64(count))
+    }
+
+    @Test("Timers get a third of a busy shard's time", arguments: [(0, 5), (4_000, 20), (100_000, 64)])
+    func timersDoNotStarve(otherMicros: Int, batchSize: Int) {
+        var (pacing, now) = (TimerPacing(), UInt64(0))
+        for _ in 0..<100 {
+            let end = now + 100 * UInt64(pacing.batchSize)
+            pacing.didFire(pacing.batchSize, from: now, to: end, hasBacklog: true)
+            now = end + UInt64(otherMicros)
+        }
+        #expect(pacing.batchSize == batchSize)
+    }
+}
