@@ -47,7 +47,7 @@ extension ActorHost {
             shard.executor.post {
                 shard.gracefulStop.isStopping = true
                 shard.partitions.handle(
-                    shard.partitions.values.sorted { $0.id < $1.id }.map { .standDown($0.id, $0.epoch) },
+                    shard.partitions.values.map { .standDown($0.id, $0.epoch) },
                     on: shard)
             }
         }

@@ -73,7 +73,9 @@ final class Inbox {
                         return done(.unavailable)
                     }
                     shard.counters.messagesReceived += 1
-                    if batch.flow != .answer { partition.countRequest(to: batch.messages[index].target) }
+                    if batch.flow != .answer {
+                        partition.countRequest(to: partition.actors.slot(at: batch.messages[index].target))
+                    }
                 case .held: isHeld = true
                 case .failed: return done(.unavailable)
                 case .busy(let actor): return actor.afterTurnOrUnload { partition.inbox.receive(batch, done) }

@@ -21,8 +21,8 @@ struct PartitionMeter {
 
 extension OwnedPartition {
     /// Counts a request or a message. If the actor is hibernated, only the partition's count increases.
-    func countRequest(to address: ActorAddress) {
+    func countRequest(to slot: ActorSlot?) {
         meter.load.countRequest(at: shard.reading.monotonic)
-        actors.slot(at: address)?.load.countRequest(at: shard.reading.monotonic)
+        slot?.load.countRequest(at: shard.reading.monotonic)
     }
 }

@@ -8,11 +8,13 @@ final class PartitionTable {
     /// The number of unloaded actors after which `didApply` lets other work run.
     private static let unloadsPerRound: UInt64 = 128
 
-    private var byID: [PartitionID: OwnedPartition] = [:]
+    /// The partitions, indexed by their numbers.
+    private var byID: [OwnedPartition?] = []
     /// The unprocessed events. Storing them here instead of on the stack preserves them if user code traps or
     /// blocks the thread.
     private var events = Deque<PartitionEvent>()
-    private var partitionsWithOutput: [OwnedPartition] = []
+    /// The partition whose committed output is being released.
+    private var partitionWithOutput: OwnedPartition?
     /// Partitions whose handover waits for running steps.
     var pendingHandovers: Set<PartitionID> = []
     /// The number of partitions that are not serving yet plus the number of overdue actors not yet woken. Any
@@ -25,11 +27,13 @@ final class PartitionTable {
     var lowDiskThrottle = LogThrottle(every: .seconds(60))
     let sweeps = SweepTimers()
 
-    subscript(id: PartitionID) -> OwnedPartition? { byID[id] }
-    var values: some Collection<OwnedPartition> { byID.values }
-    var servedIDs: [PartitionID] { values.filter(\.isServing).map(\.id).sorted() }
+    subscript(id: PartitionID) -> OwnedPartition? {
+        Int(id.rawValue) < byID.count ? byID[Int(id.rawValue)] : nil
+    }
+    var values: [OwnedPartition] { byID.compactMap { $0 } }
+    var servedIDs: [PartitionID] { values.filter(\.isServing).map(\.id) }
     var timerCount: Int { values.reduce(0) { $0 + $1.timers.count } }
-    var hasUnprocessedWork: Bool { !events.isEmpty || !partitionsWithOutput.isEmpty }
+    var hasUnprocessedWork: Bool { !events.isEmpty || partitionWithOutput != nil }
 
     func handle(_ arrived: [PartitionEvent], on shard: Shard) {
         performReleases()
@@ -37,28 +41,34 @@ final class PartitionTable {
         while let event = events.popFirst() {
             switch event {
             case .standDown(let id, let epoch):
-                if let partition = byID[id], partition.epoch <= epoch { byID.removeValue(forKey: id)?.endEpoch() }
+                if let partition = self[id], partition.epoch <= epoch { remove(id) }
             case .lead where shard.isStopping: pendingStartCount.subtract(1, ordering: .relaxed)
             case .lead(let id, let epoch, let end):
-                byID.removeValue(forKey: id)?.endEpoch()
-                byID[id] = OwnedPartition(id: id, end: end, epoch: epoch, shard: shard)
+                while byID.count <= Int(id.rawValue) { byID.append(nil) }
+                remove(id)
+                byID[Int(id.rawValue)] = OwnedPartition(id: id, end: end, epoch: epoch, shard: shard)
             case .serve(let id, let epoch):
-                if let partition = byID[id], partition.epoch == epoch { partition.serve() }
+                if let partition = self[id], partition.epoch == epoch { partition.serve() }
             case .committed(let id, let position):
-                guard let partition = byID[id] else { continue }
+                guard let partition = self[id] else { continue }
                 partition.commit(position, shard.reading)
-                partitionsWithOutput.append(partition)
+                partitionWithOutput = partition
                 performReleases()
             }
         }
     }
 
+    private func remove(_ id: PartitionID) {
+        let partition = byID[Int(id.rawValue)].take()
+        partition?.endEpoch()
+    }
+
     /// Performs the responses, events and effects whose records are committed (R17).
     private func performReleases() {
-        while let partition = partitionsWithOutput.last {
+        while let partition = partitionWithOutput {
             while let release = partition.popReleased() { release.perform() }
             partition.outbox.didCommit()
-            if partitionsWithOutput.last === partition { partitionsWithOutput.removeLast() }
+            if partitionWithOutput === partition { partitionWithOutput = nil }
         }
     }
 
@@ -74,6 +84,6 @@ final class PartitionTable {
     }
 
     func continueHandovers() {
-        for id in pendingHandovers.sorted() where byID[id]?.handover.advance() != true { pendingHandovers.remove(id) }
+        for id in pendingHandovers.sorted() where self[id]?.handover.advance() != true { pendingHandovers.remove(id) }
     }
 }

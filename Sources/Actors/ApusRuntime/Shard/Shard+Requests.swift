@@ -18,14 +18,15 @@ extension Shard {
         if isStopping { return request.reply(.failure(.stopping)) }
         guard let partition = partitions[request.partition] else { return request.reply(.failure(.notOwner)) }
         request.begin(in: partition)
-        if !hasWaited { partition.countRequest(to: address) }
+        let slot = partition.actors.slot(at: address)
+        if !hasWaited { partition.countRequest(to: slot) }
         if !hasWaited, partition.dispatcher.enqueueIfBlocked(.request(request), at: address) { return }
-        if let actor = partition.actors[address], mustWait(request, for: actor) {
+        if let actor = slot?.actor, mustWait(request, for: actor) {
             return actor.slot.queue.block(request)
         }
         caller = .request(request)
         defer { caller = nil }
-        do { try route(request, in: partition) } catch let error as ActorError {
+        do { try route(request, to: slot?.actor, in: partition) } catch let error as ActorError {
             // Errors such as "not found" come from committed data, so there is no commit to wait for.
             replyToRead(request, with: .failure(error), at: .zero)
         } catch {
@@ -48,7 +49,8 @@ extension Shard {
             || actor.turnSite != nil && request.request.operation.definition.activation != .never
     }
 
-    private func route(_ request: ShardRequest, in partition: OwnedPartition) throws {
+    /// - Parameter loaded: The target, if it is in memory.
+    private func route(_ request: ShardRequest, to loaded: LiveActor?, in partition: OwnedPartition) throws {
         let address = request.request.target
         if address.isLimit { return try partition.limiter.perform(request) }
         let needed = request.request.operation.definition.firstVersion
@@ -82,7 +84,7 @@ extension Shard {
             if try !BlobService(partition: partition).serve(use, request) { try perform(request, partition) }
         case .steer(let steering): try performCommand(request, partition, steering)
         case .action(let name, let input):
-            let kind = try kind(address)
+            let kind = try loaded?.kind ?? kind(address)
             guard kind.actions.contains(name) else {
                 // Report the validation error of a reserved action that an older node has forwarded.
                 _ = try ActorRequest.Operation(calling: name, input: input)
@@ -94,27 +96,29 @@ extension Shard {
             if request.request.stream == nil, kind.streamActions.contains(name) {
                 throw ActorError.streamRequired
             }
-            try perform(request, partition)
+            try perform(request, partition, on: loaded)
         case .http:
             guard try kind(address).handlesRequests else {
                 throw ActorError(.routeNotFound, "kind \"\(address.kind)\" does not implement onRequest")
             }
             try perform(request, partition)
         case .send(let queue, _, _), .request(let queue, _, _, _):
-            let kind = try kind(address)
+            let kind = try loaded?.kind ?? kind(address)
             guard kind.queues[queue] != nil else {
                 throw ActorError.queueUnknown(queue, kind: address.kind, known: Array(kind.queues.keys))
             }
-            try perform(request, partition)
+            try perform(request, partition, on: loaded)
         }
     }
 
-    private func perform(_ request: ShardRequest, _ partition: OwnedPartition) throws {
+    private func perform(
+        _ request: ShardRequest, _ partition: OwnedPartition, on loaded: LiveActor? = nil
+    ) throws {
         let creates = request.request.operation.definition.activation == .creates
         if creates { try checkBacklog(for: request) }
         let address = request.request.target
         let actor: LiveActor
-        switch try partition.actors.find(address) {
+        switch try loaded.map({ .actor($0) }) ?? partition.actors.find(address) {
         case .actor(let found): actor = found
         case .none(let tombstone):
             if let answer = tombstone?.storedResponse(to: request.request) { return request.reply(answer) }

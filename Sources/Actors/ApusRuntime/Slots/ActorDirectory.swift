@@ -151,7 +151,7 @@ final class ActorDirectory {
             discard(actor)
             throw error
         }
-        failedCreations[address] = nil
+        if !failedCreations.isEmpty { failedCreations[address] = nil }
         add(created: actor, replacing: tombstone)
         switch operation {
         // The run's first operation shares the commit of the message. Its effects wait for that commit (W4).

@@ -85,7 +85,7 @@ public struct ActorKey: Hashable, Comparable, Sendable, CustomStringConvertible 
     }
 
     /// The key as a path: its parts, percent-encoded (RFC 3986) and joined by `/`.
-    public var description: String { parts.map(Self.percentEncoded).joined(separator: "/") }
+    public var description: String { parts.lazy.map(Self.percentEncoded).joined(separator: "/") }
 
     /// Parses the path form that `description` returns.
     ///
@@ -102,12 +102,15 @@ public struct ActorKey: Hashable, Comparable, Sendable, CustomStringConvertible 
     }
 
     public static func == (a: Self, b: Self) -> Bool {
-        a.parts.count == b.parts.count && zip(a.parts, b.parts).allSatisfy { $0.utf8.elementsEqual($1.utf8) }
+        a.parts.elementsEqual(b.parts) { first, second in
+            var (first, second) = (first, second)
+            return first.withUTF8 { bytes in second.withUTF8 { $0.elementsEqual(bytes) } }
+        }
     }
 
     public func hash(into hasher: inout Hasher) {
-        for part in parts {
-            for byte in part.utf8 { hasher.combine(byte) }
+        for var part in parts {
+            part.withUTF8 { hasher.combine(bytes: UnsafeRawBufferPointer($0)) }
             hasher.combine(0xFF as UInt8)
         }
     }
@@ -121,19 +124,27 @@ public struct ActorKey: Hashable, Comparable, Sendable, CustomStringConvertible 
 
     /// Percent-encodes every byte of a path segment except the unreserved characters of RFC 3986.
     package static func percentEncoded(_ part: String) -> String {
+        if part.utf8.allSatisfy(isUnreserved) { return part }
         let hex = Array("0123456789ABCDEF".utf8)
         var bytes: [UInt8] = []
         for byte in part.utf8 {
-            switch byte {
-            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                UInt8(ascii: "0")...UInt8(ascii: "9"),
-                UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "."), UInt8(ascii: "~"):
+            if isUnreserved(byte) {
                 bytes.append(byte)
-            default:
+            } else {
                 bytes += [UInt8(ascii: "%"), hex[Int(byte >> 4)], hex[Int(byte & 15)]]
             }
         }
         return String(decoding: bytes, as: UTF8.self)
+    }
+
+    private static func isUnreserved(_ byte: UInt8) -> Bool {
+        switch byte {
+        case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
+            UInt8(ascii: "0")...UInt8(ascii: "9"),
+            UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "."), UInt8(ascii: "~"):
+            true
+        default: false
+        }
     }
 
     static func percentDecoded(_ piece: some Sequence<UInt8>) -> String? {
@@ -175,7 +186,7 @@ public struct ActorAddress: Hashable, Comparable, Sendable, CustomStringConverti
         self.key = key
     }
 
-    public var description: String { "\(kind)/\(key)" }
+    public var description: String { kind.name + "/" + key.description }
 
     /// Parses the `kind/key` form that `description` returns. Returns nil for an invalid path.
     public init?(path: some StringProtocol) {

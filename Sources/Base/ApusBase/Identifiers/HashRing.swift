@@ -16,16 +16,10 @@ package struct HashRing: Hashable, Sendable {
     /// Returns the actor's partition: the top bits of the SipHash-2-4 of the length-prefixed kind and key
     /// parts.
     package func partition(of address: ActorAddress) -> PartitionID {
-        var bytes: [UInt8] = []
-        func append(_ text: String) {
-            let count = text.utf8.count
-            bytes.append(UInt8(truncatingIfNeeded: count))
-            bytes.append(UInt8(truncatingIfNeeded: count >> 8))
-            bytes.append(contentsOf: text.utf8)
-        }
-        append(address.kind.name)
-        for part in address.key.parts { append(part) }
-        let hash = SipHash24.hash(bytes, key: seed)
+        var state = SipHash24.State(key: seed)
+        state.append(lengthPrefixed: address.kind.name)
+        for part in address.key.parts { state.append(lengthPrefixed: part) }
+        let hash = state.finish()
         let bits = partitionCount.trailingZeroBitCount
         return PartitionID(rawValue: bits == 0 ? 0 : UInt32(hash >> UInt64(64 - bits)))
     }
@@ -44,23 +38,15 @@ package struct HashRing: Hashable, Sendable {
 package enum SipHash24 {
     package static func hash(_ bytes: [UInt8], key: (UInt64, UInt64)) -> UInt64 {
         var state = State(key: key)
-        var index = 0
-        while index + 8 <= bytes.count {
-            var word: UInt64 = 0
-            for offset in 0..<8 { word |= UInt64(bytes[index + offset]) << UInt64(offset * 8) }
-            state.absorb(word)
-            index += 8
-        }
-        var last = UInt64(truncatingIfNeeded: bytes.count) << 56
-        for offset in 0..<(bytes.count - index) {
-            last |= UInt64(bytes[index + offset]) << UInt64(offset * 8)
-        }
-        state.absorb(last)
+        for byte in bytes { state.append(byte) }
         return state.finish()
     }
 
-    private struct State {
+    struct State {
         var v0, v1, v2, v3: UInt64
+        /// The bytes that do not fill a word yet, in little-endian order.
+        var tail: UInt64 = 0
+        var count: UInt64 = 0
 
         init(key: (UInt64, UInt64)) {
             v0 = key.0 ^ 0x736f_6d65_7073_6575
@@ -89,7 +75,25 @@ package enum SipHash24 {
             v0 ^= word
         }
 
+        mutating func append(_ byte: UInt8) {
+            tail |= UInt64(byte) &<< (count % 8 * 8)
+            count += 1
+            guard count % 8 == 0 else { return }
+            absorb(tail)
+            tail = 0
+        }
+
+        mutating func append(lengthPrefixed text: String) {
+            var text = text
+            text.withUTF8 { bytes in
+                append(UInt8(truncatingIfNeeded: bytes.count))
+                append(UInt8(truncatingIfNeeded: bytes.count >> 8))
+                for byte in bytes { append(byte) }
+            }
+        }
+
         mutating func finish() -> UInt64 {
+            absorb(tail | count << 56)
             v2 ^= 0xff
             for _ in 0..<4 { round() }
             return v0 ^ v1 ^ v2 ^ v3
