@@ -46,11 +46,6 @@ package struct MailboxCore: Sendable {
         return message
     }
 
-    /// Returns whether any of these queues has an available message.
-    package func hasReady(in names: [String]) -> Bool {
-        names.contains { !(queues[$0]?.ready.isEmpty ?? true) }
-    }
-
     /// Returns a queue's available messages in delivery order.
     package func readyMessages(in name: String) -> some Collection<QueuedMessage> { queues[name]?.ready ?? [] }
 
