@@ -249,9 +249,10 @@ package struct TurnEffects: Sendable {
     package var needsRun = false
     package init() {}
 
-    package var isEmpty: Bool {
-        state == nil && broadcasts.isEmpty && messages.isEmpty && posts.isEmpty && schedules.isEmpty
-            && streams.isEmpty && connections.isEmpty && !destroysActor && isRetentionExempt == nil && decisions.isEmpty
-            && blobs.isEmpty && attention == nil
+    /// Whether the turn has an effect that a part of the actor must check or apply.
+    package var concernsParts: Bool {
+        !broadcasts.isEmpty || !messages.isEmpty || !posts.isEmpty || !schedules.isEmpty || !streams.isEmpty
+            || !connections.isEmpty || !decisions.isEmpty || !blobs.isEmpty || !countedEvents.isEmpty
+            || isRetentionExempt != nil || attention != nil || attributes != nil
     }
 }

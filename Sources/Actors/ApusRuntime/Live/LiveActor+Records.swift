@@ -92,14 +92,17 @@ extension LiveActor {
             return parts.deduplication.isEmpty
                 ? nil : .at(Tombstone.expiry(destroyedAt: run.record.statusChangedAt))
         }
-        if lifecycle.isCommandOnly, isParked, !run.status.hasEnded {
+        guard isParked else {
+            return earliestWakeTime(run.wakeTime(after: commit.wake, isLeaving: isLeaving))
+        }
+        if lifecycle.isCommandOnly, !run.status.hasEnded {
             // The command ran no user code, so keep the wake time. Any crash was already counted.
             return commit.wake == .interrupted ? .atOnce : commit.wake
         }
         let isOver = (run.status.hasEnded || run.status == .paused) && parts.wakeTime == nil
-        guard isParked, !lifecycle.isCommandOnly, run.record.parking == nil, !isOver else {
+        guard !lifecycle.isCommandOnly, run.record.parking == nil, !isOver else {
             let wake = run.wakeTime(after: commit.wake, isLeaving: isLeaving)
-            return isParked && !lifecycle.isCommandOnly ? wake : earliestWakeTime(wake)
+            return lifecycle.isCommandOnly ? earliestWakeTime(wake) : wake
         }
         // The deployed code cannot decode the state. Try again at the next process start.
         let isKnown = run.status == .stalled || commit.wake.isNow

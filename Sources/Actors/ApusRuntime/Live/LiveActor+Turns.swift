@@ -56,21 +56,26 @@ extension LiveActor {
 
     /// Records a turn together with `extra`, and publishes its events after the commit (W3).
     func record(_ turn: RecordableTurn, also extra: [TurnOperation] = [], _ then: @escaping () -> Void) {
-        let extra = extra + addToOutbox(turn.posts)
-        let committed = { [self] in
+        let extra = turn.posts.isEmpty ? extra : extra + addToOutbox(turn.posts)
+        let committed = publishing(turn, before: then)
+        if turn.destroysActor { return deactivation.destroy(recording: extra, committed) }
+        record(extra.isEmpty ? turn.operations : turn.operations + extra, committed)
+        if turn.hasMessages { run.offerMessages() }
+        if turn.hasMessages || turn.hasSchedules || parts.deadline < armedDeadline ?? .max { armTimer() }
+    }
+
+    /// Returns a closure that publishes the turn's events, decisions and connection changes, and then calls
+    /// `then`.
+    private func publishing(_ turn: RecordableTurn, before then: @escaping () -> Void) -> () -> Void {
+        if turn.broadcasts.isEmpty, turn.decisions.isEmpty, turn.connections.isEmpty { return then }
+        return { [self] in
             if !turn.broadcasts.isEmpty { partition.subscriptions.publish(turn.broadcasts, of: address) }
-            if !turn.decisions.isEmpty {
-                for (text, person) in turn.decisions { shard.settings.audit?(text, person, address) }
-            }
+            for (text, person) in turn.decisions { shard.settings.audit?(text, person, address) }
             if !turn.connections.isEmpty {
                 partition.connections.didCommit(turn.connections, of: address, id)
             }
             then()
         }
-        if turn.destroysActor { return deactivation.destroy(recording: extra, committed) }
-        record(turn.operations + extra, committed)
-        if turn.hasMessages { run.offerMessages() }
-        if turn.hasMessages || turn.hasSchedules || parts.deadline < armedDeadline ?? .max { armTimer() }
     }
 
     /// Adds messages to the partition's outbox, and returns their operations for the next record.

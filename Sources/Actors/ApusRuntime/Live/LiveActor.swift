@@ -60,7 +60,7 @@ final class LiveActor: @unchecked Sendable {
         self.shard = shard
         self.partition = partition
         slot = ActorSlot(address, .active(.enabled))
-        instance = ParkedInstance(state: [], refusal: .codeTrapped)
+        instance = ParkedInstance.uncreated
         parts = ActorParts(
             StoredPages(shard.store, partition.id), among: shard.openDatabases,
             isSimulated: shard.settings.steppedSeed != nil, connections: kind.connectionRules)
@@ -115,7 +115,7 @@ final class LiveActor: @unchecked Sendable {
     }
 
     /// Whether user code is disabled in this activation.
-    var isParked: Bool { lifecycle.rejection != nil }
+    var isParked: Bool { lifecycle.rejectsCode }
     /// The parking by an operator or by a quarantine, if any. In format version 1, a quarantine is not
     /// stored, and lasts only until the upgrade or the next restart.
     var explicitParking: Parking? { run.record.parking ?? shard.upgradeWaitlist.actors[timerKey]?.quarantine }

@@ -5,6 +5,9 @@ import ApusProtocol
 /// A placeholder instance for an actor whose user code must not run. It preserves the stored state and
 /// supports destruction.
 final class ParkedInstance: ActorInstance {
+    /// The instance of a new actor until its own instance exists.
+    static let uncreated: ParkedInstance = ParkedInstance(state: [], refusal: .codeTrapped)
+
     let encodedState: [UInt8]
     let unreadPaths: [String] = []
     /// The error for operations that need user code.

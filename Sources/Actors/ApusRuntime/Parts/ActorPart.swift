@@ -10,6 +10,8 @@ protocol ActorPart: AnyObject {
     /// Loads the part's state when the actor is activated. Not called for a new actor.
     func restore(_ host: any PartHost) throws
 
+    // A turn calls these three methods only if `TurnEffects.concernsParts` is true.
+
     /// An upper bound of the bytes that `apply` adds to the turn's record.
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int
     /// Throws if the part cannot apply the effects of a turn. Must not change any state.
@@ -22,7 +24,7 @@ protocol ActorPart: AnyObject {
     var wakeTime: Timestamp? { get }
     /// The time at which `timerFired` must be called. Call `PartHost.deadlinesChanged` after changing it.
     var deadline: Timestamp? { get }
-    /// Called whenever the actor's timer fires, which may be before the part's deadline.
+    /// Called when the deadline of any part has passed, which may be before this part's deadline.
     func timerFired(at time: Timestamp, _ host: any PartHost)
     /// Whether hibernation would interrupt work of the part.
     func isBusy(at time: Timestamp) -> Bool

@@ -2,7 +2,8 @@ import Apus
 import ApusBase
 import ApusProtocol
 
-/// The parts of one actor. To add a part, declare it here and list it in `forEach`.
+/// The parts of one actor. To add a part, declare it here and list it in `forEach`. If it has a wake time or
+/// a deadline, also list it in `refreshTimes`.
 final class ActorParts {
     let deduplication = DeduplicationPart()
     let outbox = OutboxPart()
@@ -59,15 +60,26 @@ final class ActorParts {
         refreshTimes()
     }
 
+    /// Recomputes `wakeTime` and `deadline`. Every turn calls this, so it avoids the dynamic dispatch of
+    /// `forEach`.
     func refreshTimes() {
         (wakeTime, deadline) = (nil, .max)
-        forEach { part in
-            if let time = part.wakeTime { wakeTime = min(wakeTime ?? time, time) }
-            if let time = part.deadline { deadline = min(deadline, time.rawValue) }
-        }
+        includeTimes(of: schedules)
+        includeTimes(of: actions)
+        includeTimes(of: streaming)
+        includeTimes(of: streams)
+        includeTimes(of: blobs)
+        if let connections { includeTimes(of: connections) }
+    }
+
+    private func includeTimes(of part: some ActorPart) {
+        if let time = part.wakeTime { wakeTime = min(wakeTime ?? time, time) }
+        if let time = part.deadline { deadline = min(deadline, time.rawValue) }
     }
 
     func timerFired(at time: Timestamp, _ host: any PartHost) {
+        refreshTimes()
+        guard deadline <= time.rawValue else { return }
         forEach { $0.timerFired(at: time, host) }
         refreshTimes()
     }

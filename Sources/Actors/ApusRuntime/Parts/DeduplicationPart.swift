@@ -184,12 +184,12 @@ final class DeduplicationPart: ActorPart {
 
     /// Stores the outcome of a request under its identity, and binds its idempotency key.
     func storeOutcome(
-        _ request: ActorRequest, _ outcome: DeduplicationCore.Outcome, _ host: any PartHost
+        _ request: ActorRequest, _ outcome: @autoclosure () -> DeduplicationCore.Outcome, _ host: any PartHost
     ) -> [TurnOperation] {
         guard let identity = request.identityInActor else { return [] }
         let isMessageKey = if case .message = identity { true } else { false }
         let changes = core.record(
-            identity, outcome, acknowledged: request.identity?.acknowledgedSequence ?? 0,
+            identity, outcome(), acknowledged: request.identity?.acknowledgedSequence ?? 0,
             fingerprint: isMessageKey ? nil : storableFingerprint(of: request, host), at: host.now.rawValue)
         return changes.map(TurnOperation.init) + (isMessageKey ? bindKey(of: request, host) : [])
     }

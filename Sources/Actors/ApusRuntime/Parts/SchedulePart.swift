@@ -33,7 +33,7 @@ final class SchedulePart: ActorPart {
     /// The time until which due schedules are postponed because the actor has exceeded the outbox limit.
     private var postponedUntil: Timestamp?
 
-    var wakeTime: Timestamp? { table.wakeTime }
+    var wakeTime: Timestamp? { table.isEmpty ? nil : table.wakeTime }
 
     func restore(_ host: any PartHost) throws {
         table = try ScheduleTable(host.storage.items(in: .schedule))

@@ -77,14 +77,17 @@ struct TurnRunner {
             }
             guard let effects else { return (value, RecordableTurn(isQuery: true)) }
             if change != nil { try host.admission.require(.storage, for: "writing to the actor's database") }
-            try checkSize(of: effects, returning: value, others: others + (change?.count ?? 0))
-            try parts.forEach { try $0.check(effects, host) }
+            var bytes = (effects.state?.count ?? 0) + host.pendingByteCount + others + (change?.count ?? 0)
+            let concernsParts = effects.concernsParts
+            if concernsParts { parts.forEach { bytes += $0.byteCount(of: effects, host) } }
+            try checkSize(bytes, returning: value)
+            if concernsParts { try parts.forEach { try $0.check(effects, host) } }
             if !effects.posts.isEmpty {
                 try parts.outbox.checkRoom(for: effects.posts, mayExceedLimit: mayExceedOutboxLimit, host)
             }
             var turn = RecordableTurn(destroysActor: effects.destroysActor)
-            if let state = effects.state { turn.operations.append(.set(.state, state)) }
-            parts.forEach { $0.apply(effects, to: &turn, host) }
+            if let state = effects.state { turn.operations = [.set(.state, state)] }
+            if concernsParts { parts.forEach { $0.apply(effects, to: &turn, host) } }
             effects.commitMemory?()
             parts.refreshTimes()
             if let change { turn.operations.append(.changeDatabase(change)) }
@@ -126,9 +129,8 @@ struct TurnRunner {
     }
 
     /// Checks that the turn's record will be admitted, while the turn can still fail without any effect.
-    private func checkSize<Value>(of effects: TurnEffects, returning value: Value, others: Int) throws {
-        var bytes = (effects.state?.count ?? 0) + host.pendingByteCount + others
-        parts.forEach { bytes += $0.byteCount(of: effects, host) }
+    private func checkSize<Value>(_ byteCount: Int, returning value: Value) throws {
+        var bytes = byteCount
         // Skip the slow casts below unless the return value could push the turn over the limit.
         guard bytes + 2 * RecordedValue.bytesMax > RecordAdmission.turnBytesMax else { return }
         // A recorded value is stored in the history, and again as the response to a message.

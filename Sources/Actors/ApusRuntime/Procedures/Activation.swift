@@ -44,7 +44,7 @@ struct Activation: ActorProcedure {
             ((), try instance.wake(now: time))
         }
         let (posts, events) = (created.posts + woken.posts, created.broadcasts + woken.broadcasts)
-        try parts.outbox.check(posts, actor)
+        if !posts.isEmpty { try parts.outbox.check(posts, actor) }
         guard !created.destroysActor, !woken.destroysActor else {
             throw ActorError(.actorDestroyed, "actor \(address) destroyed itself during creation")
         }
@@ -52,10 +52,13 @@ struct Activation: ActorProcedure {
         try writeFirstRecord(at: time, replacing: tombstone, wake: .interrupted) {
             var operations: [TurnOperation] = input.map { [.set(.input, $0)] } ?? []
             operations += parts.traces.create(in: trace, actor) + checksums
-            operations += created.operations + woken.operations + actor.addToOutbox(posts)
+            operations += created.operations
+            operations += woken.operations + actor.addToOutbox(posts)
             // A client that lost the response must learn from its retry that it created the actor (A13).
-            guard let request else { return operations }
-            return operations + parts.deduplication.storeOutcome(request, .reply(ReplyRecord.creationReply), actor)
+            if let request {
+                operations += parts.deduplication.storeOutcome(request, .reply(ReplyRecord.creationReply), actor)
+            }
+            return operations
         }
         for (text, person) in created.decisions + woken.decisions {
             actor.whenCommitted { shard.settings.audit?(text, person, address) }

@@ -68,6 +68,8 @@ enum Lifecycle: Equatable {
         }
     }
 
+    /// Whether `rejection` is set. Every record checks this, so the common case copies no error.
+    var rejectsCode: Bool { if case .active(.enabled) = self { false } else { rejection != nil } }
     var isCommandOnly: Bool { if case .commandOnly = codeAccess { true } else { false } }
 
     // MARK: Transitions
