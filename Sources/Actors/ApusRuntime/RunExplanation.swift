@@ -31,7 +31,7 @@ enum RunExplanation {
     }
 
     private static func statusText(_ run: RunRecord, _ parking: Parking?, next: UInt64?) -> String {
-        let since = formatTime(run.statusChangedAt)
+        var since: String { formatTime(run.statusChangedAt) }
         if let parking {
             if parking.hasUnreadableState {
                 return "The actor is parked until you deploy compatible code: \(parking.reason)"

@@ -171,7 +171,7 @@ extension Shard {
             let made = try partition.actors.create(
                 address, input: input?.bytes, by: request.request, for: request.request.operation,
                 replacing: tombstone)
-            let reply = ActorReply.created(true, Payload(encoding: ActorDocument(made)))
+            let reply = ActorReply.created(true, Payload(describing: ActorDocument(made)))
             whenCommitted(partition, .call { request.reply(.success(reply)) })
         }
     }

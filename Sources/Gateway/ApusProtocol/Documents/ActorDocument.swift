@@ -1,6 +1,6 @@
 import ApusBase
 
-/// The description of an actor.
+/// The description of an actor. Add a new member, also of `RunDocument`, to `Payload(describing:)`.
 package struct ActorDocument: WireDocument {
     package var kind: String = ""
     package var key: [String] = []

@@ -64,7 +64,7 @@ extension JSONValue {
 
 /// Writes documents in one pass. Unlike `JSONEncoder`, it embeds an actor's values without parsing them. It
 /// supports synthesized conformances of structures, which neither throw nor request nested containers.
-private final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
+final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
     var bytes: [UInt8] = []
     private var closingBrackets: [UInt8] = []
     private let outerDepth: Int
@@ -77,22 +77,29 @@ private final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
 
     func write<Value: Encodable>(_ value: Value) {
         let depth = closingBrackets.count
-        if Value.self == JSONValue.self, case .encoded(let json)? = value as? JSONValue {
+        if Value.self == String.self, let text = value as? String {
+            encode(text)
+        } else if Value.self == Instant.self, let text = (value as? Instant)?.text {
+            encode(text)
+        } else if Value.self == JSONValue.self, case .encoded(let json)? = value as? JSONValue {
             // An invalid or too deeply nested value becomes a string, so that the document stays decodable.
             let isReadable = Payload(json).validationError(atDepth: outerDepth + depth) == nil
             bytes += isReadable ? json : Payload(textOf: Payload(json)).bytes
         } else if Value.self == [String: Int].self, let counts = value as? [String: Int] {
-            write(JSONMembers(pairs: counts.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }))
+            open("{", "}")
+            for (name, count) in counts.sorted(by: { $0.key < $1.key }) { next(name).write(count) }
         } else {
             try? value.encode(to: self)
         }
-        while closingBrackets.count > depth { bytes.append(closingBrackets.removeLast()) }
+        while closingBrackets.count > depth { close() }
     }
 
     func open(_ opening: Unicode.Scalar, _ closing: Unicode.Scalar) {
         bytes.append(UInt8(ascii: opening))
         closingBrackets.append(UInt8(ascii: closing))
     }
+
+    func close() { bytes.append(closingBrackets.removeLast()) }
 
     /// Starts the next member or element.
     func beginValue(_ name: String? = nil) -> DocumentEncoder {
