@@ -12,7 +12,7 @@ import WorkflowTrials
     private final class WorkClock: HostClock {
         let time: ManualClock = ManualClock()
         let wakes: Atomic<Int> = Atomic(0)
-        let isReal: Bool = true
+        let isRealTime: Bool = true
 
         func reading() -> ClockReading { time.reading() }
         var wakeCount: Int { wakes.load(ordering: .relaxed) }
@@ -38,7 +38,7 @@ import WorkflowTrials
         }
     }
 
-    private struct Alarms: Registry { let alarm: Alarm }
+    private struct Alarms: Registry { var alarm: Alarm = Alarm(clock: WorkClock()) }
 
     @Test("An action overtakes a burst of timers, and all timers still fire")
     func actionOvertakesTimers() throws {
@@ -49,7 +49,7 @@ import WorkflowTrials
             kinds: try RegistryReader.kinds(of: Alarms(alarm: Alarm(clock: clock))), store: MemoryStore(),
             clock: clock, settings: settings, logger: quietLogger()
         ) { _ in }
-        defer { host.dissolve() }
+        defer { host.crashAndTearDown() }
         func settle() {
             while host.step() || host.hasWork(0)
                 || host.nextDeadline() ?? .max <= clock.reading().wall.rawValue
@@ -66,7 +66,8 @@ import WorkflowTrials
         clock.time.advance(by: .hours(1))
         host.step()
 
-        let (before, atReply) = (clock.wakeCount, Mutex<Int?>(nil))
+        let before = clock.wakeCount
+        let atReply = Mutex<Int?>(nil)
         host.submit(try add(to: "other")) { result in
             if case .success = result { atReply.withLock { $0 = clock.wakeCount } }
         }

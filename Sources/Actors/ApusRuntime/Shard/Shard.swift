@@ -141,12 +141,12 @@ final class Shard: @unchecked Sendable {
 
     private func fireTimers() {
         if round.dueTimers.isEmpty { collectDueTimers() }
-        guard !round.due.isEmpty, time.clock.isReal else { return fireCollectedTimers() }
-        let (count, start) = (round.due.count, time.clock.reading().monotonic)
+        guard !round.dueTimers.isEmpty, time.clock.isRealTime else { return fireCollectedTimers() }
+        let (count, start) = (round.dueTimers.count, time.clock.reading().monotonic)
         fireCollectedTimers()
         round.pacing.didFire(
             count, from: start, to: time.clock.reading().monotonic,
-            hasBacklog: timers.next() ?? .max <= reading.wall.rawValue)
+            hasBacklog: timers.nextDeadline() ?? .max <= reading.wall.rawValue)
     }
 
     private func fireCollectedTimers() {

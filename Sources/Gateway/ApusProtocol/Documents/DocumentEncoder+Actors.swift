@@ -15,17 +15,17 @@ extension DocumentEncoder {
     fileprivate func writeActor(_ actor: ActorDocument) {
         open("{", "}")
         member("kind", actor.kind)
-        next("key").open("[", "]")
-        for part in actor.key { next().encode(part) }
+        beginValue("key").open("[", "]")
+        for part in actor.key { beginValue().encode(part) }
         close()
         member("createdAt", actor.createdAt)
-        next("awake").encode(actor.awake)
+        beginValue("awake").encode(actor.awake)
         member("kept", actor.kept)
         member("expiresAt", actor.expiresAt)
         member("state", actor.state)
         member("input", actor.input)
         member("attributes", actor.attributes)
-        if let run = actor.run { next("run").writeRun(run) }
+        if let run = actor.run { beginValue("run").writeRun(run) }
         member("parent", actor.parent)
         member("callers", actor.callers)
         member("queues", actor.queues)
@@ -59,6 +59,6 @@ extension DocumentEncoder {
     }
 
     private func member<Value: Encodable>(_ name: String, _ value: Value?) {
-        if let value { next(name).write(value) }
+        if let value { beginValue(name).write(value) }
     }
 }

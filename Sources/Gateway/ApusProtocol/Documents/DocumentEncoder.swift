@@ -87,7 +87,7 @@ final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
             bytes += isReadable ? json : Payload(textOf: Payload(json)).bytes
         } else if Value.self == [String: Int].self, let counts = value as? [String: Int] {
             open("{", "}")
-            for (name, count) in counts.sorted(by: { $0.key < $1.key }) { next(name).write(count) }
+            for (name, count) in counts.sorted(by: { $0.key < $1.key }) { beginValue(name).write(count) }
         } else {
             try? value.encode(to: self)
         }
