@@ -72,9 +72,9 @@ package final class ActorHost: ActorService {
                 guard let self else { return done(.unavailable) }
                 route(batch, by: carrier, done)
             }
-            shard.partitions.onServing = { [weak self] partition in
+            shard.partitions.onServing = { [weak self, weak review] partition in
                 self?.retryMessages(to: partition)
-                review.add(partition)
+                review?.add(partition)
                 self?.stateUpdates?.yield(partition)
             }
             shard.partitions.requestBackfill = { [weak self] in self?.backfillRequests?.yield($0) }

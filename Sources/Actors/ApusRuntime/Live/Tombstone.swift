@@ -115,7 +115,9 @@ struct Tombstone {
 extension StoredActor {
     /// Whether this row is the tombstone of a destroyed actor.
     var isTombstone: Bool {
-        run.flatMap { bytes in try? RunRecord.decode(bytes) }?.status == .destroyed
+        // The status follows the encoding version, so the record of an existing actor need not be decoded.
+        guard let run, run.count > 1, run[1] == StoredRunStatus.destroyed.rawValue else { return false }
+        return (try? RunRecord.decode(run)) != nil
     }
 }
 

@@ -22,20 +22,20 @@ final class Handover {
 
     init(_ partition: OwnedPartition) { self.partition = partition }
 
-    var defersSteps: Bool { onDone != nil }
+    private var defersSteps: Bool { partition.defersSteps }
 
     func handle(_ request: HandoverRequest) {
         switch request {
         case .begin(let done):
             guard onDone == nil else { return }
             guard partition.isServing else { return done() }
-            onDone = done
+            (onDone, partition.defersSteps) = (done, true)
             partition.shard.partitions.pendingHandovers.insert(partition.id)
         case .watchDelay(let report): if defersSteps { delayWatcher = (report, .zero) }
         case .insist:
             if partition.isServing, defersSteps { unloadActors() }
         case .cancel:
-            delayWatcher = nil
+            (delayWatcher, partition.defersSteps) = (nil, false)
             guard exchange(&onDone, with: nil) != nil else { return }
             for actor in partition.actors.sortedActors {
                 actor.run.beginHeldSteps()

@@ -31,6 +31,8 @@ final class OwnedPartition: @unchecked Sendable {
     let epoch: Epoch
     let shard: Shard
     var phase = Phase.leading
+    /// Whether a handover keeps new steps from starting. `Handover` sets it.
+    var defersSteps: Bool = false
 
     private(set) lazy var actors = ActorDirectory(self)
     private(set) lazy var timers = PartitionTimers(self)
@@ -43,7 +45,8 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) lazy var subscriptions = Subscriptions(self)
     private(set) lazy var streamReaders = StreamReaders(self)
     private(set) lazy var connections = ConnectionHub(self)
-    private(set) lazy var observers = Observers(self)
+    /// The observers, or nil until an actor of the partition is observed.
+    private(set) var observersIfUsed: Observers?
     private(set) lazy var handover = Handover(self)
     private(set) lazy var sweeper = Sweeper(self)
 
@@ -58,7 +61,10 @@ final class OwnedPartition: @unchecked Sendable {
     /// The positions of split records that are not fully committed, oldest first.
     private var splitRecords: [ClosedRange<UInt64>] = []
     /// Output that waits for the commit of a position, in the order of the positions.
-    private var outputGate = Deque<(position: LogPosition, release: Release)>()
+    private var outputGate: Deque<Release> = []
+    /// The position of each entry of `outputGate`. Reading it from a pair would retain the release, which
+    /// usually costs a cache miss.
+    private var gatePositions: Deque<LogPosition> = []
     var meter = PartitionMeter()
     /// The requests that have not received a response yet.
     var openRequests = OpenSet<ShardRequest>()
@@ -92,7 +98,12 @@ final class OwnedPartition: @unchecked Sendable {
 
     var isServing: Bool { phase == .serving }
     var hasEnded: Bool { phase == .over }
-    var defersSteps: Bool { handover.defersSteps }
+
+    var observers: Observers {
+        let observers = observersIfUsed ?? Observers(self)
+        observersIfUsed = observers
+        return observers
+    }
 
     /// Returns the partition time, which never decreases, even across owners.
     func now(_ reading: ClockReading) -> Timestamp { clock.advance(to: reading) }
@@ -118,13 +129,17 @@ final class OwnedPartition: @unchecked Sendable {
     }
 
     /// Performs `release` when everything appended so far is committed.
-    func holdUntilCommit(_ release: Release) { outputGate.append((position, release)) }
+    func holdUntilCommit(_ release: Release) {
+        outputGate.append(release)
+        gatePositions.append(position)
+    }
 
     /// Performs `release` when everything up to a position is committed.
     func holdUntilCommit(_ release: Release, at position: LogPosition) {
         var place = outputGate.endIndex
-        while place > outputGate.startIndex, outputGate[place - 1].position > position { place -= 1 }
-        outputGate.insert((position, release), at: place)
+        while place > outputGate.startIndex, gatePositions[place - 1] > position { place -= 1 }
+        outputGate.insert(release, at: place)
+        gatePositions.insert(position, at: place)
     }
 
     var isCommitted: Bool { committedPosition >= position }
@@ -150,9 +165,9 @@ final class OwnedPartition: @unchecked Sendable {
 
     /// Removes the next release whose record is committed.
     func popReleased() -> Release? {
-        // Avoid `first`: it retains the release, which usually costs a cache miss.
-        guard !outputGate.isEmpty, outputGate[0].position <= committedPosition else { return nil }
-        return outputGate.removeFirst().release
+        guard !gatePositions.isEmpty, gatePositions[0] <= committedPosition else { return nil }
+        _ = gatePositions.popFirst()
+        return outputGate.popFirst()
     }
 
     /// Asks the state store to apply the partition's records without its usual delay.
@@ -283,7 +298,8 @@ final class OwnedPartition: @unchecked Sendable {
         claims.end()
         shard.liveActors.capacity.deferredStarts.removeAll(of: self)
         for request in openRequests.all { request.reply(.failure(.moved)) }
-        for (_, release) in exchange(&outputGate, with: []) { release.drop() }
+        gatePositions = []
+        for release in exchange(&outputGate, with: []) { release.drop() }
         subscriptions.endAll(.moved)
         connections.epochEnded()
     }

@@ -67,7 +67,7 @@ final class PartitionTable {
     private func performReleases() {
         while let partition = partitionWithOutput {
             while let release = partition.popReleased() { release.perform() }
-            partition.outbox.didCommit()
+            if !partition.shard.courier.busyPartitions.isEmpty { partition.outbox.didCommit() }
             if partitionWithOutput === partition { partitionWithOutput = nil }
         }
     }

@@ -26,7 +26,7 @@ struct RunEventHandler {
             shard.counters.stepDurations[kind, default: LatencyHistogram()].observe(micros: micros)
             shard.settings.latencyObserver?(.steps, kind, micros)
         case .attemptFailed: shard.counters.stepFailures += 1
-        case .descriptionChanged: partition.observers.markChanged(of: actor.address)
+        case .descriptionChanged: partition.observersIfUsed?.markChanged(of: actor.address)
         case .retrying(let message, let metadata):
             shard.retryLogThrottle.logIfDue(shard.reading.monotonic) { others in
                 let suffix = others > 0 ? " (\(others) similar messages suppressed)" : ""
@@ -36,7 +36,7 @@ struct RunEventHandler {
         case .threadLost(let reason): actor.whenOutsideTurn { actor.faults.addStrike(reason) }
         case .waitBegan:
             actor.run.permits.removeUnreached()
-            partition.observers.markChanged(of: actor.address)
+            partition.observersIfUsed?.markChanged(of: actor.address)
             actor.touch()
             actor.run.markWaiting(at: actor.lastActivity)
             actor.armTimer()

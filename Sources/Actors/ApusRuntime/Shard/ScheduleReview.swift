@@ -16,7 +16,7 @@ final class ScheduleReview: @unchecked Sendable {
     private static let actorsPerRound = 64
     private static let pollInterval = Duration.seconds(60)
 
-    private weak var shard: Shard?
+    private let shard: Shard
     private var partitions = Deque<PartitionID>()
     private var actors: [Shard.TimerKey] = []
     private var isRunning = false
@@ -37,12 +37,12 @@ final class ScheduleReview: @unchecked Sendable {
     /// Reloads the zone files, and starts a review on each shard if any rules changed.
     static func reloadZones(_ reviews: [ScheduleReview]) {
         ZoneDatabase.system.reload()
-        for review in reviews { review.shard?.executor.post { review.restartIfRulesChanged() } }
+        for review in reviews { review.shard.executor.post { review.restartIfRulesChanged() } }
     }
 
     private func restartIfRulesChanged() {
         let current = ZoneDatabase.system.generation
-        guard let shard, current != generation else { return }
+        guard current != generation else { return }
         generation = current
         for partition in shard.partitions.servedIDs { add(partition) }
     }
@@ -55,15 +55,15 @@ final class ScheduleReview: @unchecked Sendable {
 
     private func runRound() {
         isRunning = false
-        guard let shard, !shard.isStopping else { return }
-        if actors.isEmpty, let partition = partitions.popFirst() { listActors(in: partition, shard) }
-        for _ in 0..<min(actors.count, Self.actorsPerRound) { review(actors.removeLast(), shard) }
+        guard !shard.isStopping else { return }
+        if actors.isEmpty, let partition = partitions.popFirst() { listActors(in: partition) }
+        for _ in 0..<min(actors.count, Self.actorsPerRound) { review(actors.removeLast()) }
         guard !actors.isEmpty || !partitions.isEmpty else { return }
         isRunning = true
         shard.executor.postToNextRound { [self] in runRound() }
     }
 
-    private func listActors(in partition: PartitionID, _ shard: Shard) {
+    private func listActors(in partition: PartitionID) {
         guard let owned = shard.partitions[partition], owned.isServing else { return }
         // If the state store cannot be read, each actor still corrects its schedules when it wakes.
         let stored = (try? shard.store.wakeTimes(in: partition))?.map(\.id) ?? []
@@ -72,12 +72,12 @@ final class ScheduleReview: @unchecked Sendable {
         actors = ids.reversed().map { Shard.TimerKey(partition: partition, actor: $0) }
     }
 
-    private func review(_ key: Shard.TimerKey, _ shard: Shard) {
+    private func review(_ key: Shard.TimerKey) {
         guard let owned = shard.partitions[key.partition], owned.isServing else { return }
         if let actor = owned.actors[key.actor] {
             guard !actor.parts.schedules.table.isEmpty else { return }
             return actor.afterTurnOrUnload { [self] in
-                guard actor.lifecycle.isActive else { return review(key, shard) }
+                guard actor.lifecycle.isActive else { return review(key) }
                 if !actor.isParked { actor.parts.schedules.applyTimeZoneChanges(actor) }
             }
         }

@@ -46,14 +46,14 @@ extension Shard {
 
     private func mustWait(_ request: ShardRequest, for actor: LiveActor) -> Bool {
         actor.lifecycle.isLeaving
-            || actor.turnSite != nil && request.request.operation.definition.activation != .never
+            || actor.turnSite != nil && request.definition.activation != .never
     }
 
     /// - Parameter loaded: The target, if it is in memory.
     private func route(_ request: ShardRequest, to loaded: LiveActor?, in partition: OwnedPartition) throws {
         let address = request.request.target
         if address.isLimit { return try partition.limiter.perform(request) }
-        let needed = request.request.operation.definition.firstVersion
+        let needed = request.definition.firstVersion
         guard needed == .v1 || store.formatVersion >= needed else {
             throw ActorError.upgradePending("this operation", needs: needed)
         }
@@ -84,7 +84,7 @@ extension Shard {
             if try !BlobService(partition: partition).serve(use, request) { try perform(request, partition) }
         case .steer(let steering): try performCommand(request, partition, steering)
         case .action(let name, let input):
-            let kind = try loaded?.kind ?? kind(address)
+            let kind = try loaded?.kind ?? self.kind(address)
             guard kind.actions.contains(name) else {
                 // Report the validation error of a reserved action that an older node has forwarded.
                 _ = try ActorRequest.Operation(calling: name, input: input)
@@ -103,7 +103,7 @@ extension Shard {
             }
             try perform(request, partition)
         case .send(let queue, _, _), .request(let queue, _, _, _):
-            let kind = try loaded?.kind ?? kind(address)
+            let kind = try loaded?.kind ?? self.kind(address)
             guard kind.queues[queue] != nil else {
                 throw ActorError.queueUnknown(queue, kind: address.kind, known: Array(kind.queues.keys))
             }
@@ -114,11 +114,11 @@ extension Shard {
     private func perform(
         _ request: ShardRequest, _ partition: OwnedPartition, on loaded: LiveActor? = nil
     ) throws {
-        let creates = request.request.operation.definition.activation == .creates
+        let creates = request.definition.activation == .creates
         if creates { try checkBacklog(for: request) }
         let address = request.request.target
         let actor: LiveActor
-        switch try loaded.map({ .actor($0) }) ?? partition.actors.find(address) {
+        switch try loaded.map(ActorDirectory.LookupResult.actor) ?? partition.actors.find(address) {
         case .actor(let found): actor = found
         case .none(let tombstone):
             if let answer = tombstone?.storedResponse(to: request.request) { return request.reply(answer) }

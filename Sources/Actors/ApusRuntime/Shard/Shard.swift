@@ -10,6 +10,8 @@ import Logging
 /// While user code runs, the shard may move to another thread (`ShardExecutor`). Pending work for other
 /// actors must therefore be kept in a queue, never on the stack.
 ///
+/// Do not reference a shard weakly: one weak reference puts all its retains and releases on a slow path.
+///
 /// `@unchecked Sendable`: only the thread that owns the executor accesses the mutable state.
 final class Shard: @unchecked Sendable {
     struct TimerKey: Hashable, Sendable {
@@ -64,7 +66,7 @@ final class Shard: @unchecked Sendable {
         var reports = WatchdogHooks(
             blockedWarningMicros: UInt64(clamping: settings.blockedThreadThreshold.wholeMicroseconds),
             warn: { [logger] in logger.warning("\($0)") },
-            whenCommitted: { [weak self] done in self?.whenAllCommitted(done) })
+            whenCommitted: { [self] done in whenAllCommitted(done) })
         if let seed = settings.steppedSeed {
             let trapHooks = settings.steppedTraps
             if let trapHooks { reports.endProcess = { _ in trapHooks.endProcess() } }
@@ -180,7 +182,7 @@ final class Shard: @unchecked Sendable {
         let bytes = body.byteCount
         let record = partition.seal(body, reading)
         round.records.append(record)
-        partition.observers.collectChanges(in: record)
+        partition.observersIfUsed?.collectChanges(in: record)
         counters.records += 1
         partition.meter.didAppend(record.position, bytes: bytes, at: reading.monotonic)
         if !settings.rules.contains(.outboxAfterCommit) { partition.outbox.didCommit() }

@@ -135,7 +135,7 @@ final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     var hasWork: Bool { !localQueue.isEmpty || workQueue.withLock { !$0.work.isEmpty } }
 
     /// Stops an executor that was started with `startStepped`.
-    func endStepped() { roundHooks = nil }
+    func endStepped() { (roundHooks, watchdogHooks) = (nil, nil) }
 
     // MARK: Work
 

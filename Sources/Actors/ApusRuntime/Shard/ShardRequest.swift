@@ -8,6 +8,7 @@ import ApusWorkflowCore
 final class ShardRequest: @unchecked Sendable, OpenEntry {
     let token: RequestToken
     let request: ActorRequest
+    private(set) lazy var definition: OperationDefinition = request.operation.definition
     let partition: PartitionID
     /// The latest time at which the request may start, in microseconds of the monotonic clock.
     let deadline: UInt64?
@@ -43,7 +44,7 @@ final class ShardRequest: @unchecked Sendable, OpenEntry {
     /// Whether the request needs user code, which a parked actor cannot run. Only an operator's `destroy` may
     /// skip `onDestroy`.
     var needsCode: Bool {
-        if case .destroy = request.operation { isStoredCall } else { request.operation.definition.runsUserCode }
+        if case .destroy = request.operation { isStoredCall } else { definition.runsUserCode }
     }
 
     /// Converts a timeout to a deadline without overflowing.

@@ -181,7 +181,7 @@ final class ActorDirectory {
 
     private func register(_ actor: LiveActor) {
         slotsByID[actor.id] = actor.slot
-        partition.observers.markChanged(of: actor.address)
+        partition.observersIfUsed?.markChanged(of: actor.address)
         partition.markWoken(actor.id)
         guard shard.liveActors.count > shard.settings.liveActorsMax else { return }
         shard.executor.post { [shard] in
@@ -219,7 +219,7 @@ final class ActorDirectory {
         if actor.lifecycle.departure?.resumesCalls == true { partition.calls.resume(to: actor.address) }
         actor.lifecycle.finishUnloading()
         vacateSlot(of: actor)
-        partition.observers.markChanged(of: actor.address)
+        partition.observersIfUsed?.markChanged(of: actor.address)
         partition.sweeper.scheduleExpiry(actor)
         shard.counters.hibernations += 1
         if shard.settings.steppedSeed == nil { shard.liveActors.trimAllocator(after: shard.counters.hibernations) }
