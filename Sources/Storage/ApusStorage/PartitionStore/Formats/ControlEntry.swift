@@ -141,7 +141,8 @@ package struct LogReset: Hashable, Sendable {
 /// An entry to append to the journal.
 enum JournalEntry: Sendable {
     case record(SealedRecord)
-    case control(ControlEntry)
+    /// Boxed, because control entries are rare and would double the size of every entry.
+    indirect case control(ControlEntry)
 
     var byteCount: Int {
         switch self {

@@ -4,6 +4,10 @@ import Foundation
 /// A sync takes about twice as long if the write extended the file or filled a hole, because it must also
 /// commit file system metadata.
 struct WALPreallocator {
+    /// The size of each write. Linux caches a large write as one unit (a folio), and every later commit into
+    /// that unit takes time in proportion to its size.
+    private static let writeBytes: Int = 32 << 10
+
     private let path: String
     /// The number of bytes to preallocate at a time. Zero disables preallocation.
     private let stepBytes: Int
@@ -32,8 +36,10 @@ struct WALPreallocator {
             // Write only after the end of the file, never over SQLite's frames.
             let end = max(size, used) + step
             do throws(StoreError) {
-                try StoreFile.writeAll(
-                    descriptor, [UInt8](repeating: 0, count: end - size), at: size, path: path)
+                for offset in stride(from: size, to: end, by: Self.writeBytes) {
+                    let zeros = [UInt8](repeating: 0, count: min(Self.writeBytes, end - offset))
+                    try StoreFile.writeAll(descriptor, zeros, at: offset, path: path)
+                }
             } catch .full {
                 // Preallocation is optional. A commit that does not fit reports the full disk.
                 return end
