@@ -6,6 +6,8 @@ import DequeModule
 package struct LogTail: Hashable, Sendable {
     /// The record just before the suffix. It is committed.
     package private(set) var base: LogMark
+    /// The last record, or `base` if the suffix is empty.
+    package private(set) var end: LogMark
     private var records = Deque<LogRecord>()
     /// The start of each epoch, in ascending order. Some may precede `base`.
     package private(set) var epochs: [EpochStart]
@@ -16,13 +18,13 @@ package struct LogTail: Hashable, Sendable {
     /// in ascending order.
     package init(base: LogMark, epochs: [EpochStart]) {
         self.base = base
+        end = base
         self.epochs = epochs
     }
 
-    package var end: LogMark { records.last?.mark ?? base }
-
     /// Returns the mark at `position`, or nil if it is not in memory.
     package func mark(at position: LogPosition) -> LogMark? {
+        if position == end.position { return end }
         if position == base.position { return base }
         return record(at: position)?.mark
     }
@@ -39,6 +41,7 @@ package struct LogTail: Hashable, Sendable {
             epochs.append(EpochStart(epoch: record.mark.epoch, first: record.mark.position))
         }
         byteCount += record.bytes.count
+        end = record.mark
         records.append(record)
     }
 
@@ -48,15 +51,15 @@ package struct LogTail: Hashable, Sendable {
             byteCount -= last.bytes.count
             records.removeLast()
         }
+        end = records.last?.mark ?? base
         while let last = epochs.last, last.firstPosition > position { epochs.removeLast() }
     }
 
     /// Releases the records up to `position`, which must be committed.
     mutating func trim(through position: LogPosition) {
-        while let first = records.first, first.mark.position <= position {
+        while base.position < position, let first = records.popFirst() {
             byteCount -= first.bytes.count
             base = first.mark
-            records.removeFirst()
         }
     }
 

@@ -25,15 +25,15 @@ package struct NodeReplication: Sendable {
     package let localInstance: NodeIncarnation
     package private(set) var replicas = ReplicaTable()
     private var partitions: [PartitionID] = []
-    /// The partitions that have received an event in this round.
-    private var dirtyPartitions: [PartitionID] = []
-    private var isDirty: [Bool] = []
+    /// A bit for each partition that has received an event in this round.
+    private var dirtyPartitions: [UInt64] = []
     /// A reusable buffer for one event's effects.
     private var effects: [ReplicaEffect] = []
     private var writes: [(partition: PartitionID, write: LogWrite)] = []
-    private var tickets: [(partition: PartitionID, ticket: UInt64)] = []
+    /// Each partition's last write ticket in this round, or 0 if it has not written.
+    private var tickets: [UInt64] = []
     private var actions: [(partition: PartitionID, effect: ReplicaEffect)] = []
-    private var outbox: [NodeID: [ReplicationFrame.Group]] = [:]
+    private var outbox: [(node: NodeID, groups: [ReplicationFrame.Group])] = []
     private var batches = Deque<(batch: UInt64, tickets: [(partition: PartitionID, ticket: UInt64)])>()
     private var nextBatch: UInt64 = 1
 
@@ -42,16 +42,13 @@ package struct NodeReplication: Sendable {
     package mutating func add(_ replica: Replica) {
         replicas.add(replica)
         partitions = replicas.partitions
-        isDirty = [Bool](repeating: false, count: Int(partitions.last?.rawValue ?? 0) + 1)
-        for partition in dirtyPartitions { isDirty[Int(partition.rawValue)] = true }
+        while tickets.count <= Int(replica.partition.rawValue) { tickets.append(0) }
+        while dirtyPartitions.count * 64 < tickets.count { dirtyPartitions.append(0) }
     }
 
     package mutating func handle(_ event: ReplicaEvent, of partition: PartitionID, now: UInt64) {
         guard replicas.handle(event, of: partition, now: now, &effects) else { return }
-        if !isDirty[Int(partition.rawValue)] {
-            isDirty[Int(partition.rawValue)] = true
-            dirtyPartitions.append(partition)
-        }
+        dirtyPartitions[Int(partition.rawValue / 64)] |= 1 << UInt64(partition.rawValue % 64)
         takeEffects(of: partition)
     }
 
@@ -81,39 +78,31 @@ package struct NodeReplication: Sendable {
 
     /// Flushes the affected replicas, and returns all effects since the last round.
     package mutating func finishRound(now: UInt64) -> Round {
-        guard !dirtyPartitions.isEmpty else { return Round() }
-        dirtyPartitions.sort()
-        for partition in dirtyPartitions {
-            isDirty[Int(partition.rawValue)] = false
-            if replicas.handle(.flush, of: partition, now: now, &effects) { takeEffects(of: partition) }
+        var written: [(partition: PartitionID, ticket: UInt64)] = []
+        written.reserveCapacity(writes.count)
+        for word in dirtyPartitions.indices {
+            while dirtyPartitions[word] != 0 {
+                let index = word * 64 + dirtyPartitions[word].trailingZeroBitCount
+                dirtyPartitions[word] &= dirtyPartitions[word] - 1
+                let partition = PartitionID(index)
+                if replicas.handle(.flush, of: partition, now: now, &effects) { takeEffects(of: partition) }
+                if tickets[index] != 0 { written.append((partition, exchange(&tickets[index], with: 0))) }
+            }
         }
-        dirtyPartitions.removeAll(keepingCapacity: true)
         var round = Round()
         if !writes.isEmpty {
             round.batch = nextBatch
             nextBatch += 1
-            round.writes = writes
-            batches.append((round.batch, lastTickets()))
-            writes = []
-            tickets.removeAll(keepingCapacity: true)
+            swap(&round.writes, &writes)
+            batches.append((round.batch, written))
         }
         swap(&round.actions, &actions)
-        for node in outbox.keys.sorted() {
-            for frame in Self.frames(outbox[node] ?? []) { round.frames.append((node, frame)) }
+        outbox.sort { $0.node < $1.node }
+        for (node, groups) in outbox {
+            for frame in Self.frames(groups) { round.frames.append((node, frame)) }
         }
         outbox.removeAll(keepingCapacity: true)
         return round
-    }
-
-    /// Returns each partition's highest write ticket in this round.
-    private func lastTickets() -> [(partition: PartitionID, ticket: UInt64)] {
-        var last: [(partition: PartitionID, ticket: UInt64)] = []
-        last.reserveCapacity(tickets.count)
-        for next in tickets.sorted(by: <) {
-            if last.last?.partition == next.partition { last.removeLast() }
-            last.append(next)
-        }
-        return last
     }
 
     private mutating func takeEffects(of partition: PartitionID) {
@@ -123,10 +112,11 @@ package struct NodeReplication: Sendable {
             switch effect {
             case .persist(let ticket, let write):
                 writes.append((partition, write))
-                tickets.append((partition, ticket))
+                tickets[Int(partition.rawValue)] = ticket
             case .send(let message, let node):
-                outbox[node, default: []].append(
-                    ReplicationFrame.Group(partition: partition, message: message))
+                let index = outbox.firstIndex { $0.node == node } ?? outbox.count
+                if index == outbox.count { outbox.append((node, [])) }
+                outbox[index].groups.append(ReplicationFrame.Group(partition: partition, message: message))
             default: actions.append((partition, effect))
             }
         }

@@ -24,7 +24,7 @@ extension Replica {
             if !isDamaged { reportMismatch(append, sender, &effects) }
             return
         }
-        var fresh: [LogRecord] = []
+        var freshCount = 0
         for record in append.records where !containsRecord(record.mark) {
             if record.mark.position <= log.end.position {
                 guard record.mark.position > commitPosition else {
@@ -38,8 +38,11 @@ extension Replica {
             var kept = record
             kept.bytes = []
             log.append(kept)
-            fresh.append(record)
+            freshCount += 1
         }
+        // The log ends at each new record, so the new records are a suffix, and normally the whole array.
+        let fresh =
+            freshCount == append.records.count ? append.records : Array(append.records.suffix(freshCount))
         let last = append.records.last?.mark.position ?? append.previous.position
         matchPosition = max(matchPosition, last)
         if !fresh.isEmpty { write(.append(fresh), &effects) }

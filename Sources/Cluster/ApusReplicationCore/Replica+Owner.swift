@@ -79,30 +79,35 @@ extension Replica {
     /// The commit rule (R1): advances the commit position to the last record that this replica and all
     /// required replicas have synced. The owner starts serving when its epoch's first record is committed.
     mutating func advanceCommit(_ effects: inout [ReplicaEffect]) {
-        guard let owner else { return }
-        var position = durablePosition
-        if rules.contains(.allInSyncCommit) {
-            for replica in owner.requiredReplicas {
-                let progress = owner.peers.first { isSameReplica($0.replica, replica) }
-                position = min(position, progress?.match ?? .zero)
-            }
-        }
-        for peer in owner.peers where peer.isJoining { position = min(position, peer.match) }
-        if position > owner.start { self.owner?.isEpochStartReplicated = true }
+        // This runs twice for each record, so it reads the fields of `owner` without copying the whole value.
+        guard let start = owner?.start, let epoch = owner?.epoch else { return }
+        let position = replicatedPosition
+        if position > start { owner?.isEpochStartReplicated = true }
+        let isServing = owner?.isServing == true
+        guard position > commitPosition || !isServing else { return }
         // Commit nothing while the in-sync set is too small. `isEpochStartReplicated` is still set, so that a
         // learner can be added.
-        guard owner.inSync.count + 1 >= configuration?.inSyncMin ?? 1 else { return }
-        guard position > commitPosition || !owner.isServing else { return }
-        if position > commitPosition {
-            commitPosition = position
-            effects.append(.committed(position))
-            trim()
-        }
-        if !owner.isServing, commitPosition > owner.start {
-            self.owner?.isServing = true
+        guard (owner?.inSync.count ?? 0) + 1 >= configuration?.inSyncMin ?? 1 else { return }
+        commit(through: position, &effects)
+        if !isServing, commitPosition > start {
+            owner?.isServing = true
             isLogKnownComplete = true
-            effects.append(.serve(owner.epoch))
+            effects.append(.serve(epoch))
         }
+    }
+
+    /// The last position that this replica, all required replicas and all joining learners have synced.
+    private var replicatedPosition: LogPosition {
+        guard let peers = owner?.peers, let required = owner?.requiredReplicas else { return .zero }
+        var position = durablePosition
+        for replica in required where rules.contains(.allInSyncCommit) {
+            let index = peers.indices.first { isSameReplica(peers[$0].replica, replica) }
+            position = min(position, index.map { peers[$0].match } ?? .zero)
+        }
+        for index in peers.indices where peers[index].isJoining {
+            position = min(position, peers[index].match)
+        }
+        return position
     }
 
     func isSameReplica(_ a: ReplicaID, _ b: ReplicaID) -> Bool {
