@@ -174,8 +174,8 @@ private struct ReferenceStateStore {
         body.append(.deleteRange(.message, from: [0], through: [1]))
         body.append(.put(.message, id: [0], [3]))
         try coalescer.add(position: LogPosition(rawValue: 9), body: body.bytes)
-        let change = try #require(coalescer.changes.first)
-        #expect(change.items.keys.map(\.id).sorted { $0[0] < $1[0] } == [[0], [2]])
+        let change = try #require(coalescer.finish().first)
+        #expect(change.items.all.map(\.key.id) == [[0], [2]])
         #expect(change.deletedRanges.count == 1)
     }
 

@@ -69,9 +69,12 @@ package struct ByteWriter: Sendable {
 
     /// Overwrites the bytes at `offset`. Use it for lengths and checksums that are known only at the end.
     @inlinable
-    package mutating func patch<Number: FixedWidthInteger>(_ value: Number, at offset: Int) {
-        for index in 0..<MemoryLayout<Number>.size {
-            storage[offset + index] = UInt8(truncatingIfNeeded: value >> Number(index * 8))
+    package mutating func patch<Number: FixedWidthInteger & BitwiseCopyable>(_ value: Number, at offset: Int)
+    {
+        // Release builds do not check the bounds of a raw store.
+        precondition(offset >= 0 && offset <= storage.count - MemoryLayout<Number>.size)
+        storage.withUnsafeMutableBytes {
+            $0.storeBytes(of: value.littleEndian, toByteOffset: offset, as: Number.self)
         }
     }
 }

@@ -225,6 +225,17 @@ package struct TurnBody: Sendable {
             actor = number == 0 ? nil : ActorID(rawValue: number)
         }
 
+        /// Reads the next operation only if it is a `.put`, without copying the identifier and the value.
+        package mutating func nextPut() throws(WireError) -> (
+            space: ItemSpace, id: ArraySlice<UInt8>, value: ArraySlice<UInt8>
+        )? {
+            guard reader.peek() == 4 else { return nil }
+            _ = try reader.byte()
+            let space = try decodeSpace(&reader)
+            let (id, value) = (try reader.blobRange(), try reader.blobRange())
+            return (space, reader.bytes[id], reader.bytes[value])
+        }
+
         package mutating func next() throws(WireError) -> TurnOperation? {
             guard !reader.isAtEnd else { return nil }
             return try decodeOperation(&reader)

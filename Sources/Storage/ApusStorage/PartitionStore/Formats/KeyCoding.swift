@@ -6,6 +6,7 @@ import ApusBase
 package enum KeyCoding {
     package static func encode(_ key: ActorKey) -> [UInt8] {
         var bytes: [UInt8] = []
+        bytes.reserveCapacity(key.parts.reduce(0) { $0 + $1.utf8.count + 1 })
         for part in key.parts {
             for byte in part.utf8 {
                 bytes.append(byte)

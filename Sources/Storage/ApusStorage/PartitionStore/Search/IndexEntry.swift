@@ -66,7 +66,13 @@ struct IndexTerms {
         return terms
     }
 
-    private func term(_ range: IndexRange, _ value: [UInt8] = []) -> [UInt8] { range.prefix + value + key }
+    private func term(_ range: IndexRange, _ value: [UInt8] = []) -> [UInt8] {
+        var writer = ByteWriter(capacity: range.prefix.count + value.count + key.count)
+        writer.raw(range.prefix)
+        writer.raw(value)
+        writer.raw(key)
+        return writer.bytes
+    }
 }
 
 extension RunFacts {
@@ -112,6 +118,6 @@ package struct IndexCounts: Hashable, Sendable {
     {
         let sum = (all[kind]?[key] ?? 0) + count
         all[kind, default: [:]][key] = sum == 0 ? nil : sum
-        if all[kind]?.isEmpty == true { all[kind] = nil }
+        if sum == 0, all[kind]?.isEmpty == true { all[kind] = nil }
     }
 }

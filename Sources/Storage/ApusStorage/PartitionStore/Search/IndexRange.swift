@@ -50,11 +50,12 @@ package struct IndexRange: Hashable, Sendable {
 
     private init(_ field: Field, _ kind: String, _ qualifier: [UInt8] = [], hasValue: Bool = false) {
         (self.field, self.kind, self.hasValue) = (field, kind, hasValue)
-        var prefix = [field.rawValue]
-        prefix.reserveCapacity(kind.utf8.count + qualifier.count + 2)
-        prefix.append(contentsOf: kind.utf8)
-        prefix.append(0)
-        self.prefix = prefix + qualifier
+        var writer = ByteWriter(capacity: kind.utf8.count + qualifier.count + 2)
+        writer.byte(field.rawValue)
+        writer.raw(kind.utf8)
+        writer.byte(0)
+        writer.raw(qualifier)
+        prefix = writer.bytes
     }
 
     package static func keys(of kind: String) -> Self { Self(.key, kind) }

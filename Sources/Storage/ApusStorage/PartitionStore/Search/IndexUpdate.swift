@@ -5,9 +5,6 @@ import ApusWorkflowCore
 ///
 /// Updates that affect none of an actor's run, attributes and queues do not access the index.
 struct IndexUpdate {
-    private static let attributeItem = TurnCoalescer.ItemKey(
-        space: ItemSpace.attributes.rawValue, id: AttributeRecord.itemID)
-
     private let table: SearchTable
     private var deletedTerms: [[UInt8]] = []
     private var insertedTerms: [(term: [UInt8], actor: ActorID)] = []
@@ -27,7 +24,7 @@ struct IndexUpdate {
             let terms = IndexTerms(kind: address.kind.name, key: KeyCoding.encode(address.key))
             let row = SearchTable.Row(
                 terms: terms, createdAt: time, run: change.run,
-                attributes: change.items[Self.attributeItem] ?? nil)
+                attributes: change.attributes)
             if change.touches(.attention) { attentionChanges.append((terms, change.id)) }
             return insert(row, of: change.id, mayHaveMessages: change.touches(.message))
         }
@@ -43,7 +40,7 @@ struct IndexUpdate {
             replace(RunFacts(stored: row.run, createdAt: row.createdAt), with: new, row, change.id)
         }
         if hasAttributes {
-            replace(row.attributes, with: change.items[Self.attributeItem] ?? nil, row, change.id)
+            replace(row.attributes, with: change.attributes, row, change.id)
         }
         if hasAttention {
             deletedTerms += try table.attentionItems(of: change.id).map(row.terms.attentionTerm)
@@ -113,7 +110,11 @@ struct IndexUpdate {
 }
 
 extension TurnCoalescer.Change {
+    fileprivate var attributes: [UInt8]? {
+        items[ItemWrites.Key(space: .attributes, id: AttributeRecord.itemID[...])]?.body.map { Array($0) }
+    }
+
     fileprivate func touches(_ space: ItemSpace) -> Bool {
-        deletedRanges.contains { $0.space == space.rawValue } || items.keys.contains { $0.space == space.rawValue }
+        deletedRanges.contains { $0.space == space } || items.all.contains { $0.key.space == space }
     }
 }

@@ -184,9 +184,11 @@ struct SearchTable {
             try delete.run()
         }
         for (term, actor) in new.sorted(by: { $0.term.lexicographicallyPrecedes($1.term) }) {
-            try insert.bind(copying: term, at: 1)
             try insert.bind(Int64(bitPattern: actor.rawValue), at: 2)
-            try insert.run()
+            try term.withUnsafeBufferPointer { term throws(SQLiteError) in
+                try insert.bind(borrowing: term, at: 1)
+                try insert.run()
+            }
         }
     }
 }

@@ -1,21 +1,43 @@
 import ApusBase
 
 extension StateFile {
+    /// The number of items that one statement inserts. Starting a statement costs as much as inserting a row.
+    private static let itemsPerInsert: Int = 8
+    /// With `OR REPLACE`, SQLite would copy each changed page to a statement journal.
+    private static let insertItems: String =
+        "INSERT OR IGNORE INTO item(actor, space, id, body) VALUES"
+        + repeatElement("(?,?,?,?)", count: itemsPerInsert).joined(separator: ",")
+
     /// Writes the changes of many actors. Destroyed actors are deleted first, so that new actors can reuse
     /// their keys. The rest is written in primary key order, which touches each page once.
+    /// - Parameter changes: the result of `TurnCoalescer.finish`.
     func write(_ changes: [TurnCoalescer.Change]) throws(SQLiteError) {
-        let sorted = changes.sorted { $0.id < $1.id }
-        for change in sorted where change.isDestroyed && change.creation == nil {
+        for change in changes where change.isDestroyed && change.creation == nil {
             try deleteActor(Int64(bitPattern: change.id.rawValue))
         }
-        for change in sorted where !change.isDestroyed {
+        var puts: [ItemWrites.Write] = []
+        puts.reserveCapacity(changes.reduce(0) { $0 + $1.items.all.count })
+        for change in changes where !change.isDestroyed {
             if let created = change.creation {
                 try insertActor(change, address: created.address, time: created.time)
             } else {
                 try updateActor(change)
             }
-            try writeItems(change)
+            let actor = Int64(bitPattern: change.id.rawValue)
+            for range in change.deletedRanges { try deleteItems(range, of: actor) }
+            // A new actor has no stored items to delete.
+            for item in change.items.all where item.body != nil || change.creation == nil {
+                switch item.key.space {
+                case .blobChunk: try writeChunk(Array(item.key.id), item.body.map { Array($0) }, of: actor)
+                case .page: try writePage(Array(item.key.id), item.body.map { Array($0) }, of: actor)
+                case _ where item.body == nil:
+                    let sql = "DELETE FROM item WHERE actor = ?1 AND space = ?2 AND id = ?3"
+                    try run(try connection.statement(sql), with: [item], 0..<1)
+                default: puts.append(item)
+                }
+            }
         }
+        try putItems(puts)
     }
 
     private func deleteActor(_ id: Int64) throws(SQLiteError) {
@@ -65,50 +87,54 @@ extension StateFile {
         try update.run()
     }
 
-    private func writeItems(_ change: TurnCoalescer.Change) throws(SQLiteError) {
-        let actor = Int64(bitPattern: change.id.rawValue)
-        if !change.deletedRanges.isEmpty {
+    private func deleteItems(_ range: TurnCoalescer.ItemRange, of actor: Int64) throws(SQLiteError) {
+        switch range.space {
+        case .blobChunk: try detachChunks(from: range.from, through: range.through, of: actor)
+        case .page: try deletePages(from: range.from, through: range.through, of: actor)
+        default:
             let delete = try connection.statement(
                 "DELETE FROM item WHERE actor = ?1 AND space = ?2 AND id >= ?3 AND id <= ?4")
-            for range in change.deletedRanges {
-                guard range.space != ItemSpace.blobChunk.rawValue else {
-                    try detachChunks(from: range.from, through: range.through, of: actor)
-                    continue
-                }
-                guard range.space != ItemSpace.page.rawValue else {
-                    try deletePages(from: range.from, through: range.through, of: actor)
-                    continue
-                }
-                try delete.bind(actor, at: 1)
-                try delete.bind(Int64(range.space), at: 2)
-                try delete.bind(copying: range.from, at: 3)
-                try delete.bind(copying: range.through, at: 4)
-                try delete.run()
+            try delete.bind(actor, at: 1)
+            try delete.bind(Int64(range.space.rawValue), at: 2)
+            try delete.bind(copying: range.from, at: 3)
+            try delete.bind(copying: range.through, at: 4)
+            try delete.run()
+        }
+    }
+
+    /// Inserts the items in groups until one already exists, and then replaces the rest individually.
+    private func putItems(_ items: [ItemWrites.Write]) throws(SQLiteError) {
+        var next = 0
+        if items.count >= Self.itemsPerInsert {
+            let insert = try connection.statement(Self.insertItems)
+            while next + Self.itemsPerInsert <= items.count {
+                try run(insert, with: items, next..<next + Self.itemsPerInsert)
+                guard connection.changesCount == Self.itemsPerInsert else { break }
+                next += Self.itemsPerInsert
             }
         }
-        guard !change.items.isEmpty else { return }
-        let put = try connection.statement(
+        guard next < items.count else { return }
+        let replace = try connection.statement(
             "INSERT OR REPLACE INTO item(actor, space, id, body) VALUES(?1, ?2, ?3, ?4)")
-        let delete = try connection.statement("DELETE FROM item WHERE actor = ?1 AND space = ?2 AND id = ?3")
-        for (key, body) in change.items.sorted(by: { $0.key < $1.key }) {
-            guard key.space != ItemSpace.blobChunk.rawValue else {
-                try writeChunk(key.id, body, of: actor)
-                continue
-            }
-            guard key.space != ItemSpace.page.rawValue else {
-                try writePage(key.id, body, of: actor)
-                continue
-            }
-            let statement = body == nil ? delete : put
-            try statement.bind(actor, at: 1)
-            try statement.bind(Int64(key.space), at: 2)
-            try key.id.withUnsafeBufferPointer { id throws(SQLiteError) in
-                try statement.bind(borrowing: id, at: 3)
-                guard let body else { return try delete.run() }
-                try body.withUnsafeBufferPointer { bytes throws(SQLiteError) in
-                    try put.bind(borrowing: bytes, at: 4)
-                    try put.run()
-                }
+        for index in next..<items.count { try run(replace, with: items, index..<index + 1) }
+    }
+
+    /// Binds the columns of each item in `rows`, and runs the statement. The recursion keeps all borrowed
+    /// buffers valid until then.
+    private func run(
+        _ statement: Statement, with items: [ItemWrites.Write], _ rows: Range<Int>
+    ) throws(SQLiteError) {
+        guard let last = rows.last else { return try statement.run() }
+        let (item, rest) = (items[last], rows.lowerBound..<last)
+        let offset = Int32(rest.count * 4)
+        try statement.bind(Int64(bitPattern: item.actor.rawValue), at: offset + 1)
+        try statement.bind(Int64(item.key.space.rawValue), at: offset + 2)
+        try item.key.id.withUnsafeBufferPointer { id throws(SQLiteError) in
+            try statement.bind(borrowing: id, at: offset + 3)
+            guard let body = item.body else { return try run(statement, with: items, rest) }
+            try body.withUnsafeBufferPointer { bytes throws(SQLiteError) in
+                try statement.bind(borrowing: bytes, at: offset + 4)
+                try run(statement, with: items, rest)
             }
         }
     }

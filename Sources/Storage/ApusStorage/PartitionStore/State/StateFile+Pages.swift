@@ -16,10 +16,10 @@ extension StateFile {
 
     /// Converts an actor's database changes to page items.
     /// - Throws: `.damaged` if a change does not match the stored pages.
-    func expandingPageOperations(_ change: TurnCoalescer.Change) throws(StoreError) -> TurnCoalescer.Change {
-        guard !change.pageOperations.isEmpty else { return change }
-        var (whole, pending) = (change, change.pageOperations[...])
-        whole.pageOperations = []
+    func expandPageOperations(_ change: TurnCoalescer.Change) throws(StoreError) {
+        guard !change.pageOperations.isEmpty else { return }
+        var pending = exchange(&change.pageOperations, with: [])[...]
+        defer { change.items.compact() }
         do {
             while let next = pending.first {
                 var changes: [[UInt8]] = []
@@ -28,24 +28,24 @@ extension StateFile {
                     pending.removeFirst()
                 }
                 guard !changes.isEmpty else {
-                    whole.add(next)
+                    change.add(next)
                     pending.removeFirst()
                     continue
                 }
-                let operations = try PageItems.operations(for: changes) { [self, whole] id in
-                    let key = TurnCoalescer.ItemKey(space: ItemSpace.page.rawValue, id: id)
-                    if let written = whole.items[key] { return written }
-                    let isGone = whole.creation != nil || whole.deletedRanges.contains { $0.contains(key) }
-                    return isGone ? nil : try item(id, of: whole.id, space: .page)
+                change.items.compact()
+                let operations = try PageItems.operations(for: changes) { [self] id in
+                    let key = ItemWrites.Key(space: .page, id: id[...])
+                    if let written = change.items[key] { return written.body.map { Array($0) } }
+                    let isGone = change.creation != nil || change.deletedRanges.contains { $0.contains(key) }
+                    return isGone ? nil : try item(id, of: change.id, space: .page)
                 }
-                for operation in operations { whole.add(operation) }
+                for operation in operations { change.add(operation) }
             }
         } catch let error as StoreError {
             throw error
         } catch {
             throw .damaged(what: errorSubject, detail: "the database of actor \(change.id.rawValue): \(error)")
         }
-        return whole
     }
 
     // MARK: Reading

@@ -20,6 +20,15 @@ extension StateFile {
         var isWorthShrinking: Bool { freePages >= max(freePagesMin, min(pageCount / 10, freePagesMax)) }
     }
 
+    /// A cheaper check than `usage()`, which compiles its statements each time.
+    func hasFreePages() throws(StoreError) -> Bool {
+        try mappingErrors { () throws(SQLiteError) in
+            let row = try connection.statement("PRAGMA freelist_count")
+            defer { row.reset() }
+            return try row.step() && row.integer(at: 0) > 0
+        }
+    }
+
     func usage() throws(StoreError) -> Usage {
         try mappingErrors { () throws(SQLiteError) in
             Usage(

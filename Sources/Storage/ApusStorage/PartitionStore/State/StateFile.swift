@@ -174,7 +174,7 @@ final class StateFile {
     /// Applies consecutive records in one transaction. The first must follow `appliedEnd`.
     /// - Returns: the change in the search index counts.
     @discardableResult
-    func apply(_ records: [SealedRecord]) throws(StoreError) -> IndexCounts {
+    func apply(_ records: some Sequence<SealedRecord>) throws(StoreError) -> IndexCounts {
         var coalescer = TurnCoalescer()
         var end = appliedEnd
         do {
@@ -196,7 +196,8 @@ final class StateFile {
             if error.isUnknownFormat { throw .unknownFormat(what: what, detail: error.description) }
             throw .damaged(what: what, detail: error.description)
         }
-        let changes = try coalescer.changes.map { (change) throws(StoreError) in try expandingPageOperations(change) }
+        let changes = coalescer.finish()
+        for change in changes { try expandPageOperations(change) }
         let (wasIndexed, table) = (try searchTable() != nil, SearchTable(connection))
         let isIndexed = wasIndexed || version >= FormatVersion.v3.rawValue
         var update = IndexUpdate(table)

@@ -93,7 +93,7 @@ final class StateStore: Sendable {
 
     /// Applies the next records, creating the file from `template` if necessary.
     /// - Returns: the size of the write-ahead log.
-    func apply(_ records: [SealedRecord], template: [UInt8]) throws(StoreError) -> Int {
+    func apply(_ records: some Sequence<SealedRecord>, template: [UInt8]) throws(StoreError) -> Int {
         try contents.withLock { (contents) throws(StoreError) in
             try create(template, &contents)
             guard let file = try ensureOpen(&contents) else { return 0 }
@@ -193,6 +193,7 @@ final class StateStore: Sendable {
             if file.walBytes > logBytesMax { try file.checkpoint() }
             return .worked
         }
+        guard try file.hasFreePages() || contents.isShrinking || disk.isLow() else { return .finished }
         let usage = try file.usage()
         if !usage.isIncremental {
             if usage.usedBytes <= Self.onlineRebuildBytesMax, try rebuild(file, usage, disk, &contents)
