@@ -8,17 +8,26 @@ import Synchronization
 /// Dispatches events from the mesh and the control plane to the member's drivers. The drivers share the mesh
 /// event loop, so the calls are synchronous.
 final class MeshEventRouter: Sendable {
-    private struct MemberDrivers {
-        var control: ControlDriver
-        var replicas: ReplicaLoop
+    /// A class, so that dispatching a frame retains one object instead of every driver.
+    private final class MemberDrivers: Sendable {
+        let control: ControlDriver
+        let replicas: ReplicaLoop
+        let service: ClusterService
+        let carrier: MeshCarrier
+        let gossip: GossipDriver
+        let host: any PartitionHost
+        let renewal: Mutex<CertificateRenewal?> = Mutex(nil)
+        let formats: Mutex<FormatDriver?> = Mutex(nil)
         var snapshots: SnapshotDriver { replicas.snapshots }
-        var exchange: PeerExchange
-        var service: ClusterService
-        var carrier: MeshCarrier
-        var gossip: GossipDriver
-        var host: any PartitionHost
-        var renewal: CertificateRenewal?
-        var formats: FormatDriver?
+        var exchange: PeerExchange { service.exchange }
+
+        init(
+            control: ControlDriver, replicas: ReplicaLoop, service: ClusterService, carrier: MeshCarrier,
+            gossip: GossipDriver, host: any PartitionHost
+        ) {
+            (self.control, self.replicas, self.service) = (control, replicas, service)
+            (self.carrier, self.gossip, self.host) = (carrier, gossip, host)
+        }
     }
 
     private let drivers = Mutex<MemberDrivers?>(nil)
@@ -55,16 +64,16 @@ final class MeshEventRouter: Sendable {
         _ gossip: GossipDriver, _ host: any PartitionHost
     ) {
         let connected = MemberDrivers(
-            control: control, replicas: replicas, exchange: service.exchange, service: service,
+            control: control, replicas: replicas, service: service,
             carrier: carrier, gossip: gossip, host: host)
         drivers.withLock { $0 = connected }
     }
 
-    func connect(_ renewal: CertificateRenewal) { drivers.withLock { $0?.renewal = renewal } }
+    func connect(_ renewal: CertificateRenewal) { currentDrivers?.renewal.withLock { $0 = renewal } }
 
-    func connect(_ formats: FormatDriver) { drivers.withLock { $0?.formats = formats } }
+    func connect(_ formats: FormatDriver) { currentDrivers?.formats.withLock { $0 = formats } }
 
-    var renewal: CertificateRenewal? { currentDrivers?.renewal }
+    var renewal: CertificateRenewal? { currentDrivers?.renewal.withLock { $0 } }
 
     /// Stops dispatching events.
     func disconnect() { drivers.withLock { $0 = nil } }
@@ -128,7 +137,7 @@ final class MeshEventRouter: Sendable {
         case ClusterFrames.gossip:
             drivers.gossip.assumeIsolated { $0.receive(frame, from: peer) }
         case ClusterFrames.formatStatus:
-            drivers.formats?.assumeIsolated { $0.receive(frame, from: peer) }
+            drivers.formats.withLock { $0 }?.assumeIsolated { $0.receive(frame, from: peer) }
         case ClusterFrames.replication:
             drivers.replicas.assumeIsolated { $0.receive(frame, from: peer) }
         case ClusterFrames.snapshot, ClusterFrames.snapshotResponse:
@@ -140,9 +149,9 @@ final class MeshEventRouter: Sendable {
         case ClusterFrames.release, ClusterFrames.releaseResponse:
             drivers.replicas.assumeIsolated { $0.receiveRelease(frame, from: peer.node) }
         case ClusterFrames.authority, ClusterFrames.authorityResponse:
-            Task { await drivers.renewal?.receiveAuthority(frame, from: peer.node) }
+            Task { await drivers.renewal.withLock { $0 }?.receiveAuthority(frame, from: peer.node) }
         case ClusterFrames.renewal, ClusterFrames.renewalResponse:
-            Task { await drivers.renewal?.receive(frame, from: peer.node) }
+            Task { await drivers.renewal.withLock { $0 }?.receive(frame, from: peer.node) }
         default: break
         }
     }

@@ -94,9 +94,14 @@ package struct NodeReplication: Sendable {
             round.batch = nextBatch
             nextBatch += 1
             swap(&round.writes, &writes)
+            // Consecutive rounds tend to have similar sizes.
+            writes.reserveCapacity(round.writes.count)
             batches.append((round.batch, written))
         }
-        swap(&round.actions, &actions)
+        if !actions.isEmpty {
+            swap(&round.actions, &actions)
+            actions.reserveCapacity(round.actions.count)
+        }
         outbox.sort { $0.node < $1.node }
         for (node, groups) in outbox {
             for frame in Self.frames(groups) { round.frames.append((node, frame)) }

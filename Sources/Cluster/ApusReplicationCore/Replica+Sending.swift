@@ -15,20 +15,11 @@ extension Replica {
     }
 
     private mutating func sendPendingRecords(_ index: Int, _ now: UInt64, _ effects: inout [ReplicaEffect]) {
-        while let peer = owner?.peers[index] {
-            switch peer.state {
-            case .reading, .snapshot: return
-            case .probe where peer.waitingSince != nil: return
-            case .probe, .stream: break
-            }
-            let isBehind = peer.next <= log.end.position
-            let mustProbe = peer.state == .probe
-            let mustAnnounce =
-                commitPosition > peer.announcedCommit && now >= peer.lastSentAt &+ settings.announceAfterMicros
-            let hasRoom = peer.inFlightBytes < settings.windowBytesMax
-            guard mustProbe || isBehind && hasRoom || mustAnnounce && !isBehind else { return }
-            if mustProbe, !peer.hasResponded { return sendProbe(index, now, &effects) }
-            guard let append = nextAppend(peer) else { return requestLogRead(index, &effects) }
+        // The `Progress` is read in place, because `send` would otherwise copy its array.
+        while owner?.peers[index].shouldSend(through: log.end.position, commitPosition, settings, now) == true {
+            let mustProbe = owner?.peers[index].state == .probe
+            if mustProbe, owner?.peers[index].hasResponded == false { return sendProbe(index, now, &effects) }
+            guard let append = nextAppend(index) else { return requestLogRead(index, &effects) }
             send(append, index, now, &effects)
             if append.records.isEmpty || mustProbe { return }
         }
@@ -58,13 +49,16 @@ extension Replica {
     }
 
     /// Returns the next append for a replica, or nil if its records must be read from the journal.
-    private func nextAppend(_ peer: Progress) -> Append? {
-        guard let owner, let previous = log.mark(at: LogPosition(rawValue: peer.next.rawValue - 1)) else {
+    private func nextAppend(_ index: Int) -> Append? {
+        guard let epoch = owner?.epoch, let next = owner?.peers[index].next,
+            let probe = owner?.peers[index].probeNumber,
+            let previous = log.mark(at: LogPosition(rawValue: next.rawValue - 1))
+        else {
             return nil
         }
         var records: [LogRecord] = []
         var bytes = 0
-        var position = peer.next
+        var position = next
         while let record = log.record(at: position) {
             guard !record.bytes.isEmpty else {
                 if records.isEmpty { return nil }
@@ -76,8 +70,7 @@ extension Replica {
             position = position.next
         }
         return Append(
-            epoch: owner.epoch, probe: peer.probeNumber, previous: previous, committed: commitPosition, records: records
-        )
+            epoch: epoch, probe: probe, previous: previous, committed: commitPosition, records: records)
     }
 
     private mutating func send(
@@ -155,6 +148,18 @@ extension Replica {
 }
 
 extension Progress {
+    /// Returns whether a probe, records or a new commit position can be sent now.
+    fileprivate func shouldSend(
+        through end: LogPosition, _ committed: LogPosition, _ settings: ReplicationSettings, _ now: UInt64
+    ) -> Bool {
+        switch state {
+        case .reading, .snapshot: false
+        case .probe: waitingSince == nil
+        case .stream where next <= end: inFlightBytes < settings.windowBytesMax
+        case .stream: committed > announcedCommit && now >= lastSentAt &+ settings.announceAfterMicros
+        }
+    }
+
     /// Records an append as in flight.
     mutating func recordSend(_ append: Append, _ now: UInt64) {
         if let last = append.records.last {

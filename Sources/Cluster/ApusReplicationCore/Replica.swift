@@ -275,7 +275,7 @@ package struct Replica: Sendable {
         _ message: ReplicaMessage, _ sender: NodeIncarnation, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
         // Without a configuration, a new disk could accept an epoch that has already ended (R12).
-        guard configuration != nil || !rules.contains(.learnsEpochsFirst) else { return }
+        if case .none = configuration, rules.contains(.learnsEpochsFirst) { return }
         switch message {
         case .append(let append): receive(append, sender, &effects)
         case .confirm(let epoch, let round):
