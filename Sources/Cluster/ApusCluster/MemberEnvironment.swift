@@ -18,6 +18,7 @@ final class MemberEnvironment: ReplicaEnvironment {
     private let logger: Logger
     /// Receives the outcomes of proposals.
     weak var replicas: ReplicaLoop?
+    private var mustWakeJournal: Bool = false
     /// The events to deliver to the host at the end of the round.
     private var events: [PartitionEvent] = []
     /// The callbacks that wait for an epoch confirmation, by read number.
@@ -45,7 +46,14 @@ final class MemberEnvironment: ReplicaEnvironment {
     // MARK: Journal and state store
 
     func write(_ writes: [(partition: PartitionID, write: LogWrite)], batch: UInt64) {
-        store.append(writes, batch: batch)
+        if store.enqueue(writes, batch: batch) { mustWakeJournal = true }
+    }
+
+    /// Wakes the journal thread after the round's frames are written to their sockets. A commit waits longest
+    /// for the followers, and the journal thread could preempt this thread before it has sent their records.
+    func wakeJournalAfterSending() {
+        guard exchange(&mustWakeJournal, with: false) else { return }
+        transport.loop.thread.atEndOfRound { [store] in store.wakeJournal() }
     }
 
     func readLog(

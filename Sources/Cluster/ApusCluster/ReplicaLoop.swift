@@ -243,6 +243,7 @@ actor ReplicaLoop {
             }
             round.perform(in: environment)
         }
+        environment.wakeJournalAfterSending()
         let events = environment.takeEvents()
         if !events.isEmpty { listener.withLock { $0 }?.onEvents(events) }
     }

@@ -39,9 +39,17 @@ extension PartitionStore {
     ///     before any later position is committed.
     ///   - batch: the batch number, increasing from 1.
     package func append(_ writes: [(partition: PartitionID, write: LogWrite)], batch: UInt64) {
+        if enqueue(writes, batch: batch) { wakeJournal() }
+    }
+
+    package func wakeJournal() { journalWriter.wake() }
+
+    /// Like `append(_:batch:)`, but does not wake the journal thread.
+    /// - Returns: whether the caller must call `wakeJournal()`.
+    package func enqueue(_ writes: [(partition: PartitionID, write: LogWrite)], batch: UInt64) -> Bool {
         // An empty batch causes no commit, so it would never be reported as durable.
         precondition(!writes.isEmpty, "batch \(batch) is empty")
-        guard failureLatch.error == nil else { return }
+        guard failureLatch.error == nil else { return false }
         var entries: [JournalEntry] = []
         entries.reserveCapacity(writes.count)
         for (partition, write) in writes {
@@ -55,7 +63,7 @@ extension PartitionStore {
                 for record in records { entries.append(.record(SealedRecord(record, in: partition))) }
             }
         }
-        journalWriter.append(entries, batch: batch)
+        return journalWriter.enqueue(entries, batch: batch)
     }
 
     /// Reads durable records from the journal for a lagging replica. It can be called from any thread.

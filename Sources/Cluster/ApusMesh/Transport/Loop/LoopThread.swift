@@ -200,7 +200,7 @@ package final class LoopThread: @unchecked Sendable {
     }
 
     /// Runs `body` after the jobs of the current round. Must be called on this thread.
-    func atEndOfRound(_ body: @escaping @Sendable () -> Void) { endOfRoundWork.append(.call(body)) }
+    package func atEndOfRound(_ body: @escaping @Sendable () -> Void) { endOfRoundWork.append(.call(body)) }
 
     private func nameThread() {
         #if os(Linux)

@@ -69,8 +69,8 @@ final class JournalWriter: Sendable {
         if mustWake { wakeSignal.signal() }
     }
 
-    /// Queues one batch of replica writes.
-    func append(_ entries: [JournalEntry], batch: UInt64) {
+    /// Queues one batch of replica writes, and returns whether the caller must call `wake()`.
+    func enqueue(_ entries: [JournalEntry], batch: UInt64) -> Bool {
         var bytes = 0
         for entry in entries {
             switch entry {
@@ -84,7 +84,7 @@ final class JournalWriter: Sendable {
             }
         }
         applier.addBacklog(bytes)
-        let mustWake = workQueue.withLock { workQueue in
+        return workQueue.withLock { workQueue in
             for entry in entries {
                 switch entry {
                 case .record(let record): workQueue.add(record)
@@ -95,8 +95,9 @@ final class JournalWriter: Sendable {
             defer { workQueue.isAsleep = false }
             return workQueue.isAsleep
         }
-        if mustWake { wakeSignal.signal() }
     }
+
+    func wake() { wakeSignal.signal() }
 
     /// Queues a reset of a partition's log, after all entries appended so far.
     /// - Returns: false if the writer has stopped.

@@ -200,11 +200,18 @@ final class Applier: Sendable {
             return .ended
         }
         if isClosing && apply.isEmpty { return .ended }
-        // Closing many state stores frees enough cache memory to be worth returning to the system.
-        if isRound, usageClockHistory.withLock({ storeSet.closeUnused(&$0) }) >= Self.closesPerHeapTrim {
-            apus_allocator_trim()
+        if isRound {
+            let closed = usageClockHistory.withLock { history in
+                storeSet.closeUnused(&history) { yieldCPU(until: yieldsUntil) }
+            }
+            // Closing many state stores frees enough cache memory to be worth returning to the system.
+            if closed >= Self.closesPerHeapTrim { apus_allocator_trim() }
         }
         return apply.isEmpty ? .idle : .worked
+    }
+
+    private func yieldCPU(until deadline: Duration?) {
+        if let deadline, clock() < deadline { sched_yield() }
     }
 
     /// Applies and checkpoints partitions. Postponed partitions are removed from `apply`.
@@ -242,7 +249,7 @@ final class Applier: Sendable {
             }
             reclaimer.withLock { $0.recordChange(of: index) }
             storeSet.closeIdle()
-            if let yieldsUntil, clock() < yieldsUntil { sched_yield() }
+            yieldCPU(until: yieldsUntil)
         }
         guard !marks.isEmpty else { return }
         progress.withLock { $0.onApplied }?(marks)

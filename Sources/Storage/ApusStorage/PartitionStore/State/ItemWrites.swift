@@ -24,7 +24,7 @@ struct ItemWrites {
     private(set) var all: [Write] = []
     private var isCompact: Bool = true
 
-    mutating func append(_ write: consuming Write) {
+    mutating func append(_ write: Write) {
         if all.isEmpty {
             // A run usually writes several items.
             all.reserveCapacity(12)

@@ -54,9 +54,11 @@ struct StateStoreSet: Sendable {
     }
 
     /// Closes idle state stores once they make up half of the open ones. Call it once per interval.
-    /// - Parameter marks: the value of `StateStoreUsage.clock` at the end of each recent interval.
+    /// - Parameters:
+    ///   - marks: the value of `StateStoreUsage.clock` at the end of each recent interval.
+    ///   - afterEach: called after each state store is closed.
     /// - Returns: the number of closed state stores.
-    func closeUnused(_ marks: inout Deque<UInt64>) -> Int {
+    func closeUnused(_ marks: inout Deque<UInt64>, afterEach: () -> Void = {}) -> Int {
         marks.append(sharedUsage.clock.load(ordering: .relaxed))
         guard marks.count > Self.intervalsUntilClosed, let past = marks.popFirst(), openCount > 0 else {
             return 0
@@ -65,7 +67,10 @@ struct StateStoreSet: Sendable {
         // Under a light, even load, some state stores are always idle, and reopening them would delay
         // requests. Keeping them at most doubles the open count.
         guard unused.count * 2 >= openCount else { return 0 }
-        for tables in unused { tables.closeIfIdle(staysLocked: count <= openMax) }
+        for tables in unused {
+            tables.closeIfIdle(staysLocked: count <= openMax)
+            afterEach()
+        }
         return unused.count
     }
 
