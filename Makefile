@@ -27,6 +27,9 @@ TEST_BUILD = --scratch-path $(TEST_FOLDER) -debug-info-format none -Xswiftc -ind
 SWIFT = env SWIFT_DETERMINISTIC_HASHING=1 swift
 BUILD = ./Scripts/build-quietly $(TEST_FOLDER)/build.log $(SWIFT) build $(TEST_BUILD)
 TEST = swift test $(TEST_BUILD) --skip-build --disable-xctest
+# All release goals share another folder and the flags of the shipped programs. PROGRAMS names prebuilt programs.
+RELEASE = $(abspath $(or $(PROGRAMS),.build-dist/release))
+build_release = $(if $(PROGRAMS),,./Scripts/build-release $(1))
 DEBIAN_PACKAGES = libsqlite3-dev libuv1-dev libssl-dev tzdata zlib1g-dev
 
 # Debian installs Compose as docker-compose.
@@ -142,8 +145,8 @@ test-model: build ## Run a tool loop against a small real model in llama.cpp (do
 
 soak: ## Check that disk and memory level off on three nodes with kills (MINUTES=10, RATE, PROGRAMS)
 	@./Scripts/install-missing procps python3 $(if $(PROGRAMS),,$(DEBIAN_PACKAGES))
-	$(if $(PROGRAMS),,for product in announced apus; do $(SWIFT) build -c release --product $$product || exit 1; done)
-	Tests/Soak/soak.py $(or $(PROGRAMS),.build/release) --minutes $(MINUTES) $(if $(RATE),--rate $(RATE))
+	@$(call build_release,announced apus)
+	Tests/Soak/soak.py "$(RELEASE)" --minutes $(MINUTES) $(if $(RATE),--rate $(RATE))
 
 drills: deps ## Run the disaster recovery runbook on three nodes under load (option: ONLY)
 	@./Scripts/install-missing python3
@@ -162,29 +165,34 @@ chaos: image-chaos ## Inject random faults into containers under load for MINUTE
 
 chaos-local: deps ## Run the chaos test in network namespaces instead of Docker (needs root)
 	@./Scripts/install-missing curl openssl iproute2 iptables e2fsprogs gcc libc6-dev
-	@for product in $(CHAOS_PROGRAMS); do $(SWIFT) build -c release --product $$product || exit 1; done
-	@$(call chaos,processes)
+	@$(call build_release,$(CHAOS_PROGRAMS))
+	@$(if $(PROGRAMS),export APUS_BIN="$(RELEASE)";) $(call chaos,processes)
 
 check-apple: ## Cross-compile the C targets for macOS with zig
 	@./Scripts/install-missing libsqlite3-dev pkg-config python3-venv
 	@./Scripts/check-apple
 
 ##@ Benchmarks
-.PHONY: bench bench-compare bench-peers
+.PHONY: bench bench-check bench-compare bench-peers
 
 bench: deps ## Run the speed and memory benchmarks (option: SECTIONS)
 	@./Scripts/install-missing wrk nginx-light
-	$(SWIFT) build -c release --product bench
-	cd Benchmarks && ../.build/release/bench $(SECTIONS)
+	@$(call build_release,bench)
+	cd Benchmarks && "$(RELEASE)/bench" $(SECTIONS)
 
-bench-compare: deps ## Compare benchmarks with the commit BASE (options: PAIRS=10, SECTIONS)
+bench-check: deps ## Check the instructions, allocations and retains of a release build against their limits
+	@$(call build_release,count-steps)
+	./Scripts/count-instructions --release "$(RELEASE)"
+
+bench-compare: deps ## Compare benchmarks with the commit BASE (options: PAIRS=10, SECTIONS, BASE_PROGRAMS)
 	@./Scripts/install-missing python3 wrk nginx-light
-	Benchmarks/compare.py --pairs $(PAIRS) $(BASE) $(SECTIONS)
+	Benchmarks/compare.py --pairs $(PAIRS) $(if $(PROGRAMS),--programs "$(PROGRAMS)") \
+		$(if $(BASE_PROGRAMS),--base-programs "$(BASE_PROGRAMS)") $(BASE) $(SECTIONS)
 
-bench-peers: deps ## Compare durable steps with DBOS on SQLite and on PostgreSQL
+bench-peers: deps ## Compare durable steps with DBOS and Temporal (needs temporal or micromamba)
 	@./Scripts/install-missing python3-venv postgresql strace
-	$(SWIFT) build -c release --product bench
-	Benchmarks/peers/compare
+	@$(call build_release,bench)
+	Benchmarks/peers/compare "$(RELEASE)"
 
 ##@ Documentation
 .PHONY: docs reference guide

@@ -414,7 +414,7 @@ let package = Package(
             name: "apus-proxy", dependencies: ["FaultProxy"], path: "Tests/Support/apus-proxy",
             swiftSettings: settings),
         .executableTarget(
-            name: "count-steps", dependencies: ["ApusRuntime", argumentParser],
+            name: "count-steps", dependencies: ["ApusServer", "TestAids", argumentParser],
             path: "Tests/Support/count-steps", swiftSettings: settings),
         .executableTarget(
             name: "simulate", dependencies: ["Simulator", argumentParser], path: "Tests/Support/simulate",

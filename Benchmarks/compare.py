@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the working tree in turns with another commit. docs/reference/performance.md explains the table."""
+"""Measures the working tree alternately with another commit. CONTRIBUTING.md explains the table."""
 import argparse
 import hashlib
 import json
@@ -11,11 +11,19 @@ import statistics
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 HERE = Path(__file__).resolve().parent
 TOLERANCE = 1.02
 # These only watch nodes in other processes, so the tree's code can measure the nodes of both sides alike.
 WATCHING = ("catchup",)
+# The sections that measure the targets in CONTRIBUTING.md, and the sizes at which the targets apply.
+DEFAULT_SECTIONS: tuple[str, ...] = ("parallel", "cluster", "writes", "http", "timers", "connections")
+SETTINGS: dict[str, str] = {"BENCH_TIMERS": "400000"} | {
+    name: value for name, value in os.environ.items() if name.startswith("BENCH_")
+}
+# The unit and scale of a result relative to a baseline from the same run.
+BASELINES: dict[str, tuple[str, int]] = {"raw SQLite commit p50": ("commits", 1), "nginx": ("% nginx", 100)}
 
 
 def run(*command, cwd=HERE.parent, **options):
@@ -53,21 +61,38 @@ def package_of(benchmarks: Path) -> Path:
 def build(benchmarks: Path) -> Path:
     package = package_of(benchmarks)
     print(f"building {package} …", file=sys.stderr)
-    run("swift", "build", "-c", "release", "--product", "bench", cwd=package)
-    return package / ".build/release/bench"
+    run(HERE.parent / "Scripts/build-release", "bench", cwd=package)
+    return package / ".build-dist/release"
 
 
-def measure(program, tree_program, section, folder):
-    """Times and rates by name. An indented row is named after the row that it belongs to."""
-    environment = os.environ | {"BENCH_NODE_PROGRAM": str(program)}
+def measure(program: Path, tree_program: Path, section: str, folder: Path) -> dict[str, float]:
+    environment = os.environ | SETTINGS | {"BENCH_NODE_PROGRAM": str(program)}
     run(tree_program if section in WATCHING else program, section, cwd=folder, env=environment)
+    return comparable_rows(json.loads((folder / "results/bench.json").read_text()))
+
+
+def comparable_rows(results: list[dict[str, Any]]) -> dict[str, float]:
+    """Returns times and rates by heading, name and unit. An indented row belongs to the heading above it.
+
+    >>> list(comparable_rows([
+    ...     {"name": "queries", "unit": "/s", "value": 30, "limit": 120, "limitName": "nginx"},
+    ...     {"name": "  CPU a step, all threads", "unit": "us", "value": 9},
+    ...     {"name": "  CPU a step, journal", "unit": "us", "value": 2},
+    ... ]).values())
+    [30, 25.0, 9]
+    """
     rows, heading = {}, ""
-    for figure in json.loads((folder / "results/bench.json").read_text()):
-        name, unit = figure["name"], figure["unit"]
+    for result in results:
+        name, unit = result["name"], result["unit"]
         heading = heading if name.startswith(" ") else name
-        # Commits divide processor time among threads differently.
-        if (unit in ("us", "ms", "s") or unit.endswith("/s")) and not name.lstrip().startswith("CPU"):
-            rows[f"{heading}\t{name}\t{unit}"] = max(figure["value"], 1e-9)
+        # Commits divide processor time among threads differently, so only the total is comparable.
+        if name.lstrip().startswith("CPU a step") and not name.endswith("all threads"):
+            continue
+        if unit in ("us", "ms", "s") or unit.endswith("/s"):
+            value = rows[f"{heading}\t{name}\t{unit}"] = max(result["value"], 1e-9)
+            if result.get("limitName") in BASELINES:
+                unit, scale = BASELINES[result["limitName"]]
+                rows[f"{heading}\t{name}\t{unit}"] = scale * value / result["limit"]
     return rows
 
 
@@ -92,7 +117,7 @@ def judge(values, unit):
     >>> judge([(100, 102)] * 5, "us")[3], judge([(100, 50)] * 4 + [(100, 103)], "us")[3]
     ('not slower', 'undecided')
     """
-    ratios = [base / tree if unit.endswith("/s") else tree / base for base, tree in values]
+    ratios = [base / tree if unit.endswith(("/s", "% nginx")) else tree / base for base, tree in values]
     low, high = interval(ratios)
     verdict = "SLOWER" if low > TOLERANCE else "not slower" if high <= TOLERANCE else "undecided"
     return statistics.median(ratios), low, high, verdict
@@ -120,26 +145,35 @@ def report(pairs):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--pairs", type=int, default=10, help="pairs of runs, with those kept from before")
+    parser.add_argument("--programs", type=Path, help="a folder with a prebuilt bench of the working tree")
+    parser.add_argument("--base-programs", type=Path, help="a folder with a prebuilt bench of the base")
     parser.add_argument("base", help="a commit")
-    parser.add_argument("sections", nargs="*", help="default: all that both have")
+    parser.add_argument("sections", nargs="*", help=f"names, or all; default: {' '.join(DEFAULT_SECTIONS)}")
     arguments = parser.parse_args()
     base = check_out(arguments.base)
     common = [name for name in sections(HERE) if name in sections(base)]
-    for name in set(arguments.sections) - set(common):
-        parser.error(f"{name} is no section of both commits; these are: {' '.join(common)}")
+    selected = arguments.sections or [name for name in DEFAULT_SECTIONS if name in common]
+    if selected == ["all"]:
+        selected = common
+    for name in set(selected) - set(common):
+        parser.error(f"{name} is not a section of both commits; expected any of: {' '.join(common)}")
     if arguments.pairs < 5:
         parser.error("an interval needs at least 5 pairs")
-    program = build(HERE)
+    for prebuilt in filter(None, (arguments.programs, arguments.base_programs)):
+        if not (prebuilt / "bench").is_file():
+            parser.error(f"{prebuilt} does not contain the program bench")
+    program = (arguments.programs or build(HERE)).resolve() / "bench"
     # Both get the same releases of their dependencies.
-    shutil.copy(package_of(HERE) / "Package.resolved", package_of(base))
-    programs = [build(base), program]
-    settings = sorted(item for item in os.environ.items() if item[0].startswith("BENCH_"))
+    if (resolved := package_of(HERE) / "Package.resolved").exists():
+        shutil.copy(resolved, package_of(base))
+    programs = [(arguments.base_programs or build(base)).resolve() / "bench", program]
+    settings = sorted(SETTINGS.items())
     digest = hashlib.sha256(b"".join(map(Path.read_bytes, programs)) + repr(settings).encode())
     folder = HERE / "results" / f"compare-{digest.hexdigest()[:12]}"
     folder.mkdir(parents=True, exist_ok=True)
     print(f"{'':58} {'base':>10} {'tree':>10} {'':9} ratio  90 % interval pairs")
     verdicts = []
-    for section in arguments.sections or common:
+    for section in selected:
         file = folder / f"{section}.json"
         pairs = json.loads(file.read_text()) if file.exists() else []
         while len(pairs) < arguments.pairs:

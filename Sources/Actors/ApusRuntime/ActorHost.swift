@@ -17,7 +17,7 @@ import Synchronization
 package final class ActorHost: ActorService {
     let store: any HostStore
     let shards: [Shard]
-    let ring: HashRing
+    package let ring: HashRing
     private let definitions: [String: any ActorKindDefinition]
     private let nextToken = Atomic<UInt64>(1)
     let logger: Logger

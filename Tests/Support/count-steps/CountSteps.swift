@@ -3,36 +3,111 @@ import ApusBase
 import ApusProtocol
 import ApusRuntime
 import ArgumentParser
+import Foundation
 import Logging
 
-/// Executes steps on one thread, without a disk or real clock, so that a profiler's instruction count is
-/// reproducible.
+/// Runs the workloads that `Scripts/count-instructions` counts under Valgrind.
 @main
-struct CountSteps: ParsableCommand {
+struct CountSteps: AsyncParsableCommand {
+    enum Workload: String, CaseIterable, ExpressibleByArgument {
+        /// Steps on one thread, without a disk or a real clock, so that the count is exactly reproducible.
+        case memoryStep = "memory-step"
+        case step
+        case action
+        case replicatedWrite = "replicated-write"
+    }
+
     struct TenSteps: DurableActor {
         func run(_ workflow: inout Workflow<Self>) async throws {
             for number in 0..<10 { try await workflow.step("step-\(number)") { number } }
         }
     }
 
-    struct Kinds: Registry { let tenSteps = TenSteps() }
+    struct Counter: DurableActor {
+        struct State: DurableState { var count: Int = 0 }
+        struct Actions: Declarations {
+            let add: Action<Int, Int> = Action<Int, Int> { turn, amount in
+                turn.state.count += amount
+                return turn.state.count
+            }
+        }
+    }
 
-    @Argument(help: "How many runs of ten steps.") var runs: Int
+    struct Kinds: Registry {
+        let tenSteps: TenSteps = TenSteps()
+        let counter: Counter = Counter()
+    }
 
-    func run() throws {
+    @Argument(help: "The operation to repeat.") var workload: Workload
+    @Argument(help: "The number of operations, a multiple of 100.") var count: Int
+    @Argument(help: "An empty directory for the nodes' data.") var directory: String
+
+    func validate() throws {
+        guard count > 0, count.isMultiple(of: 100) else {
+            throw ValidationError("the count must be a positive multiple of 100, not \(count)")
+        }
+    }
+
+    func run() async throws {
+        if workload == .memoryStep { return try runInMemory() }
+        let nodes = try await CountedNodes(Kinds(), in: directory, isReplicated: workload == .replicatedWrite)
+        for requests in try phases(on: nodes.owner.ring) {
+            // One request at a time, so that the size of a group commit does not depend on timing.
+            for request in requests { _ = try await nodes.owner.perform(request) }
+            try await nodes.waitUntilApplied()
+            Self.endPhase()
+        }
+    }
+
+    private func runInMemory() throws {
         var settings = HostSettings(shards: 1)
         settings.steppedSeed = 1
         let host = ActorHost(
             kinds: try RegistryReader.kinds(of: Kinds()), store: MemoryStore(), clock: ManualClock(),
             settings: settings, logger: Logger(label: "count")
         ) { _ in }
-        for number in 0..<runs {
-            let target = ActorAddress(kind: try ActorKind("tenSteps"), key: try ActorKey(["\(number)"]))
-            host.submit(ActorRequest(target: target, operation: .getOrCreate(input: nil))) { _ in }
-            host.submit(ActorRequest(target: target, operation: .awaitRun)) {
-                if case .success = $0 { print("completed") }
+        for requests in try phases(on: host.ring) {
+            let pending = DispatchGroup()
+            for request in requests {
+                pending.enter()
+                host.submit(request) { if case .success = $0 { pending.leave() } }
+                while host.step() || host.hasWork(0) {}
             }
-            while host.step() || host.hasWork(0) {}
+            guard pending.wait(timeout: .now()) == .success else {
+                Self.exit(withError: ValidationError("a run did not complete"))
+            }
+            Self.endPhase()
         }
     }
+
+    /// Returns the requests of the warm-up, and those of the counted phase.
+    private func phases(on ring: HashRing) throws -> [[ActorRequest]] {
+        let isStep = workload == .memoryStep || workload == .step
+        let kind = try ActorKind(isStep ? "tenSteps" : "counter")
+        var key = 0
+        // All actors share a partition, so that only the warm-up creates a state store.
+        func nextActor() throws -> ActorAddress {
+            while true {
+                key += 1
+                let address = ActorAddress(kind: kind, key: try ActorKey(["\(key)"]))
+                if ring.partition(of: address) == PartitionID(0) { return address }
+            }
+        }
+        guard isStep else {
+            let add = ActorRequest(target: try nextActor(), operation: .action("add", input: Payload("1")))
+            return [100, count].map { Array(repeating: add, count: $0) }
+        }
+        return try [100, count].map { steps in
+            try (0..<steps / 10).flatMap { _ -> [ActorRequest] in
+                let run = try nextActor()
+                return [
+                    ActorRequest(target: run, operation: .getOrCreate(input: nil)),
+                    ActorRequest(target: run, operation: .awaitRun),
+                ]
+            }
+        }
+    }
+
+    /// Calls a function that a node never calls. Valgrind saves and resets its counts at each call.
+    private static func endPhase() { _ = getppid() }
 }

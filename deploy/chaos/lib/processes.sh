@@ -87,7 +87,7 @@ cluster_up() {
     done
     for program in announced apus apus-load apus-probe outside-world; do
         [[ -x $APUS_BIN/$program ]] \
-            || stop "$APUS_BIN/$program not found; run swift build -c release --product $program"
+            || stop "$APUS_BIN/$program not found; run Scripts/build-release $program"
     done
     cc -std=c11 -O2 -shared -fPIC -o "$CHAOS_DIR/libchaos.so" "$chaos_folder/faults.c"
     ip netns add "$CHAOS_NAME-switch"

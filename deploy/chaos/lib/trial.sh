@@ -6,7 +6,7 @@
 # CHAOS_NAME   of namespaces and containers; default apus-chaos
 # CHAOS_NODES  how many nodes; default 3
 # APUS_BIN     processes: where announced, apus, apus-load, apus-probe and outside-world are; default
-#              .build/release
+#              .build-dist/release
 
 CHAOS_IN=${CHAOS_IN:-processes}
 CHAOS_DIR=${CHAOS_DIR:-/tmp/apus-chaos}
@@ -14,7 +14,7 @@ CHAOS_NAME=${CHAOS_NAME:-apus-chaos}
 CHAOS_NODES=${CHAOS_NODES:-3}
 chaos_folder=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 deploy_folder=$(dirname "$chaos_folder")
-APUS_BIN=${APUS_BIN:-$(dirname "$deploy_folder")/.build/release}
+APUS_BIN=${APUS_BIN:-$(dirname "$deploy_folder")/.build-dist/release}
 
 # The nodes ask for a token, as they do where people work with them.
 APUS_OPERATOR_TOKEN=${APUS_OPERATOR_TOKEN:-the-operator-of-the-trial}
