@@ -310,6 +310,7 @@ extension Simulation {
     // MARK: Packets
 
     func send(_ packet: Packet, from: Int, to: Int, isControl: Bool) {
+        countControlTraffic(packet, from: from, to: to)
         let line = SimulatedNetwork.DirectedLink(from: from, to: to, isControl: isControl)
         let isLate = randomBool(injectsFaults ? settings.extremes.latePercent : 0)
         let latency = isLate ? draw(1_000...settings.extremes.lateMicrosMax) : draw(100...700)

@@ -29,6 +29,8 @@ package final class Simulation {
     var stopsCalling = false
     /// The additional state of a whole-node simulation.
     var wholeRun: WholeRun?
+    /// Each machine's control traffic, while `ControlPlaneLoad` measures it.
+    var controlTraffic: [ControlPlaneLoad.Traffic]?
     private var processCount = 0
     private var nextStore: UInt64 = 1
     /// The random stream for fault times. It is separate from `random`, so removing a fault during shrinking
@@ -184,7 +186,7 @@ package final class Simulation {
         throw Violation("no scheduled event remains")
     }
 
-    private func handle(_ event: EventQueue.Event) throws {
+    func handle(_ event: EventQueue.Event) throws {
         switch event {
         case .tick(let machine, let number):
             guard let process = processOrDefer(machine, number, event) else { return }

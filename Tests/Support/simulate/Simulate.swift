@@ -20,6 +20,7 @@ struct Simulate: ParsableCommand {
             simulate --seed 42 --shrink       the fewest faults with which it still fails
             simulate --whole --seeds 100      nodes with real actors, workflows and messages in them
             simulate --gossip                 failure detectors of 3, 100 and 1,000 nodes, as a table
+            simulate --control-plane 100      control traffic and failover time of 100 nodes
 
             --gossip breaks nothing that was promised; it measures how soon a lost node is noticed, how \
             often a sound one is called unreachable, and what that costs. It takes some minutes.
@@ -55,8 +56,19 @@ struct Simulate: ParsableCommand {
     var nodes: String?
     @Option(help: "Lets each node probe another one every so many milliseconds. (default: 1000)")
     var periodMillis: Int?
+    @Option(help: ArgumentHelp("Measures the control plane of a cluster of this size.", valueName: "nodes"))
+    var controlPlane: Int?
+    @Option(help: "The number of partitions for --control-plane. (default: 256)") var partitions: Int?
 
     func validate() throws {
+        if let controlPlane, !(3...1_000 ~= controlPlane) {
+            throw ValidationError("--control-plane takes 3 to 1000 nodes")
+        }
+        if let partitions,
+            controlPlane == nil || partitions.nonzeroBitCount != 1 || !(1...65_536 ~= partitions)
+        {
+            throw ValidationError("--partitions needs --control-plane, and takes a power of two up to 65536")
+        }
         if seed != nil, seeds != nil || minutes != nil {
             throw ValidationError("--seed runs one seed; it goes with neither --seeds nor --minutes")
         }
@@ -85,13 +97,26 @@ struct Simulate: ParsableCommand {
     }
 
     func run() throws {
-        if gossip {
+        if let controlPlane {
+            try measureControlPlane(nodes: controlPlane)
+        } else if gossip {
             measureGossip()
         } else if let seed {
             if shrink { try shrinkPlan(of: seed) } else { try runOne(seed) }
         } else {
             try runMany()
         }
+    }
+
+    private func measureControlPlane(nodes: Int) throws {
+        let load = try ControlPlaneLoad(nodes: nodes, partitions: partitions ?? 256, seed: seed ?? 1)
+        print(
+            """
+            \(nodes) nodes, \(load.voters) voters, a partition map of \(load.mapBytes) bytes
+            partitions per node: \(load.owned.lowerBound) to \(load.owned.upperBound)
+            busiest idle node: \(load.messagesPerSecond) messages/s, \(load.bytesPerSecond) bytes/s
+            failover: \(load.failoverMillis) ms, \(load.failoverBytes) bytes at the busiest node
+            """)
     }
 
     private var gossipSizes: [Int]? {

@@ -1,0 +1,114 @@
+import ApusBase
+import ApusClusterCore
+import ApusReplicationCore
+
+/// Measures the control plane of a cluster without clients: its idle traffic, and the failover of one node.
+package struct ControlPlaneLoad {
+    /// The control messages that one machine has exchanged with others, excluding gossip.
+    struct Traffic {
+        var messages: Int = 0
+        var bytes: Int = 0
+    }
+
+    package let voters: Int
+    /// The fewest and the most partitions that a node owns.
+    package let owned: ClosedRange<Int>
+    /// The size of the partition map, as stored in a Raft snapshot.
+    package let mapBytes: Int
+    /// The messages that the busiest node sends and receives while the cluster is idle.
+    package let messagesPerSecond: Int
+    package let bytesPerSecond: Int
+    /// The time from killing a node that is not the leader until every partition is served without it.
+    package let failoverMillis: Int
+    /// The traffic of the busiest node during the failover.
+    package let failoverBytes: Int
+
+    package init(nodes: Int, partitions: Int, seed: UInt64) throws {
+        var settings = SimulationSettings(seed: seed)
+        (settings.machineCount, settings.partitionCount, settings.clientCount) = (nodes, partitions, 0)
+        (settings.faults, settings.hasOperator, settings.faultyMicros) = (.none, false, 300_000_000)
+        settings.extremes.latePercent = 0
+        settings.extremes.awaitTicks = Controller.Settings().downGraceTicks
+        let simulation = try Simulation(settings)
+        let map = try simulation.advance { map in
+            map.nodes.allSatisfy(\.isUp) && simulation.servesAll(map)
+                && map.partitions.allSatisfy {
+                    $0.owner?.node == $0.targets.first && $0.learners.isEmpty
+                        && $0.inSync.count == settings.replicaCount
+                }
+        }
+        try simulation.advance(seconds: 2)
+        guard let leader = simulation.machines.first(where: { $0.process?.server.isLeader == true }),
+            let server = leader.process?.server
+        else { throw Violation("the idle cluster has no leader") }
+        let shares = map.nodes.map { node in map.partitions.count { $0.owner?.node == node.id } }
+        owned = (shares.min() ?? 0)...(shares.max() ?? 0)
+        voters = server.raft.configuration.voters.count
+        mapBytes = server.state.encoded().count
+
+        let idle = try simulation.busiestTraffic { try simulation.advance(seconds: 5) }
+        (messagesPerSecond, bytesPerSecond) = (idle.messages / 5, idle.bytes / 5)
+
+        let (victim, killedAt) = ((leader.index + nodes - 1) % nodes, simulation.now)
+        let failover = try simulation.busiestTraffic {
+            simulation.stop(victim, "it is killed")
+            _ = try simulation.advance { map in
+                simulation.servesAll(map)
+                    && !map.partitions.contains { $0.inSync.includes(Simulation.node(victim)) }
+            }
+        }
+        (failoverMillis, failoverBytes) = (Int(simulation.now - killedAt) / 1_000, failover.bytes)
+    }
+}
+
+extension Simulation {
+    func countControlTraffic(_ packet: Packet, from: Int, to: Int) {
+        guard controlTraffic != nil, from != to else { return }
+        let bytes: Int
+        switch packet {
+        case .raft(let message): bytes = message.encoded().count
+        case .request(let request): bytes = request.encoded().count
+        case .reply(let reply): bytes = reply.encoded().count
+        default: return
+        }
+        for machine in [from, to] {
+            controlTraffic?[machine].messages += 1
+            controlTraffic?[machine].bytes += bytes
+        }
+    }
+
+    fileprivate func busiestTraffic(during body: () throws -> Void) rethrows -> ControlPlaneLoad.Traffic {
+        controlTraffic = machines.map { _ in ControlPlaneLoad.Traffic() }
+        defer { controlTraffic = nil }
+        try body()
+        return controlTraffic?.max { $0.bytes < $1.bytes } ?? ControlPlaneLoad.Traffic()
+    }
+
+    fileprivate func servesAll(_ map: ClusterMap) -> Bool {
+        map.partitions.enumerated().allSatisfy { number, partition in
+            guard let owner = partition.owner else { return false }
+            let replica = machines[Self.machine(owner.node)].process?.replication?.replicas[
+                PartitionID(number)]
+            return replica?.servingEpoch == partition.epoch
+        }
+    }
+
+    fileprivate func advance(seconds: UInt64) throws {
+        let end = now + seconds * 1_000_000
+        _ = try advance { _ in now >= end }
+    }
+
+    /// Checks the condition once per tick. Unlike `run`, it does not inspect partitions after each event.
+    fileprivate func advance(until isDone: (ClusterMap) -> Bool) throws -> ClusterMap {
+        var nextCheck = now
+        while now < settings.faultyMicros, let (time, event) = events.next() {
+            now = time
+            try handle(event)
+            guard now >= nextCheck else { continue }
+            nextCheck += Self.tickMicros
+            if let failure { throw Violation(failure) }
+            if let map = checker.decidedMap, isDone(map) { return map }
+        }
+        throw Violation("the cluster did not converge: \(convergenceReport())")
+    }
+}
