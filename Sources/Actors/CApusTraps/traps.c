@@ -33,12 +33,14 @@ __thread struct apus_guest_thread *apus_guest_here;
 static char **abort_message;
 
 #if defined(__linux__)
-/// The code of the C library and its loader. A thread that stops there may leave the allocator locked.
+/// The code of the C library, its loader and the allocator, which can be a separate, preloaded library. A
+/// thread that stops there may leave a lock held.
 struct code_range { uintptr_t low, high; };
-static struct code_range libraries[2];
+enum { library_count = 3 };
+static struct code_range libraries[library_count];
 
 static bool is_in_library(uintptr_t code) {
-    for (int index = 0; index < 2; index++) {
+    for (int index = 0; index < library_count; index++) {
         if (code >= libraries[index].low && code < libraries[index].high) return true;
     }
     return false;
@@ -206,7 +208,7 @@ void apus_guests_wait(int milliseconds) {
 static int note_library(struct dl_phdr_info *object, size_t size, void *context) {
     (void)size;
     const uintptr_t *inside = context;
-    for (int place = 0; place < 2; place++) {
+    for (int place = 0; place < library_count; place++) {
         for (int index = 0; index < object->dlpi_phnum; index++) {
             const ElfW(Phdr) *part = &object->dlpi_phdr[index];
             uintptr_t low = object->dlpi_addr + part->p_vaddr, high = low + part->p_memsz;
@@ -219,8 +221,9 @@ static int note_library(struct dl_phdr_info *object, size_t size, void *context)
 }
 
 static void find_libraries(void) {
-    const uintptr_t inside[2] = {
-        (uintptr_t)dlsym(RTLD_DEFAULT, "malloc"), (uintptr_t)dlsym(RTLD_DEFAULT, "__tls_get_addr")};
+    const uintptr_t inside[library_count] = {
+        (uintptr_t)dlsym(RTLD_DEFAULT, "abort"), (uintptr_t)dlsym(RTLD_DEFAULT, "__tls_get_addr"),
+        (uintptr_t)dlsym(RTLD_DEFAULT, "malloc")};
     dl_iterate_phdr(note_library, (void *)inside);
 }
 #else
