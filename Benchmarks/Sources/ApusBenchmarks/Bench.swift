@@ -98,7 +98,8 @@ final class BenchNode: Sendable {
         // Poll by default, as `serve` does on a multiprocessor.
         configuration.settings.usesBusyPolling = polls && Bench.setting("BENCH_POLLING") != 0
         configuration.settings.shards = Bench.setting("BENCH_SHARDS") ?? configuration.settings.shards
-        configuration.gateway.threadCount = Bench.setting("BENCH_CLIENT_THREADS") ?? configuration.gateway.threadCount
+        configuration.gateway.threadCount =
+            Bench.setting("BENCH_CLIENT_THREADS") ?? configuration.gateway.threadCount
         var logger = Logger(label: "bench")
         logger.logLevel = .error
         node = try await Node.start(BenchRegistry(), configuration: configuration, logger: logger) { error in

@@ -118,7 +118,9 @@ extension Sections {
         let seconds = (ContinuousClock.now - began).inSeconds
         try await bench.allAsleep()
         // Idle state stores release their memory within seconds.
-        try await waitUntil("closed state stores", every: .milliseconds(100)) { bench.node.openStateStoreCount == 0 }
+        try await waitUntil("closed state stores", every: .milliseconds(100)) {
+            bench.node.openStateStoreCount == 0
+        }
         try await Task.sleep(for: .seconds(1))
         let report = ChildReport(megabytes: ResidentMemory.megabytes, baseline: baseline, seconds: seconds)
         try await bench.stop()

@@ -307,7 +307,8 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         self.blobs = blobs
         self.queues = queues
         self.connections = connections
-        liveState = Mutex(LiveState(state: Definition.State(), memory: kind.definition.makeMemory(), encoded: []))
+        liveState = Mutex(
+            LiveState(state: Definition.State(), memory: kind.definition.makeMemory(), encoded: []))
     }
 
     /// The maximum size of the state's JSON (A20).
@@ -322,7 +323,8 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         let input = try input.map { bytes throws(ActorError) in
             try PayloadCoding.decodeInput(Definition.Input.self, from: bytes)
         }
-        return try runTurn(now: now, caller: caller) { turn in try kind.definition.onCreate(&turn, input: input)
+        return try runTurn(now: now, caller: caller) { turn in
+            try kind.definition.onCreate(&turn, input: input)
         }.effects
     }
 
@@ -342,7 +344,9 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         }
     }
 
-    package var unreadPaths: [String] { liveState.withLock { $0.unreadValues }.map { Set($0.paths).sorted() } ?? [] }
+    package var unreadPaths: [String] {
+        liveState.withLock { $0.unreadValues }.map { Set($0.paths).sorted() } ?? []
+    }
 
     private static func checkSize(of encoded: [UInt8]) throws(ActorError) {
         guard DateMarker.unmarkedByteCount(of: encoded, ifOver: stateBytesMax) > stateBytesMax else { return }
@@ -422,7 +426,8 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         var effects = turn.effects
         if turn.connectionDraft != nil { effects.connections = turn.currentConnections.changes }
         if Definition.MakeMemoryOutput.self != NoState.self {
-            effects.commitMemory = { [memory = turn.memory] in self.liveState.withLock { $0.memory = memory } }
+            effects.commitMemory = { [memory = turn.memory] in self.liveState.withLock { $0.memory = memory }
+            }
         }
         // A destroyed actor's state is not stored, so it need not be encodable or within the size limit.
         if !effects.destroysActor { effects.state = try storeState(turn.state, after: before) }
@@ -437,7 +442,9 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
     /// Stores the state after a turn. Returns its encoding if it changed, and nil otherwise.
     private func storeState(_ state: Definition.State, after before: LiveState) throws -> [UInt8]? {
         if Self.isEmptyState(before.encoded) { return nil }
-        if before.collections != nil, kind.stateLayout?.areIdentical(state, before.state) == true { return nil }
+        if before.collections != nil, kind.stateLayout?.areIdentical(state, before.state) == true {
+            return nil
+        }
         var collections: EncodedCollections? = before.collections ?? EncodedCollections()
         var (encoded, unread): ([UInt8]?, UnreadValues?) = (nil, nil)
         if before.unreadValues == nil, kind.stateCoding.storesNativeJSON {

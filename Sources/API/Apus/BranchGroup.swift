@@ -88,7 +88,8 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
     ) async throws -> [Value] {
         let order = order ?? Array(items.indices)
         let requests = order.enumerated().map { place, index in
-            forkBranch(Branch(String(firstNumber + place)) { branch in try await body(&branch, items[index]) })
+            forkBranch(
+                Branch(String(firstNumber + place)) { branch in try await body(&branch, items[index]) })
         }
         return try await run(requests, items: identities, order: order).map {
             try value(of: $0, as: Value.self)

@@ -69,7 +69,8 @@ extension TypedInstance: ConnectionHooks {
     }
 
     private func runOnDisconnect(_ turn: inout Turn<Definition>, for record: ConnectionRecord) throws {
-        try definition.onDisconnect(&turn, ActorConnection(record), reason: record.disconnectReason ?? .actorDestroyed)
+        try definition.onDisconnect(
+            &turn, ActorConnection(record), reason: record.disconnectReason ?? .actorDestroyed)
     }
 
     func connectionDraft(for caller: RequestContext?) -> ConnectionDraft {

@@ -55,7 +55,8 @@ public struct QueueOf<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     ) {
         (explicitName, formerName) = (name, formerly)
         rules = QueueRules(
-            capacity: max(1, capacity), messageBytesMax: max(2, messageBytesMax), attemptsMax: max(1, attempts),
+            capacity: max(1, capacity), messageBytesMax: max(2, messageBytesMax),
+            attemptsMax: max(1, attempts),
             visibilityTimeout: visibility, deadLetterQueue: deadLetter, retention: retention)
     }
 }
@@ -269,8 +270,11 @@ package struct DeclarationTable<Group: Declarations>: Sendable {
     }
 
     /// Returns the members of a group, including those of the groups that it contains.
-    private static func members(of group: any Declarations) -> [(name: String, declared: any NamedDeclaration)] {
-        Mirror(reflecting: group).children.flatMap { child -> [(name: String, declared: any NamedDeclaration)] in
+    private static func members(
+        of group: any Declarations
+    ) -> [(name: String, declared: any NamedDeclaration)] {
+        Mirror(reflecting: group).children.flatMap {
+            child -> [(name: String, declared: any NamedDeclaration)] in
             guard let declared = child.value as? any NamedDeclaration, let label = child.label else {
                 return (child.value as? any Declarations).map(members(of:)) ?? []
             }

@@ -198,7 +198,8 @@ private struct OverlayElements: UnkeyedDecodingContainer {
             let place = IndexKey(intValue: currentIndex)
             return try withCodingPath(type, codingPath + [place]) { try base.decode(type) }
         }
-        return try OverlayDecoding.decode(type, from: try base.superDecoder(), inherited: [], trace: lastTrace)
+        return try OverlayDecoding.decode(
+            type, from: try base.superDecoder(), inherited: [], trace: lastTrace)
     }
 
     mutating func nestedContainer<Nested: CodingKey>(

@@ -46,13 +46,16 @@ extension KindDefinition {
     var authorizeRule: AuthorizeRule? {
         if Definition.AuthorizeOutput.self != NoAuthorization.self {
             return .synchronous { [definition, storedNames] in
-                Self.allows(try definition.authorize($0, storedNames.withCurrentNames($1)) as Definition.AuthorizeOutput)
+                Self.allows(
+                    try definition.authorize($0, storedNames.withCurrentNames($1))
+                        as Definition.AuthorizeOutput)
             }
         }
         guard Definition.AsyncAuthorizeOutput.self != NoAuthorization.self else { return nil }
         return .asynchronous { [definition, storedNames] in
             Self.allows(
-                try await definition.authorize($0, storedNames.withCurrentNames($1)) as Definition.AsyncAuthorizeOutput)
+                try await definition.authorize($0, storedNames.withCurrentNames($1))
+                    as Definition.AsyncAuthorizeOutput)
         }
     }
 

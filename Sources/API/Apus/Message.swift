@@ -32,7 +32,8 @@ extension Message {
     /// Replies to the sender, and returns when the reply is committed.
     /// - Throws: ``MessageAlreadyCompleted`` if the message already has a reply.
     public func complete(_ reply: Reply) async throws {
-        try await driver.complete(takenMessage, node: node, index: index, reply: try PayloadCoding.encode(reply))
+        try await driver.complete(
+            takenMessage, node: node, index: index, reply: try PayloadCoding.encode(reply))
     }
 }
 

@@ -39,10 +39,12 @@ extension PayloadCoding {
             let found = value(at: context.codingPath, in: json)
             let came = found.map { ", not \(shortened($0))" } ?? ""
             return .validation(
-                "\(fieldDescription(name)) must be \(expectedTypeDescription(for: type, found))\(came)", field: name)
+                "\(fieldDescription(name)) must be \(expectedTypeDescription(for: type, found))\(came)",
+                field: name)
         case .dataCorrupted(let context):
             let name = fieldPath(context.codingPath)
-            return .validation("\(fieldDescription(name)) cannot be decoded: \(context.debugDescription)", field: name)
+            return .validation(
+                "\(fieldDescription(name)) cannot be decoded: \(context.debugDescription)", field: name)
         @unknown default:
             return .validation("the value cannot be decoded", field: "")
         }

@@ -46,7 +46,8 @@ extension RecordReader {
         for path in coding.unreadPaths {
             let remedy = StateCoding.remedy(
                 forUnread: path, in: "\(Value.self), which must be a DurableState")
-            driver.reportDeployProblem?("the loop \"\(name)\" does not read \"\(path)\" in its state; \(remedy)")
+            driver.reportDeployProblem?(
+                "the loop \"\(name)\" does not read \"\(path)\" in its state; \(remedy)")
         }
         return value
     }

@@ -46,7 +46,8 @@ public struct StepLimit: Hashable, Sendable {
         if demand.costs.count >= LimitRule.ratesMax {
             limit.invalidValue = "it has more than \(LimitRule.ratesMax) rates"
         }
-        let rate = LimitRule.Rate(count: limit.validatedCount(count, "rate", minimum: 1), periodMicros: micros)
+        let rate = LimitRule.Rate(
+            count: limit.validatedCount(count, "rate", minimum: 1), periodMicros: micros)
         let cost = limit.validatedCount(cost, "cost", minimum: 0)
         limit.demand.add(rate, cost: cost)
         return limit
@@ -128,6 +129,7 @@ public struct StepLimit: Hashable, Sendable {
             return
                 "the limit key is \(key.utf8.count) bytes long, but must have 1 to \(ActorKey.partBytesMax)"
         }
-        return invalidValue.map { "limit \"\(key)\" is invalid: \($0)" } ?? additionalLimits.compactMap(\.validationError).first
+        return invalidValue.map { "limit \"\(key)\" is invalid: \($0)" }
+            ?? additionalLimits.compactMap(\.validationError).first
     }
 }

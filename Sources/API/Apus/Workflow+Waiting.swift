@@ -37,7 +37,8 @@ extension Workflow {
     public mutating func next<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, within timeout: Duration
     ) async throws -> Message<Body, Reply>? {
-        let (node, taken) = try await takeMessages(name, from: [try queueName(queue)], upTo: 1, within: timeout)
+        let (node, taken) = try await takeMessages(
+            name, from: [try queueName(queue)], upTo: 1, within: timeout)
         return try taken.first.map { try Message($0, node: node, index: 0, recordReader(for: name)) }
     }
 
@@ -102,7 +103,8 @@ extension Workflow {
     ) async throws -> [Message<Body, Reply>] {
         let (node, taken) = try await driver.nextMessages(
             MessageWaitRequest(
-                name: name, scope: scope, queues: [try queueName(queue)], limit: max(1, limit), batchWindow: window
+                name: name, scope: scope, queues: [try queueName(queue)], limit: max(1, limit),
+                batchWindow: window
             ))
         return try taken.enumerated().map { try Message($1, node: node, index: $0, recordReader(for: name)) }
     }

@@ -52,7 +52,8 @@ extension ActorReference {
     /// Throws if the kind has an action with the same name and input type as the called built-in method.
     func requireUnambiguous(_ name: String, input: Any.Type) throws(ActorError) {
         guard !prefersBuiltIns else { return }
-        guard let action = Self.action(named: name) as? any InputTypeProviding, action.inputType == input else {
+        guard let action = Self.action(named: name) as? any InputTypeProviding, action.inputType == input
+        else {
             return
         }
         throw .badRequest(

@@ -172,7 +172,9 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         _ name: () throws(ActorError) -> String
     ) -> AsyncThrowingStream<EventDelivery, any Error> {
         do { return try connection.events(address, try name()) } catch {
-            return AsyncThrowingStream { $0.finish(throwing: (error as? ClientError)?.underlyingError ?? error) }
+            return AsyncThrowingStream {
+                $0.finish(throwing: (error as? ClientError)?.underlyingError ?? error)
+            }
         }
     }
 
@@ -203,7 +205,8 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
     /// Destroys the actor and deletes its data.
     public func destroy() async throws {
         try requireUnambiguous("destroy", input: NoInput.self)
-        try await withUnwrappedErrors { () async throws(ClientError) in try await connection.destroy(address) }
+        try await withUnwrappedErrors { () async throws(ClientError) in try await connection.destroy(address)
+        }
     }
 }
 

@@ -37,7 +37,9 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
     public var user: String { follower.inbox.identity.user }
 
     /// The latest known presence of each user.
-    public var presence: [String: Definition.ConnectionPresence] { Self.decodePresence(follower.inbox.presence) }
+    public var presence: [String: Definition.ConnectionPresence] {
+        Self.decodePresence(follower.inbox.presence)
+    }
 
     /// The current presence, and then the presence after each change. A slow reader skips to the latest.
     public var presenceUpdates:
@@ -95,7 +97,9 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
         }
     }
 
-    private static func decodePresence(_ presence: [ExactString: Payload]) -> [String: Definition.ConnectionPresence] {
+    private static func decodePresence(
+        _ presence: [ExactString: Payload]
+    ) -> [String: Definition.ConnectionPresence] {
         Dictionary(presence.map { ($0.key.text, $0.value) }) { first, _ in first }.compactMapValues {
             try? PayloadCoding.decode(Definition.ConnectionPresence.self, from: $0.bytes)
         }

@@ -101,7 +101,11 @@ final class ConnectionInbox: Sendable {
                     users[user] = value.payload(in: changed.span)
                 }
                 for user in members["left"]?.strings ?? [] { users[user] = nil }
-                if members["more"] == nil { publish(presence: users, &state) } else { state.partialPresence = users }
+                if members["more"] == nil {
+                    publish(presence: users, &state)
+                } else {
+                    state.partialPresence = users
+                }
             default: break
             }
         }

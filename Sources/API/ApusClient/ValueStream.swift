@@ -58,7 +58,8 @@ public struct BoundStreamAction<Input: Codable & Sendable, Value: Codable & Send
                 let call = RequestFrame.Operation.call(
                     action: try name.get(), input: Payload(try PayloadCoding.encode(input)))
                 return try StreamReader(
-                    try connection.mapError(\.underlyingError).get(), address, call, after: position, timeout: nil)
+                    try connection.mapError(\.underlyingError).get(), address, call, after: position,
+                    timeout: nil)
             }, decode: { try PayloadCoding.decode(Value.self, from: $0.payload.bytes) })
     }
 }

@@ -49,8 +49,12 @@ struct AccessOptions: ParsableArguments {
         return number
     }
 
-    private var tokenPath: String? { operatorTokenFile ?? ServeCommand.environment("APUS_OPERATOR_TOKEN_FILE") }
-    private var environmentToken: String? { tokenPath == nil ? ServeCommand.environment("APUS_OPERATOR_TOKEN") : nil }
+    private var tokenPath: String? {
+        operatorTokenFile ?? ServeCommand.environment("APUS_OPERATOR_TOKEN_FILE")
+    }
+    private var environmentToken: String? {
+        tokenPath == nil ? ServeCommand.environment("APUS_OPERATOR_TOKEN") : nil
+    }
     private var isOpen: Bool { open || ServeCommand.environment("APUS_OPEN") == "1" }
 
     func validate() throws {
@@ -76,7 +80,9 @@ struct AccessOptions: ParsableArguments {
             for name in allowHost.flatMap({ $0.split(separator: ",") }) { policy.hosts.allow(String(name)) }
             policy.callerRate = try Self.number(rateLimit, "APUS_RATE_LIMIT")
             policy.actorRate = try Self.number(actorRateLimit, "APUS_ACTOR_RATE_LIMIT")
-            guard let place = tokenPath ?? environmentToken.map({ _ in "APUS_OPERATOR_TOKEN" }) else { return policy }
+            guard let place = tokenPath ?? environmentToken.map({ _ in "APUS_OPERATOR_TOKEN" }) else {
+                return policy
+            }
             guard let text = environmentToken ?? tokenPath.flatMap(Self.read) else {
                 throw ValidationError("cannot read the operator token from \(place)")
             }

@@ -42,7 +42,9 @@ extension ApusNode {
     /// The former name of ``incompatibleRuns(of:file:)``.
     @available(*, deprecated, renamed: "incompatibleRuns(of:file:)")
     public static func misfits(of registry: some Registry, file: String) async throws -> [RunMisfit] {
-        try await checkSavedRuns(registry, file).incompatible.map { RunMisfit(actor: $0.actor, reason: $0.reason) }
+        try await checkSavedRuns(registry, file).incompatible.map {
+            RunMisfit(actor: $0.actor, reason: $0.reason)
+        }
     }
 
     /// The error for a file of saved runs that cannot be read.

@@ -72,7 +72,8 @@ public enum ApusNode {
         configuration.gateway.origins = try command.origins
         configuration.mcpKinds = command.mcp
         configuration.gateway.servesInspector = !command.noInspector
-        configuration.gateway.tlsListener = try command.secure.listener(isOnlyPort: command.listen.address == nil)
+        configuration.gateway.tlsListener = try command.secure.listener(
+            isOnlyPort: command.listen.address == nil)
         configuration.gateway.access = try command.access.policy
         try await configuration.gateway.access.accept(try command.jwt.issuers, logger: logger)
         let hosts = [listen.host, configuration.gateway.tlsListener?.host].compactMap { $0 }

@@ -44,7 +44,8 @@ struct JWTOptions: ParsableArguments {
             An accepted `iss` claim. With --jwks-url, it applies only to the provider's tokens. Repeat for \
             several issuers. Environment: APUS_JWT_ISSUER, or APUS_JWT_ISSUERS (space-separated).
             """, valueName: "issuer"))
-    var jwtIssuer: [String] = Self.environmentValue("APUS_JWT_ISSUER") + Self.environmentList("APUS_JWT_ISSUERS")
+    var jwtIssuer: [String] =
+        Self.environmentValue("APUS_JWT_ISSUER") + Self.environmentList("APUS_JWT_ISSUERS")
 
     @Option(
         help: ArgumentHelp(
@@ -52,7 +53,8 @@ struct JWTOptions: ParsableArguments {
             An accepted audience. Repeat for several audiences. Environment: APUS_JWT_AUDIENCE, or \
             APUS_JWT_AUDIENCES (space-separated).
             """, valueName: "audience"))
-    var jwtAudience: [String] = Self.environmentValue("APUS_JWT_AUDIENCE") + Self.environmentList("APUS_JWT_AUDIENCES")
+    var jwtAudience: [String] =
+        Self.environmentValue("APUS_JWT_AUDIENCE") + Self.environmentList("APUS_JWT_AUDIENCES")
 
     @Option(
         help: ArgumentHelp(

@@ -88,7 +88,8 @@ package final class ServerCertificate: ListenerCertificate {
             // the chain with their own roots.
             let expiry = certificates.prefix(2).map(\.notValidAfter).min() ?? leaf.notValidAfter
             return LoadedCertificate(
-                context: try NIOSSLContext(configuration: configuration), notBefore: Double(leaf.notValidBefore),
+                context: try NIOSSLContext(configuration: configuration),
+                notBefore: Double(leaf.notValidBefore),
                 expiry: Double(expiry),
                 stamps: stamps)
         } catch {

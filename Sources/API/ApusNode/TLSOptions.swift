@@ -36,7 +36,9 @@ struct TLSOptions: ParsableArguments {
             return address
         }
     }
-    private var certificatePath: String? { tlsCertificate ?? ServeCommand.environment("APUS_TLS_CERTIFICATE") }
+    private var certificatePath: String? {
+        tlsCertificate ?? ServeCommand.environment("APUS_TLS_CERTIFICATE")
+    }
     private var keyPath: String? { tlsKey ?? ServeCommand.environment("APUS_TLS_KEY") }
 
     func validate() throws {

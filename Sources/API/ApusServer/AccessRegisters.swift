@@ -82,7 +82,9 @@ final class ClusterAccess: TokenRegistry {
                 shortly
                 """)
         }
-        guard map.constants.formats.supportsAccessTokens else { throw .upgradePending("managing tokens", needs: .v2) }
+        guard map.constants.formats.supportsAccessTokens else {
+            throw .upgradePending("managing tokens", needs: .v2)
+        }
         // Older nodes would ignore the newer scopes, and so reject the token.
         for case .grantAccess(let grant) in commands where !AccessScopes.all.isSuperset(of: grant.scopes) {
             guard map.constants.formats.version < .v3 else { continue }

@@ -29,7 +29,8 @@ enum MCPCatalogue {
         var all: [MCPTool] = []
         for kind in await KindReader.read(chosen) {
             guard let source = chosen.first(where: { $0.name == kind.name }) else { continue }
-            let described = Mirror(reflecting: registry).descendant(source.storedNames.label) as? any MCPDescribed
+            let described =
+                Mirror(reflecting: registry).descendant(source.storedNames.label) as? any MCPDescribed
             let queries = Set(
                 kind.actions.map(\.name).filter { source.queries.contains(source.storedNames.action($0)) })
             all += try tools(of: kind, queries: queries, described?.toolDescriptions ?? [:])

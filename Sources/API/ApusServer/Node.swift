@@ -67,11 +67,14 @@ extension NodeConfiguration {
 
     /// The gateway settings, plus the API documents, webhooks, allowed hosts and `authorize`
     /// hooks.
-    func gatewayConfiguration(_ kinds: [any ActorKindDefinition], _ logger: Logger) throws -> GatewayConfiguration {
+    func gatewayConfiguration(
+        _ kinds: [any ActorKindDefinition], _ logger: Logger
+    ) throws -> GatewayConfiguration {
         var gateway = gateway.withAPIDocuments(of: kinds)
         gateway.webhooks = try WebhookRoute.all(of: kinds, logger: logger)
         for name in [
-            host, gateway.tlsListener?.host, cluster?.advertisedClientAddress?.host, cluster?.advertisedMesh?.host,
+            host, gateway.tlsListener?.host, cluster?.advertisedClientAddress?.host,
+            cluster?.advertisedMesh?.host,
         ] {
             if let name { gateway.access.hosts.allow(name) }
         }

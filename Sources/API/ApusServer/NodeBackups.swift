@@ -104,7 +104,9 @@ final class NodeBackups: BackupSource {
             state.expiryTask = Task { [weak self] in
                 while !Task.isCancelled {
                     try? await Task.sleep(for: .seconds(10))
-                    guard let self, !self.endBackup(if: { .now - $0.lastUsedAt > Self.idleTimeout }) else { return }
+                    guard let self, !self.endBackup(if: { .now - $0.lastUsedAt > Self.idleTimeout }) else {
+                        return
+                    }
                 }
             }
         }
@@ -188,7 +190,9 @@ final class NodeBackups: BackupSource {
     /// Releases the current backup if the condition holds, and returns whether it did.
     @discardableResult
     private func endBackup(if condition: (State) -> Bool = { _ in true }) -> Bool {
-        let ended = state.withLock { condition($0) ? exchange(&$0, with: State(generation: $0.generation + 1)) : nil }
+        let ended = state.withLock {
+            condition($0) ? exchange(&$0, with: State(generation: $0.generation + 1)) : nil
+        }
         guard let ended else { return false }
         ended.expiryTask?.cancel()
         for reader in ended.readers.values { Self.releaseSnapshot(reader) }

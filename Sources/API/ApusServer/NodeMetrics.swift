@@ -67,5 +67,7 @@ struct BackupTimeFile: Sendable {
     }
 
     /// Stores the current time. Errors are ignored, because they only make the last backup appear older.
-    func storeCurrentTime() { try? Data("\(Int(Date().timeIntervalSince1970))".utf8).write(to: URL(filePath: path)) }
+    func storeCurrentTime() {
+        try? Data("\(Int(Date().timeIntervalSince1970))".utf8).write(to: URL(filePath: path))
+    }
 }

@@ -16,13 +16,16 @@ package struct SeedHTTPCaller: SeedCaller {
         guard let address = NodeAddress(seed) else { throw InvalidAddress(text: seed) }
         // A new dialer reads the file again, so a corrected file takes effect at the next attempt.
         let reply = try await NodeDialer(caFile: caFile).send(
-            .POST, path, to: address, json: body, responseBytesMax: Self.responseBytesMax, timeout: .seconds(10)
+            .POST, path, to: address, json: body, responseBytesMax: Self.responseBytesMax,
+            timeout: .seconds(10)
         )
         return SeedReply(status: reply.status, body: reply.body)
     }
 
     private struct InvalidAddress: Error, CustomStringConvertible {
         var text: String
-        var description: String { "\"\(text)\" is not a valid address; expected \(NodeAddress.acceptedForms)" }
+        var description: String {
+            "\"\(text)\" is not a valid address; expected \(NodeAddress.acceptedForms)"
+        }
     }
 }

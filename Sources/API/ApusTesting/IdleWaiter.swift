@@ -18,7 +18,10 @@ struct IdleWaiter {
         repeat {
             let activity = await currentActivity()
             let isStillIdle =
-                activity.map { $0.isQuiescent(exceptAttempts: delayedAttemptCount()) && $0.progressCount == last.progressCount } ?? false
+                activity.map {
+                    $0.isQuiescent(exceptAttempts: delayedAttemptCount())
+                        && $0.progressCount == last.progressCount
+                } ?? false
             idleStreak = isStillIdle ? idleStreak + 1 : 0
             last = activity ?? last
             // Undelivered messages may be in flight or blocked by a full queue, so observe them for longer.

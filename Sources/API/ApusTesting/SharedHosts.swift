@@ -65,7 +65,9 @@ final class SharedHosts: ActorService {
         let owners = (0..<partitions).map { $0 % count }.shuffled(using: &random)
         state = Mutex(State(nodes: Array(repeating: nil, count: count), owners: owners, random: random))
         carrier.ownerLookup.withLock { $0.find = { [weak self] partition in self?.host(of: partition) } }
-        for node in 0..<count { startHost(node, owners.indices.filter { owners[$0] == node }, Epoch(rawValue: 1)) }
+        for node in 0..<count {
+            startHost(node, owners.indices.filter { owners[$0] == node }, Epoch(rawValue: 1))
+        }
         clock.onAdvance { [weak self] in
             for host in self?.hosts ?? [] { host.clockDidAdvance() }
         }
@@ -304,7 +306,9 @@ private final class DirectCarrier: PartitionCarrier {
     let ownerLookup = Mutex(OwnerLookup())
 
     func sendBatch(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void) {
-        guard let host = ownerLookup.withLock({ $0 }).find(batch.destination) else { return done(.unavailable) }
+        guard let host = ownerLookup.withLock({ $0 }).find(batch.destination) else {
+            return done(.unavailable)
+        }
         host.deliver(batch, done)
     }
 }

@@ -62,7 +62,9 @@ final class StepFaults: Sendable {
         let name = path.split(separator: "/").last.map(String.init) ?? path
         let (delay, error) = state.withLock { state -> (Duration?, (any Error)?) in
             let delay = state.delays[path] ?? state.delays[name]
-            let place = state.failures.firstIndex { ($0.step == path || $0.step == name) && $0.remainingCount > 0 }
+            let place = state.failures.firstIndex {
+                ($0.step == path || $0.step == name) && $0.remainingCount > 0
+            }
             guard let place else { return (delay, nil) }
             state.failures[place].remainingCount -= 1
             return (delay, state.failures[place].error)

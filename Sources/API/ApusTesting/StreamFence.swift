@@ -34,6 +34,8 @@ final class StreamFence: Sendable {
             fence.latestAttempt.withLock { $0 == attempt ? stream.attach(signal) : StreamStart(credit: 0) }
         }
 
-        func yield(_ part: ReplyPart) { fence.latestAttempt.withLock { if $0 == attempt { stream.yield(part) } } }
+        func yield(_ part: ReplyPart) {
+            fence.latestAttempt.withLock { if $0 == attempt { stream.yield(part) } }
+        }
     }
 }

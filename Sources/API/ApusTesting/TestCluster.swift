@@ -44,7 +44,8 @@ public final class TestCluster<R: Registry>: Sendable {
             logger: logger)
         self.hosts = hosts
         idleWaiter = IdleWaiter(
-            clock: clock, timeout: timeout, delayedAttemptCount: { 0 }, currentActivity: { await hosts.activity() })
+            clock: clock, timeout: timeout, delayedAttemptCount: { 0 },
+            currentActivity: { await hosts.activity() })
         gateway = try await ClientGateway.start(service: hosts, host: "127.0.0.1", port: 0, logger: logger)
         client = try Client(R.self, node: "http://127.0.0.1:\(gateway.port)", logger: logger)
     }

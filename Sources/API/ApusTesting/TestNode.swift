@@ -109,7 +109,8 @@ public final class TestNode<R: Registry>: Sendable {
 
     private var idleWaiter: IdleWaiter {
         IdleWaiter(
-            clock: restartableHost.clock, timeout: timeout, delayedAttemptCount: { [faults] in faults.delayedAttemptCount },
+            clock: restartableHost.clock, timeout: timeout,
+            delayedAttemptCount: { [faults] in faults.delayedAttemptCount },
             currentActivity: { [restartableHost] in
                 let instance = restartableHost.instance
                 guard let activity = await restartableHost.activity(of: instance), !instance.store.isCrashed,

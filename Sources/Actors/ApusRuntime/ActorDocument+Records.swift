@@ -137,7 +137,9 @@ extension EntryDocument {
                 taken == nil ? "waiting" : taken?.isEmpty == true ? "timedOut" : status, end?.instant
             )
             messages = taken?.map { message in
-                ReceivedMessage { ($0.id, $0.queue, $0.body) = (message.number, message.queue, .encoded(message.body)) }
+                ReceivedMessage {
+                    ($0.id, $0.queue, $0.body) = (message.number, message.queue, .encoded(message.body))
+                }
             }
         case .loop(let count, _, let result):
             (status, iteration, value) = (

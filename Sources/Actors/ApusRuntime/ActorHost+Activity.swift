@@ -33,7 +33,9 @@ package struct HostActivity: Sendable {
     }
 
     /// Whether the host is idle, apart from exactly `sleeping` step attempts.
-    package func isQuiescent(exceptAttempts sleeping: Int) -> Bool { !isBusy && runningAttemptCount == sleeping }
+    package func isQuiescent(exceptAttempts sleeping: Int) -> Bool {
+        !isBusy && runningAttemptCount == sleeping
+    }
 }
 
 extension ActorHost {
@@ -51,7 +53,9 @@ extension Shard {
         let busy = actors.first { !$0.isQuiescent }
         activity.busyActor = busy.map { "\($0.address)" }
         activity.nextDeadline = timers.nextDeadline()
-        let isDue = min(activity.nextDeadline ?? .max, partitions.sweeps.nextDueTime) <= time.clock.reading().wall.rawValue
+        let isDue =
+            min(activity.nextDeadline ?? .max, partitions.sweeps.nextDueTime)
+            <= time.clock.reading().wall.rawValue
         let isStarting = partitions.pendingStartCount.load(ordering: .relaxed) > 0
         activity.isBusy =
             busy != nil || isDue || isStarting || partitions.hasUnprocessedWork
@@ -68,7 +72,8 @@ extension Shard {
 extension LiveActor {
     /// Whether the actor has no work in progress other than running step attempts.
     fileprivate var isQuiescent: Bool {
-        lifecycle.isActive && turnSite == nil && slot.queue.afterTurn.isEmpty && parts.actions.runningActions.isEmpty
+        lifecycle.isActive && turnSite == nil && slot.queue.afterTurn.isEmpty
+            && parts.actions.runningActions.isEmpty
             && (run.isStopped || run.isQuiescent)
     }
 }

@@ -37,7 +37,8 @@ extension ActorHost {
             found.formUnion(await shard.executor.run { shard.recentlyCreated(kind: kind, after: after) })
         }
         do {
-            found.formUnion(try await storedAddresses(in: partitions, kind: kind, count: limit + 1, after: after))
+            found.formUnion(
+                try await storedAddresses(in: partitions, kind: kind, count: limit + 1, after: after))
         } catch { throw listingError(error) }
         guard await confirmReads(partitions) else { throw .moved }
         return (Array(found.sorted().prefix(limit)), found.count > limit)
@@ -153,7 +154,8 @@ extension Shard {
                     isGone ? nil : ActorFilter.project(Payload(encoding: ActorDocument(actor)), to: fields)
             } else if !owned.actors.unreadableActors.isEmpty || !owned.actors.incompatibleActors.isEmpty {
                 // Only the shard knows which hibernated actors this program cannot read.
-                text = try? store.listing(of: address, in: owned.id, fields: fields, owned.actors.statusOverride)
+                text = try? store.listing(
+                    of: address, in: owned.id, fields: fields, owned.actors.statusOverride)
             } else {
                 continue
             }

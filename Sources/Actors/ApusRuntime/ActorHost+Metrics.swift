@@ -134,7 +134,9 @@ extension Shard {
         var delays = Delays()
         let now = reading.wall.rawValue
         // An immediate wake has no deadline, so it does not count as late.
-        if case .at(let due) = WakeTime(stored: timers.nextDeadline()), due < now { delays.timerMicros = now - due }
+        if case .at(let due) = WakeTime(stored: timers.nextDeadline()), due < now {
+            delays.timerMicros = now - due
+        }
         for partition in partitions.values where !partition.isCommitted {
             delays.records += partition.position.rawValue - partition.committedPosition.rawValue
             delays.commitMicros = max(

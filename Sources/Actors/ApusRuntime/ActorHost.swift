@@ -252,7 +252,10 @@ package final class ActorHost: ActorService {
         var served = 0
         for shard in shards {
             let (counters, count, due, own) = await shard.executor.run {
-                (shard.counters, shard.liveActors.count, shard.partitions.timerCount, shard.partitions.servedIDs.count)
+                (
+                    shard.counters, shard.liveActors.count, shard.partitions.timerCount,
+                    shard.partitions.servedIDs.count
+                )
             }
             served += own
             total.add(counters)

@@ -77,7 +77,8 @@ package struct FanOutItems: Hashable, Sendable {
         guard values.count >= count else { return .unknown }
         let rows = values.prefix(count).map(Self.row)
         var stablePaths: Set<UInt64> = []
-        for (path, column) in Self.columns(of: rows) where column.unorderedHash == columns[path]?.unorderedHash {
+        for (path, column) in Self.columns(of: rows)
+        where column.unorderedHash == columns[path]?.unorderedHash {
             if column == columns[path] {
                 stablePaths.insert(path)
             } else if Set(rows.map { $0[path] }).count == count {
@@ -164,7 +165,9 @@ private struct JSONHasher {
         return consumeValue(&rest, at: 0)
     }
 
-    private mutating func consumeValue(_ json: inout ArraySlice<UInt8>, at path: UInt64) -> FanOutItems.Identity {
+    private mutating func consumeValue(
+        _ json: inout ArraySlice<UInt8>, at path: UInt64
+    ) -> FanOutItems.Identity {
         let isObject = json.first == UInt8(ascii: "{")
         guard isObject || json.first == UInt8(ascii: "[") else {
             let hash = XXH64.hash(Self.consumeScalar(&json))
@@ -184,7 +187,8 @@ private struct JSONHasher {
             let part = consumeValue(&json, at: inner)
             if isObject, coveredPaths?.contains(inner) == false { continue }
             count += 1
-            sum.exactHash &+= XXH64.hash(InputDigest(rawValue: part.exactHash).bytes, seed: isObject ? inner : count)
+            sum.exactHash &+= XXH64.hash(
+                InputDigest(rawValue: part.exactHash).bytes, seed: isObject ? inner : count)
             sum.unorderedHash &+= XXH64.hash(InputDigest(rawValue: part.unorderedHash).bytes, seed: inner)
         }
         return sum
@@ -200,7 +204,8 @@ private struct JSONHasher {
         let text = json.prefix { byte in
             if byte == UInt8(ascii: "\""), !isEscaped { isQuoted.toggle() }
             isEscaped = byte == UInt8(ascii: "\\") && !isEscaped
-            return isQuoted || !(isClosingBracket(byte) || byte == UInt8(ascii: ",") || byte == UInt8(ascii: ":"))
+            return isQuoted
+                || !(isClosingBracket(byte) || byte == UInt8(ascii: ",") || byte == UInt8(ascii: ":"))
         }
         json = json.dropFirst(text.count)
         return Array(text)

@@ -395,7 +395,8 @@ extension HistoryOperation {
         case 0: state = .completed(value: try reader.blob())
         case 1:
             let at = try reader.varint()
-            let interruptions = version > 3 ? try reader.varint().validatedCounter("a step's interruptions") : 0
+            let interruptions =
+                version > 3 ? try reader.varint().validatedCounter("a step's interruptions") : 0
             state = .retrying(at: at, interruptions: interruptions)
         case 2:
             let failure = try FailureRecord.read(&reader)

@@ -122,7 +122,9 @@ extension WorkflowCore {
 
     /// Returns the crash count of a node's branch. A crash cannot be attributed to one branch, so it counts
     /// for all of them.
-    package func crashCount(at node: Node) -> UInt64 { progress(of: items[Int(node.index)].branch).crashCount }
+    package func crashCount(at node: Node) -> UInt64 {
+        progress(of: items[Int(node.index)].branch).crashCount
+    }
 
     /// Whether the replay has yet to reach an operation that a crash may have interrupted.
     package var hasUncountedCrash: Bool {

@@ -28,7 +28,9 @@ package struct RunRecovery: Hashable, Sendable {
     /// Returns the history with these changes applied.
     package func applied(to entries: [HistoryEntry]) -> [HistoryEntry] {
         let replacements = Dictionary(changedEntries.map { ($0.sequence, $0) }, uniquingKeysWith: { $1 })
-        return entries.filter { !deletedSequences.contains($0.sequence) }.map { replacements[$0.sequence] ?? $0 }
+        return entries.filter { !deletedSequences.contains($0.sequence) }.map {
+            replacements[$0.sequence] ?? $0
+        }
     }
 }
 
@@ -116,7 +118,9 @@ extension WorkflowCore {
         lastIn scope: Int32, _ search: inout RecoverySearch, _ isFailure: ([UInt8]) -> Bool
     ) throws(RecoveryRejection) -> Bool {
         let children = items[Int(scope)].children.values
-        guard let last = children.max(by: { firstSequence(under: $0) < firstSequence(under: $1) }) else { return false }
+        guard let last = children.max(by: { firstSequence(under: $0) < firstSequence(under: $1) }) else {
+            return false
+        }
         guard let entry = items[Int(last)].entry else {
             let first = items[Int(last)].children[.iteration(0)]
             return try reopen(lastIn: first ?? last, &search, isFailure)

@@ -259,7 +259,9 @@ package struct WorkflowCore: Sendable {
     package func sequence(of node: Node) -> UInt64? { items[Int(node.index)].entry?.sequence }
 
     /// Returns the recorded operation at a node, if any.
-    package func recordedOperation(at node: Node) -> HistoryOperation? { items[Int(node.index)].entry?.operation }
+    package func recordedOperation(at node: Node) -> HistoryOperation? {
+        items[Int(node.index)].entry?.operation
+    }
 
     /// Returns the loop that contains an iteration, or nil if the node is not an iteration.
     package func loop(of iteration: Node) -> Node? {
@@ -299,7 +301,9 @@ package struct WorkflowCore: Sendable {
     package mutating func leaveRun() throws(Divergence) {
         try leave(.root)
         guard unvisitedEntryCount > 0 else { return }
-        for index in items.indices where items[index].unvisitedChildCount > 0 { try leave(node(Int32(index))) }
+        for index in items.indices where items[index].unvisitedChildCount > 0 {
+            try leave(node(Int32(index)))
+        }
     }
 
     /// Removes a loop's iterations before `first`, which replays no longer need (W40).

@@ -60,7 +60,9 @@ actor CertificateRenewal {
     func receiveAuthority(_ frame: Frame, from node: NodeID) async {
         guard task != nil else { return }
         if frame.kind == ClusterFrames.authority {
-            guard maps.map?.voters.includes(node) == true, let own = directory.exportedAuthority else { return }
+            guard maps.map?.voters.includes(node) == true, let own = directory.exportedAuthority else {
+                return
+            }
             return await send(ClusterFrames.authorityResponse, [own.key, own.certificate], to: node)
         }
         do {
@@ -70,7 +72,8 @@ actor CertificateRenewal {
     }
 
     private func requestRenewalIfDue() async throws {
-        guard let credentials = directory.membership?.credentials, let warning = credentials.expiryWarning(at: now)
+        guard let credentials = directory.membership?.credentials,
+            let warning = credentials.expiryWarning(at: now)
         else { return }
         if nextKey != nil { logger.warning("\(warning)") }
         let key = try nextKey ?? PrivateKey()
@@ -99,7 +102,8 @@ actor CertificateRenewal {
             }
             let request = CertificateRequest(der: parts[0])
             guard let issued = try directory.renewCertificate(of: node, request, at: now) else { return }
-            await send(ClusterFrames.renewalResponse, [issued.certificate.der, issued.authority.der], to: node)
+            await send(
+                ClusterFrames.renewalResponse, [issued.certificate.der, issued.authority.der], to: node)
         } catch { logger.error("certificate renewal with node \(node.rawValue) failed: \(error)") }
     }
 

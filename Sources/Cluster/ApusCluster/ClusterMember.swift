@@ -210,7 +210,8 @@ package final class ClusterMember: Sendable {
                 transport, settings: configuration.gossip, seed: generator.next(), logger: logger)
             await control.connect(to: gossip)
             router.connect(control, replicas, service, carrier, gossip, host)
-            await transport.schedule(after: ClusterService.tickInterval, every: ClusterService.tickInterval) { _ in
+            await transport.schedule(after: ClusterService.tickInterval, every: ClusterService.tickInterval) {
+                _ in
                 router.handleTick()
             }
             let formats = FormatDriver(

@@ -101,7 +101,9 @@ extension ClusterService {
 }
 
 extension ClusterService: ActorSearching {
-    package var attributeSchemas: [String: AttributeSchema] { (try? local.searchIndex.attributeSchemas) ?? [:] }
+    package var attributeSchemas: [String: AttributeSchema] {
+        (try? local.searchIndex.attributeSchemas) ?? [:]
+    }
 
     /// Queries all owners concurrently. Like `list`, it fails instead of omitting a partition.
     package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {

@@ -175,7 +175,8 @@ package final class ClusterService: ActorService {
         }
         let id = exchange.assumeIsolated { exchange in
             exchange.call(.request(request.downgraded(to: version)), at: node) { [self] outcome in
-                finishAttempt(attempt, outcome.mappingUpgradeErrors(for: request, at: version), request.stream, stripe)
+                finishAttempt(
+                    attempt, outcome.mappingUpgradeErrors(for: request, at: version), request.stream, stripe)
             }
         }
         if let id { updateRouter(stripe) { $0.attemptStarted(attempt, as: .peer(id), &$1) } }
@@ -185,7 +186,9 @@ package final class ClusterService: ActorService {
         _ attempt: CallAttempt, _ outcome: CallOutcome, _ stream: (any ReplyStream)?, _ stripe: Int
     ) {
         let progress = stream?.progress ?? .none
-        updateRouter(stripe) { $0.attemptEnded(attempt, outcome, progress: progress, now: EventLoop.now, &$1) }
+        updateRouter(stripe) {
+            $0.attemptEnded(attempt, outcome, progress: progress, now: EventLoop.now, &$1)
+        }
     }
 }
 

@@ -41,7 +41,9 @@ extension ControlDriver {
         let text = node.profile.meshAddress
         // A replacement node often reuses the lost node's address. Stop dialing that address, because this
         // node would connect to itself.
-        if node.liveness == .down, text == setup.registration.profile.meshAddress, !connectedNodes.contains(node.id) {
+        if node.liveness == .down, text == setup.registration.profile.meshAddress,
+            !connectedNodes.contains(node.id)
+        {
             addresses[node.id] = nil
             return transport.assumeIsolated { $0.disconnect(node.id) }
         }
@@ -61,7 +63,9 @@ extension ControlDriver {
 
     private var evidence: [NodeID: Evidence] {
         var evidence = server.evidence()
-        for node in nodesRefusingConnections.subtracting(connectedNodes) { evidence[node]?.refusesConnections = true }
+        for node in nodesRefusingConnections.subtracting(connectedNodes) {
+            evidence[node]?.refusesConnections = true
+        }
         return evidence
     }
 

@@ -36,7 +36,8 @@ extension ControlDriver {
 
     func collectObservations() {
         guard client.isHeartbeatDue else { return }
-        client.observe(silences: server.overdueNodes, isLinked: connectedNodes.contains) { [gossip] node, incarnation in
+        client.observe(silences: server.overdueNodes, isLinked: connectedNodes.contains) {
+            [gossip] node, incarnation in
             gossip?.assumeIsolated { $0.isSuspected(node, incarnation) } ?? false
         }
     }

@@ -150,7 +150,9 @@ final class MemberEnvironment: ReplicaEnvironment {
         return nextRead
     }
 
-    func completeRead(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool) { completeRead(read, isConfirmed) }
+    func completeRead(_ read: UInt64, of partition: PartitionID, isConfirmed: Bool) {
+        completeRead(read, isConfirmed)
+    }
 
     /// Fails all pending confirmations.
     func failPendingReads() { for read in pendingReads.keys.sorted() { completeRead(read, false) } }

@@ -89,7 +89,8 @@ actor MeshCarrier: PartitionCarrier {
     }
 
     private func sendResult(_ id: UInt64, _ result: BatchResult, to node: NodeID) {
-        let frame = Frame(ClusterFrames.messagesResponse, MessageBatchFrame(id: id, result.encoded()).encoded())
+        let frame = Frame(
+            ClusterFrames.messagesResponse, MessageBatchFrame(id: id, result.encoded()).encoded())
         guard transport.assumeIsolated({ $0.send(frame, to: node, on: .data) }) == .full else { return }
         // The send queue is full. Retry, because the sender would otherwise wait forever.
         transport.assumeIsolated { transport in
@@ -100,7 +101,9 @@ actor MeshCarrier: PartitionCarrier {
     }
 
     func peerDisconnected(_ node: NodeID) {
-        for id in pendingBatches.keys.sorted() where pendingBatches[id]?.node == node { finish(id, .unavailable) }
+        for id in pendingBatches.keys.sorted() where pendingBatches[id]?.node == node {
+            finish(id, .unavailable)
+        }
     }
 
     /// Fails the batches sent to nodes that are down, and resends waiting messages to new owners immediately.

@@ -199,7 +199,8 @@ extension ByteReader {
             let session = SessionID(high: try fixed(), low: try fixed())
             let sequence = try varint().validatedCounter("a request's number")
             identity = .session(
-                session, sequence: sequence, acknowledged: try varint().validatedCounter("a request's number"))
+                session, sequence: sequence, acknowledged: try varint().validatedCounter("a request's number")
+            )
         case 2: identity = .key(try string())
         case 3: (identity, caller) = (.key(try string()), try string())
         case let kind: throw .unknown(what: "request identity", value: UInt64(kind))

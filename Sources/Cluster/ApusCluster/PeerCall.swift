@@ -126,7 +126,9 @@ package struct EventStart: Hashable, Sendable {
     /// Creates a start position. A malformed position is treated as nil, because clients can send arbitrary
     /// text.
     package init(after position: String?) {
-        lastPosition = position.flatMap { $0.utf8.allSatisfy(Self.isPartOfPosition) && !$0.isEmpty ? $0 : nil }
+        lastPosition = position.flatMap {
+            $0.utf8.allSatisfy(Self.isPartOfPosition) && !$0.isEmpty ? $0 : nil
+        }
     }
 
     private static func isPartOfPosition(_ byte: UInt8) -> Bool {

@@ -335,10 +335,14 @@ actor PeerExchange {
         let body = PeerResponse.Body.event(
             delivery.payload, at: delivery.position, isPartial: delivery.isPartial)
         // If the peer's send queue is full, end the subscription. The peer then resubscribes.
-        if !trySend(PeerResponse(id: id, body: body), to: node) { endSubscription(id, subscription, .moved, for: node) }
+        if !trySend(PeerResponse(id: id, body: body), to: node) {
+            endSubscription(id, subscription, .moved, for: node)
+        }
     }
 
-    private func endSubscription(_ id: UInt64, _ subscription: SubscriptionID, _ error: ActorError, for node: NodeID) {
+    private func endSubscription(
+        _ id: UInt64, _ subscription: SubscriptionID, _ error: ActorError, for node: NodeID
+    ) {
         host.unsubscribe(subscription)
         servingStates[node]?.subscriptions[id] = nil
         respond(id, .ending(error), to: node)

@@ -34,7 +34,9 @@ struct PeerStreams {
     func channel(_ id: UInt64, for node: NodeID) -> ReplyChannel? { servedChannels[node]?[id] }
 
     /// Closes the reply channel of a served call, if it has one, which stops the stream's producer.
-    mutating func endServed(_ id: UInt64, for node: NodeID) { servedChannels[node]?.removeValue(forKey: id)?.close() }
+    mutating func endServed(_ id: UInt64, for node: NodeID) {
+        servedChannels[node]?.removeValue(forKey: id)?.close()
+    }
 
     /// Ends all streams to and from a node.
     mutating func dropPeer(_ node: NodeID) {

@@ -18,7 +18,8 @@ extension ReplicaLoop {
     private var releaseRound: UInt64 { ticks / Self.releaseTicks }
 
     func requestReleases() {
-        guard let map = control.maps.map, map.formatVersion >= .v4, let me = replication?.localInstance.node else {
+        guard let map = control.maps.map, map.formatVersion >= .v4, let me = replication?.localInstance.node
+        else {
             return
         }
         var requests: [NodeID: [ReplicationFrame.Group]] = [:]
@@ -71,7 +72,8 @@ extension ReplicaLoop {
         switch result {
         case .success:
             logger.info("deleted the local copy of partition \(partition.rawValue), which has moved away")
-            replication?.snapshotInstalled(.origin, epochs: [], epoch: epoch, time: 0, of: partition, now: now)
+            replication?.snapshotInstalled(
+                .origin, epochs: [], epoch: epoch, time: 0, of: partition, now: now)
         case .failure(let error):
             logger.error("cannot delete the local copy of partition \(partition.rawValue): \(error)")
             replication?.handle(.snapshotFailed, of: partition, now: now)

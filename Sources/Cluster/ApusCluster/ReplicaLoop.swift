@@ -118,7 +118,8 @@ actor ReplicaLoop {
             replica.rules = rules
             return replica
         }
-        replication = ProcessReplicas(replicas, of: instance, times: recoveredLogs.map(\.time), timeOf: { $0.time })
+        replication = ProcessReplicas(
+            replicas, of: instance, times: recoveredLogs.map(\.time), timeOf: { $0.time })
         recoveredLogs = []
         applyMap(map)
         for (bytes, sender) in earlyFrames.take() { receive(bytes, from: sender) }
@@ -203,7 +204,9 @@ actor ReplicaLoop {
             replication?.didPersist(batch: content.persistedBatch, now: now)
         }
         replication?.append(content.records.map { ($0.partition, LogRecord($0)) }, now: now)
-        for (partition, event) in content.logReadEvents { replication?.handle(event, of: partition, now: now) }
+        for (partition, event) in content.logReadEvents {
+            replication?.handle(event, of: partition, now: now)
+        }
         if !content.reads.isEmpty { confirmReads(content.reads) }
         finishRound()
     }

@@ -33,7 +33,8 @@ extension Replica {
     func mayRemoveMember(_ member: ReplicaID, _ now: UInt64) -> Bool {
         guard isCheckingLogs, let owner, let configuration else { return true }
         if let answer = owner.logCheckResults[member] { return !answer.isAhead }
-        return configuration.replacedReplicas.contains(member) || now >= owner.grantedAt &+ settings.logCheckTimeoutMicros
+        return configuration.replacedReplicas.contains(member)
+            || now >= owner.grantedAt &+ settings.logCheckTimeoutMicros
             || owner.peers.contains { $0.replica == member && $0.needsSnapshot }
     }
 

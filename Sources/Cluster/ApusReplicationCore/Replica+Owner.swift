@@ -52,7 +52,9 @@ extension Replica {
         configuration?.leavingReplicas = new.leavingReplicas
         configuration?.replacedReplicas = new.replacedReplicas
         configuration?.inSyncMin = new.inSyncMin
-        if new.leavingReplicas.contains(where: { !former.leavingReplicas.contains($0) }) { owner?.nextProposalAt = 0 }
+        if new.leavingReplicas.contains(where: { !former.leavingReplicas.contains($0) }) {
+            owner?.nextProposalAt = 0
+        }
         advanceCommit(&effects)
         dropLeaving(now, &effects)
     }
@@ -176,7 +178,9 @@ extension Replica {
         }
     }
 
-    mutating func handleConfirmation(_ round: UInt64, from sender: NodeIncarnation, _ effects: inout [ReplicaEffect]) {
+    mutating func handleConfirmation(
+        _ round: UInt64, from sender: NodeIncarnation, _ effects: inout [ReplicaEffect]
+    ) {
         var reads = owner?.reads ?? []
         for index in reads.indices where reads[index].round <= round {
             reads[index].awaitedReplicas.removeAll { isSameReplica($0, sender.replica) }
@@ -246,7 +250,8 @@ extension Replica {
     private mutating func dropLeaving(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let owner, let configuration, configuration.epoch == owner.epoch, now >= owner.nextProposalAt,
             let member = configuration.inSync.first(where: {
-                $0 != localInstance.replica && configuration.leavingReplicas.contains($0) && mayRemoveMember($0, now)
+                $0 != localInstance.replica && configuration.leavingReplicas.contains($0)
+                    && mayRemoveMember($0, now)
             })
         else { return }
         propose(.drop(member), now, &effects)
@@ -261,9 +266,12 @@ extension Replica {
             let isStuck = peer.behindSince.map { now >= $0 &+ settings.shrinkAfterMicros } ?? false
             // An idle partition has no writes, so also detect a member that blocks reads.
             let blocksReads = owner.reads.contains {
-                now >= $0.requestedAt &+ settings.shrinkAfterMicros && $0.awaitedReplicas.contains(peer.replica)
+                now >= $0.requestedAt &+ settings.shrinkAfterMicros
+                    && $0.awaitedReplicas.contains(peer.replica)
             }
-            guard isStuck || blocksReads || peer.needsSnapshot || configuration.leavingReplicas.contains(peer.replica)
+            guard
+                isStuck || blocksReads || peer.needsSnapshot
+                    || configuration.leavingReplicas.contains(peer.replica)
             else {
                 continue
             }
@@ -278,7 +286,8 @@ extension Replica {
         // Until its first record is replicated, a new owner's commit position may be too low. A learner that
         // has reached it could still lack committed records (R9).
         guard owner.isEpochStartReplicated || !rules.contains(.caughtUpPastStart) else { return }
-        let needed = rules.contains(.caughtUpPastStart) ? max(commitPosition, owner.start.next) : commitPosition
+        let needed =
+            rules.contains(.caughtUpPastStart) ? max(commitPosition, owner.start.next) : commitPosition
         for (index, peer) in owner.peers.enumerated() where !configuration.inSync.contains(peer.replica) {
             guard isCaughtUp(peer, now), !peer.needsSnapshot, let process = peer.process,
                 !configuration.leavingReplicas.contains(peer.replica)

@@ -9,7 +9,8 @@ import ApusBase
 extension Replica {
     /// Whether this node stores records of a partition of which it is not a replica.
     package var isSurplus: Bool {
-        log.end.position > .zero && owner == nil && !isInstalling && pendingWrites.isEmpty && excludes(localInstance.node)
+        log.end.position > .zero && owner == nil && !isInstalling && pendingWrites.isEmpty
+            && excludes(localInstance.node)
     }
 
     /// Returns whether `node` may delete its data for this partition. That requires this replica to be the

@@ -16,7 +16,8 @@ extension Replica {
 
     private mutating func sendPendingRecords(_ index: Int, _ now: UInt64, _ effects: inout [ReplicaEffect]) {
         // The `Progress` is read in place, because `send` would otherwise copy its array.
-        while owner?.peers[index].shouldSend(through: log.end.position, commitPosition, settings, now) == true {
+        while owner?.peers[index].shouldSend(through: log.end.position, commitPosition, settings, now) == true
+        {
             let mustProbe = owner?.peers[index].state == .probe
             if mustProbe, owner?.peers[index].hasResponded == false { return sendProbe(index, now, &effects) }
             guard let append = nextAppend(index) else { return requestLogRead(index, &effects) }

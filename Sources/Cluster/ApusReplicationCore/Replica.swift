@@ -233,7 +233,9 @@ package struct Replica: Sendable {
         matchPosition = min(matchPosition, position)
         durablePosition = min(durablePosition, position)
         // Pending writes must not mark the truncated positions as durable.
-        for index in pendingWrites.indices { pendingWrites[index].position = min(pendingWrites[index].position, position) }
+        for index in pendingWrites.indices {
+            pendingWrites[index].position = min(pendingWrites[index].position, position)
+        }
         write(.truncate(after: position), &effects)
     }
 

@@ -193,7 +193,8 @@ extension EpochStart {
         for _ in 0..<count {
             let epoch = try reader.epoch()
             let start = EpochStart(epoch: epoch, first: try reader.position())
-            if let last = epochs.last, start.epoch <= last.epoch || start.firstPosition <= last.firstPosition {
+            if let last = epochs.last, start.epoch <= last.epoch || start.firstPosition <= last.firstPosition
+            {
                 throw .invalid("a log's epochs must be in ascending order")
             }
             guard start.firstPosition > .zero else {

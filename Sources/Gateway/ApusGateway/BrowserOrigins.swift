@@ -38,7 +38,9 @@ package struct BrowserOrigins: Hashable, Sendable {
     /// Whether `host` belongs to an allowed origin. Such a host needs no protection against DNS rebinding.
     func includes(host: String) -> Bool {
         allowsAll
-            || ["http://", "https://"].contains { Self.normalizedOrigin($0 + host).map(origins.contains) ?? false }
+            || ["http://", "https://"].contains {
+                Self.normalizedOrigin($0 + host).map(origins.contains) ?? false
+            }
     }
 
     /// Whether the request has an origin that is not allowed.

@@ -19,7 +19,9 @@ package final class DeferredActorService: ActorService {
     package func setService(_ service: any ActorService) { state.withLock { $0.service = service } }
 
     /// Sets the error with which requests are rejected.
-    package func rejectRequests(with healthProblem: ActorError) { state.withLock { $0.healthProblem = healthProblem } }
+    package func rejectRequests(with healthProblem: ActorError) {
+        state.withLock { $0.healthProblem = healthProblem }
+    }
 
     private var service: (any ActorService)? { state.withLock { $0.service } }
     private var reason: ActorError { state.withLock { $0.healthProblem } }

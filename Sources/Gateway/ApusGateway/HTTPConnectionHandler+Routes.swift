@@ -15,7 +15,9 @@ extension HTTPConnectionHandler {
         case .success(let route) where route.isPublic: return nil
         default: break
         }
-        do throws(ActorError) { _ = try gateway.access.authenticate(exchange.credentials) } catch { return error }
+        do throws(ActorError) { _ = try gateway.access.authenticate(exchange.credentials) } catch {
+            return error
+        }
         return nil
     }
 
@@ -23,7 +25,8 @@ extension HTTPConnectionHandler {
         if exchange.isPreflight { return respond(.preflight) }
         let awaitsKey = gateway.access.awaitKey(
             for: exchange.credentials,
-            reply: inbox.authCallback(for: self) { _ in if self.isPending(exchange) { self.route(exchange) } })
+            reply: inbox.authCallback(for: self) { _ in if self.isPending(exchange) { self.route(exchange) } }
+        )
         if !awaitsKey { route(exchange) }
     }
 
@@ -66,7 +69,9 @@ extension HTTPConnectionHandler {
                     id: exchange.number, actor: actor, event: event, after: exchange.lastEventID ?? position),
                 unlessActor: other)
         case .success(.metrics):
-            respondInTask(needing: .read) { [gateway] _ in Payload(NodeMetric.prometheusText(await gateway.metrics())) }
+            respondInTask(needing: .read) { [gateway] _ in
+                Payload(NodeMetric.prometheusText(await gateway.metrics()))
+            }
         case .success(.busiest(let limit)):
             respondInTask(needing: .read) { Payload(encoding: await $0.busiest(limit: limit)) }
         case .success(.health), .success(.readiness), .success(.status): reportHealth(exchange)
@@ -87,7 +92,8 @@ extension HTTPConnectionHandler {
             administer(
                 exchange, "cluster \(operation.name)", isChange: operation.isAudited, needs: operation.scope
             ) { (body) throws(ActorError) in try await cluster.perform(operation, body) }
-        case .success(.access), .success(.backup), .success(.limits), .success(.audit): serveAdminRoute(exchange)
+        case .success(.access), .success(.backup), .success(.limits), .success(.audit):
+            serveAdminRoute(exchange)
         case .success(.search), .success(.attributes): search(exchange)
         case .success(.bulkCommand): serveBulkCommand(exchange)
         case .success(.mcp): do { try serveMCP(exchange) } catch { respond(GatewayResponse(error)) }
@@ -114,12 +120,14 @@ extension HTTPConnectionHandler {
     }
 
     private func reportHealth(_ exchange: HTTPExchange) {
-        let isKnown = !exchange.hasForeignHost && (try? gateway.access.authenticate(exchange.credentials)) != nil
+        let isKnown =
+            !exchange.hasForeignHost && (try? gateway.access.authenticate(exchange.credentials)) != nil
         let isLeaving = isStopping || exchange.route != .success(.status) && gateway.drainTracker.hasBegun
         if exchange.route == .success(.readiness), !isLeaving, gateway.service.healthProblem == nil,
             !gateway.service.hasCaughtUp
         {
-            return respond(GatewayResponse(ActorError(.nodeCatchingUp, "the node's replicas are not in sync yet")))
+            return respond(
+                GatewayResponse(ActorError(.nodeCatchingUp, "the node's replicas are not in sync yet")))
         }
         respondInTask { [gateway] (_) throws(ActorError) in
             try await gateway.health(showsDetails: isKnown, isStopping: isLeaving)

@@ -135,7 +135,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             number: exchangeCount, head: head, from: peer, configuration: gateway.configuration)
         phase = .receiving(exchange)
         // Authenticate before accepting a large body.
-        if exchange.declaredBytes ?? 0 > Self.anonymousBodyMax, let refusal = authenticationError(for: exchange) {
+        if exchange.declaredBytes ?? 0 > Self.anonymousBodyMax,
+            let refusal = authenticationError(for: exchange)
+        {
             return respond(GatewayResponse(refusal), closing: true)
         }
         if let declared = exchange.declaredBytes, declared > exchange.bodyBytesMax {
@@ -143,7 +145,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         }
         guard exchange.expectsContinue else { return }
         // The client has not sent its body yet, so reject an invalid request now.
-        if case .failure(let refusal) = exchange.route { return respond(GatewayResponse(refusal), closing: true) }
+        if case .failure(let refusal) = exchange.route {
+            return respond(GatewayResponse(refusal), closing: true)
+        }
         let head = HTTPResponseHead(version: .http1_1, status: .continue)
         context?.writeAndFlush(wrapOutboundOut(.head(head)), promise: nil)
     }
@@ -160,7 +164,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     /// The fully received request that is waiting for its response, if any.
     var pendingExchange: HTTPExchange? { if case .answering(let exchange) = phase { exchange } else { nil } }
 
-    var currentExchange: HTTPExchange? { if case .receiving(let exchange) = phase { exchange } else { pendingExchange } }
+    var currentExchange: HTTPExchange? {
+        if case .receiving(let exchange) = phase { exchange } else { pendingExchange }
+    }
     func isPending(_ exchange: HTTPExchange) -> Bool { pendingExchange === exchange }
 
     func submit(_ request: ActorRequest, _ exchange: HTTPExchange) {
@@ -407,7 +413,9 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         guard case .streaming(let body, _) = phase, let context else { return }
         let written = context.eventLoop.makePromise(of: Void.self)
         let count = units > 0 ? bytes.readableBytes : 0
-        written.futureResult.assumeIsolated().whenSuccess { self.streamOutputWritten(body, bytes: count, units: units) }
+        written.futureResult.assumeIsolated().whenSuccess {
+            self.streamOutputWritten(body, bytes: count, units: units)
+        }
         activity.timer.setWriteState(pending: true)
         activity.timer.record(.streaming)
         context.writeAndFlush(wrapOutboundOut(.body(.byteBuffer(bytes))), promise: written)

@@ -355,7 +355,8 @@ struct GatewayResponse {
     /// Encodes the head and the body into one buffer, which takes one write.
     func encoded(for exchange: HTTPExchange?, keepAlive: Bool) -> ByteBuffer {
         var buffer = ByteBufferAllocator().buffer(capacity: 192 + body.count)
-        buffer.writeString(status.code == 200 ? "HTTP/1.1 200 OK" : "HTTP/1.1 \(status.code) \(status.reasonPhrase)")
+        buffer.writeString(
+            status.code == 200 ? "HTTP/1.1 200 OK" : "HTTP/1.1 \(status.code) \(status.reasonPhrase)")
         buffer.writeStaticString("\r\ncontent-type: ")
         buffer.writeString(contentType)
         if status.mayHaveResponseBody {

@@ -214,7 +214,8 @@ package enum HTTPRoute: Hashable, Sendable {
         else { throw notAllowed("POST", ["GET", "HEAD"]) }
         guard Steering.names.contains(command) else {
             let known = Steering.names.joined(separator: ", ")
-            throw Rejection(error: .validation("unknown command; expected one of: \(known)", field: "command"))
+            throw Rejection(
+                error: .validation("unknown command; expected one of: \(known)", field: "command"))
         }
         guard command != "cancel-message" else {
             throw Rejection(error: .badRequest("cancel-message applies to one actor; use the actor's path"))

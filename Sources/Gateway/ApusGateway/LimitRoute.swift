@@ -38,7 +38,8 @@ package enum LimitRoute: Hashable, Sendable {
         return .list(after: after, limit: try HTTPRoute.limit(query, default: 100))
     }
 
-    private static func address(_ text: Substring, field: String) throws(HTTPRoute.Rejection) -> ActorAddress {
+    private static func address(_ text: Substring, field: String) throws(HTTPRoute.Rejection) -> ActorAddress
+    {
         guard let address = text.percentDecoded.flatMap(ActorAddress.init(limit:)) else {
             let message = "a limit key must be 1 to \(ActorKey.partBytesMax) bytes of percent-encoded UTF-8"
             throw .init(error: .validation(message, field: field))

@@ -55,7 +55,8 @@ final class RequestMonitor: Sendable {
             + series.sorted { $0.key < $1.key }.map { operation, series in
                 NodeMetric(
                     "apus_request_errors_total", .counter,
-                    "Accepted client requests that ended with an error, by operation.", Double(series.errorCount),
+                    "Accepted client requests that ended with an error, by operation.",
+                    Double(series.errorCount),
                     labels: ["operation": operation])
             }
     }

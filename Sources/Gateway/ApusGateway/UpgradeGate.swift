@@ -97,7 +97,8 @@ final class UpgradeGate: ChannelInboundHandler, RemovableChannelHandler {
             guard !Self.hasBody(head) else { break }
             // Remove the decoder last, because it forwards its leftover bytes to the new handlers.
             let upgrade = HTTPServerUpgradeHandler(
-                upgraders: [upgrader], httpEncoder: encoder, extraHTTPHandlers: otherHandlers + [self, decoderHandler],
+                upgraders: [upgrader], httpEncoder: encoder,
+                extraHTTPHandlers: otherHandlers + [self, decoderHandler],
                 upgradeCompletionHandler: { _ in })
             do { try context.pipeline.syncOperations.addHandler(upgrade, position: .after(self)) } catch {
                 return context.fireErrorCaught(error)

@@ -165,7 +165,8 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         do throws(FrameError) {
             frame = gateway.configuration.kindAliases.resolve(try ClientFrame.decode(incomingMessage.span))
         } catch {
-            if session.hasReceivedHello, let refusal = ClientFrame.rejectionFrame(for: incomingMessage, error) {
+            if session.hasReceivedHello, let refusal = ClientFrame.rejectionFrame(for: incomingMessage, error)
+            {
                 return append(refusal)
             }
             return close(CloseReason(code: error.closeCode, text: error.description))
@@ -311,7 +312,9 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
                 return close(.tokenExpired)
             }
             if let ending = event.ending {
-                guard let subscription = session.subscriptions.removeEnded(id: id, pauses: pauses) else { return }
+                guard let subscription = session.subscriptions.removeEnded(id: id, pauses: pauses) else {
+                    return
+                }
                 gateway.service.unsubscribe(subscription)
                 return append(.error(id: id, ending))
             }

@@ -51,7 +51,8 @@ struct S3Signer: Sendable {
         _ method: String, key: String?, query: [String: String] = [:], headers: [String: String] = [:],
         body: [UInt8] = [], as credentials: S3Credentials, at time: Date
     ) -> HTTPCall {
-        let path = Self.escape(key.map { bucketPath + "/" + $0 } ?? (bucketPath.isEmpty ? "/" : bucketPath), keeping: "/")
+        let path = Self.escape(
+            key.map { bucketPath + "/" + $0 } ?? (bucketPath.isEmpty ? "/" : bucketPath), keeping: "/")
         let query = Self.encoded(query: query)
         let stamp = Date.ISO8601FormatStyle(dateSeparator: .omitted, timeSeparator: .omitted).format(time)
         let bodyHash = HashFunction.sha256.hash(body).hex

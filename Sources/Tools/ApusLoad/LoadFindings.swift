@@ -19,7 +19,9 @@ package struct LoadFindings: Hashable, Sendable {
     package init() {}
 
     package var isLinearizable: Bool { nonlinearizableCount == 0 }
-    package var isClean: Bool { lostCount == 0 && duplicateCount == 0 && earlyCount == 0 && nonlinearizableCount == 0 }
+    package var isClean: Bool {
+        lostCount == 0 && duplicateCount == 0 && earlyCount == 0 && nonlinearizableCount == 0
+    }
 
     mutating func recordLost(_ finding: String) {
         lostCount += 1

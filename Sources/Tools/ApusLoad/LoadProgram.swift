@@ -155,7 +155,8 @@ package struct LoadProgram: Sendable {
         transferCount += 1
         return .transfer(
             LoadTransfer(
-                number: transferCount - 1, from: first + from, to: first + (from + further) % settings.accountsPerBank,
+                number: transferCount - 1, from: first + from,
+                to: first + (from + further) % settings.accountsPerBank,
                 amount: amount, way: way))
     }
 

@@ -125,9 +125,11 @@ package struct LoadReport: Sendable {
         return Payload.object([
             "name": model.keyPrefix, "seed": String(settings.seed),
             "actors": settings.counterCount, "inFlight": settings.concurrency, "calls": model.callCount,
-            "acknowledged": model.acknowledgedCount, "errors": model.rejectedCount, "unknown": model.unknownCount,
+            "acknowledged": model.acknowledgedCount, "errors": model.rejectedCount,
+            "unknown": model.unknownCount,
             "halted": model.haltedCount,
-            "lost": violations.lostCount, "doubled": violations.duplicateCount, "early": violations.earlyCount,
+            "lost": violations.lostCount, "doubled": violations.duplicateCount,
+            "early": violations.earlyCount,
             "contradictions": violations.nonlinearizableCount, "undecided": violations.undecidedCount,
             "countersRead": model.counters.countersVerified,
             "totalAcknowledged": model.counters.acknowledgedTotal,
@@ -137,7 +139,8 @@ package struct LoadReport: Sendable {
             "turnMicrosP99": turnLatencies[1], "turnMicrosMax": turnLatencies[2],
             "callsPerSecond": throughput,
             "tookMillis": Int(seconds * 1_000),
-            "linearizable": violations.isLinearizable, "transfers": transfers.count > 0 ? transferMembers : nil,
+            "linearizable": violations.isLinearizable,
+            "transfers": transfers.count > 0 ? transferMembers : nil,
             "timers": alarms.count > 0 ? timerMembers : nil, "firstError": model.firstRejection,
             "command": command, "findings": violations.findings, "verdict": result,
         ]).bytes

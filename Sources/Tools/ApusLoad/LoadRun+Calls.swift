@@ -109,7 +109,9 @@ extension LoadRun {
     }
 
     /// Whether the status is a permanent rejection. Overload, shutdown and failover are retried.
-    private static func isPermanentFailure(status: Int) -> Bool { [400, 404, 405, 413, 422].contains(status) }
+    private static func isPermanentFailure(status: Int) -> Bool {
+        [400, 404, 405, 413, 422].contains(status)
+    }
 }
 
 extension ActorError {

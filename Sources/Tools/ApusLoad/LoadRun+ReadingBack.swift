@@ -23,7 +23,8 @@ extension LoadRun {
             var effects = effects
             model.judge(orders: ends, &effects)
         }
-        effects = try await self.fetchEffects("/verify/alarms/\(keyPrefix)/", isWanted: settings.timerCount > 0)
+        effects = try await self.fetchEffects(
+            "/verify/alarms/\(keyPrefix)/", isWanted: settings.timerCount > 0)
         guard var rings = effects else { return }
         model.withLock { model in
             for number in 0..<model.alarms.count where model.alarms.isSet(number) {
@@ -36,7 +37,8 @@ extension LoadRun {
     private func readCounters() async throws {
         for first in stride(from: 0, to: settings.counterCount, by: Self.pageSize) {
             let page = first..<min(settings.counterCount, first + Self.pageSize)
-            let totals = try await readActors(at: Array(page), "counters", of: settings.counterCount) { number in
+            let totals = try await readActors(at: Array(page), "counters", of: settings.counterCount) {
+                number in
                 try await self.members("counter", number)?["state"]?.integerValue("count")
             }
             model.withLock { $0.judge(counters: page, totals) }
@@ -51,7 +53,9 @@ extension LoadRun {
         for bank in 0..<banks {
             let numbers = Array(model.withLock { $0.transfers.accounts(ofBank: bank) })
             while true {
-                let accounts = try await readActors(at: numbers, "accounts", of: banks * settings.accountsPerBank) {
+                let accounts = try await readActors(
+                    at: numbers, "accounts", of: banks * settings.accountsPerBank
+                ) {
                     number in
                     try await self.state("verifyAccount", number, as: VerifiedAccount.self)
                 }
@@ -63,7 +67,9 @@ extension LoadRun {
                 }
                 if isJudged {
                     let there = accounts.keys.sorted()
-                    let ledgers = try await readActors(at: there, "ledgers", of: banks * settings.accountsPerBank) {
+                    let ledgers = try await readActors(
+                        at: there, "ledgers", of: banks * settings.accountsPerBank
+                    ) {
                         try await self.ledger($0)
                     }
                     model.withLock { model in
@@ -113,7 +119,8 @@ extension LoadRun {
                     let actor = model.address("verifyAlarm", number)
                     model.alarms.judge(number, actor, ends[number]?.alarm, &model.violations)
                     if let status = ends[number]?.runStatus, status != "completed" {
-                        model.violations.recordUndecided("\(actor): expected a completed run, found \(status)")
+                        model.violations.recordUndecided(
+                            "\(actor): expected a completed run, found \(status)")
                     }
                 }
             }

@@ -113,7 +113,8 @@ package final class LoadRun: Sendable {
         let generatedCount = program.withLock { $0.generatedCount }
         return model.withLock { model in
             Progress(
-                elapsed: ContinuousClock.now - start, callCount: model.callCount, acknowledgedCount: model.acknowledgedCount,
+                elapsed: ContinuousClock.now - start, callCount: model.callCount,
+                acknowledgedCount: model.acknowledgedCount,
                 pendingCount: max(0, generatedCount - model.callCount), stage: stage.withLock { $0 })
         }
     }

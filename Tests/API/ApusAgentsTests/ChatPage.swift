@@ -32,14 +32,18 @@ struct UIReader {
         case "start", "finish-step", "finish", "abort", "error", "message-metadata": break
         case "start-step": parts.append(Part(type: "step-start"))
         case "reset-step":
-            guard let start = parts.lastIndex(where: { $0.type == "step-start" }) else { throw invalidChunkError(chunk) }
+            guard let start = parts.lastIndex(where: { $0.type == "step-start" }) else {
+                throw invalidChunkError(chunk)
+            }
             parts.removeSubrange((start + 1)...)
             openPartIndices = [:]
         case "text-start", "reasoning-start":
             openPartIndices[id] = parts.count
             parts.append(Part(type: String(type.dropLast("-start".count)), state: "streaming"))
         case "text-delta", "reasoning-delta":
-            guard let index = openPartIndices[id], let delta = chunk["delta"]?.string else { throw invalidChunkError(chunk) }
+            guard let index = openPartIndices[id], let delta = chunk["delta"]?.string else {
+                throw invalidChunkError(chunk)
+            }
             parts[index].text += delta
             if text.count > longestText.count { longestText = text }
         case "text-end", "reasoning-end":
@@ -70,7 +74,9 @@ struct UIReader {
         parts[index].state = String(type.dropFirst("tool-".count))
     }
 
-    private func invalidChunkError(_ chunk: RawJSON) -> ToolError { ToolError("invalid chunk \(chunk) after \(types)") }
+    private func invalidChunkError(_ chunk: RawJSON) -> ToolError {
+        ToolError("invalid chunk \(chunk) after \(types)")
+    }
 
     /// The content of a stored UI message.
     static func content(of message: RawJSON) -> [Part] {

@@ -23,7 +23,8 @@ struct ChatRecoveryTests {
         "Only a response that ended normally runs tools or completes",
         arguments: [ModelResponse.FinishReason.length, .contentFilter, .other])
     func abnormalEndRunsNoTools(reason: ModelResponse.FinishReason) async throws {
-        let model = AlteringModel(model: ScriptedModel(.call("note", ["value": "x"]), .text("Cu"))) { response, _ in
+        let model = AlteringModel(model: ScriptedModel(.call("note", ["value": "x"]), .text("Cu"))) {
+            response, _ in
             (response.finishReason, response.usage.reasoningTokens) = (reason, 1)
         }
         let exchange = try await TestNode(model: model).ask("Go")
@@ -74,7 +75,8 @@ struct ChatRecoveryTests {
             $0.messages.count == 1 ? .call("note", ["value": "tea"]) : .text("Fine.")
         }
         let node = try await TestNode(
-            model: AlteringModel(model: script) { response, _ in response.message.parts.insert(thought, at: 0) })
+            model: AlteringModel(model: script) { response, _ in response.message.parts.insert(thought, at: 0)
+            })
         try await node.ask("Go")
         script.fail(with: ModelError(.invalidRequest, "invalid signature", status: 400))
         for _ in 0..<2 { #expect(try await node.ask("Hello").answer.status == .completed) }

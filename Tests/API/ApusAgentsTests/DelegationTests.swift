@@ -85,7 +85,8 @@ struct DelegationTests {
     func aSubAgentCannotExceedTheCallersTokens() async throws {
         let expert = ScriptedModel { _ in .call("think", ["value": 1]) }
         let options = ChatOptions(totalBudget: Budget(tokens: 100))
-        let node = try await node(lead: ScriptedModel(Self.askToolCall, .text("Done.")), expert: expert, options)
+        let node = try await node(
+            lead: ScriptedModel(Self.askToolCall, .text("Done.")), expert: expert, options)
         let answer = try await node.client.lead("m").request("Go", to: \.prompts)
         #expect(answer.status == .failed && answer.error?.contains("100 tokens") == true)
         // The expert's own budget would allow 20 calls.

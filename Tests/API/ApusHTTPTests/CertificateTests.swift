@@ -49,7 +49,9 @@ struct CertificateTests {
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .childChannelInitializer { channel in
                 channel.pipeline.eventLoop.makeCompletedFuture {
-                    if proxiedHost != nil { try channel.pipeline.syncOperations.addHandler(ProxyConnectHandler()) }
+                    if proxiedHost != nil {
+                        try channel.pipeline.syncOperations.addHandler(ProxyConnectHandler())
+                    }
                     try channel.pipeline.syncOperations.addHandler(NIOSSLServerHandler(context: context))
                 }.flatMap {
                     channel.configureCommonHTTPServerPipeline { stream in

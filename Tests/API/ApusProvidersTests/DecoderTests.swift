@@ -61,7 +61,8 @@ struct OpenAIDecoderTests {
         let response = try decode(chunks(deltas) + [usage], with: OpenAIDecoder()).response
         #expect(response.message.parts.prefix(2) == [.reasoning(Reasoning(text: "t")), .text("144")])
         #expect("\(response.message)".contains("future"))
-        #expect(reencodedMessage(response).contains(#"[{"type":"reasoning.text","signature":"s","text":"ab"}]"#))
+        #expect(
+            reencodedMessage(response).contains(#"[{"type":"reasoning.text","signature":"s","text":"ab"}]"#))
         #expect(response.usage == TokenUsage(inputTokens: 9, outputTokens: 104).withReasoningTokens(100))
         #expect(try decodeCalls(#"{"function":{"name":"f"}}"#, finish: "future").finishReason == .other)
     }
@@ -78,12 +79,15 @@ struct OpenAIDecoderTests {
     @Test("Calls that share an index or an ID, or have neither, stay separate")
     func ambiguousCallsStaySeparate() throws {
         let function = #""function":{"name":"f","arguments":"{}"}"#
-        let ollama = try decodeCalls(#"{"index":0,"id":"a",\#(function)}"#, #"{"index":0,"id":"b",\#(function)}"#)
+        let ollama = try decodeCalls(
+            #"{"index":0,"id":"a",\#(function)}"#, #"{"index":0,"id":"b",\#(function)}"#)
         #expect(summary(ollama) == ["a f {}", "b f {}"])
-        let gemini = try decodeCalls(#"{"id":"",\#(function)}"#, #"{"function":{"name":"f","arguments":{"x":1}}}"#)
+        let gemini = try decodeCalls(
+            #"{"id":"",\#(function)}"#, #"{"function":{"name":"f","arguments":{"x":1}}}"#)
         #expect(summary(gemini) == ["call_0 f {}", #"call_1 f {"x":1}"#])
         #expect(gemini.finishReason == .toolCalls)
-        let repeated = try decodeCalls(#"{"index":0,"id":"a",\#(function)}"#, #"{"index":1,"id":"a",\#(function)}"#)
+        let repeated = try decodeCalls(
+            #"{"index":0,"id":"a",\#(function)}"#, #"{"index":1,"id":"a",\#(function)}"#)
         #expect(summary(repeated) == ["a f {}", "a_1 f {}"])
     }
 

@@ -97,7 +97,9 @@ struct ProviderTests {
                 [message, .user("hello"), .tool(results)], [unsigned, .tool(results)],
             ]
             for ending in endings {
-                #expect(await failure(model, weatherRequest.messages + ending)?.code == .invalidRequest, "\(ending)")
+                #expect(
+                    await failure(model, weatherRequest.messages + ending)?.code == .invalidRequest,
+                    "\(ending)")
             }
         }
     }

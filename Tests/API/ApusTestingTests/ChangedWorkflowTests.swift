@@ -78,7 +78,11 @@ struct ChangedWorkflowTests {
         arguments: [true, false])
     func renamedStepKeepsItsKey(isRecorded: Bool) async throws {
         let (node, key) = try await startHanging()
-        if isRecorded { try await node.changeWorkflow(to: renamedWorkflow) } else { try node.deploy(.init(renamedWorkflow)) }
+        if isRecorded {
+            try await node.changeWorkflow(to: renamedWorkflow)
+        } else {
+            try node.deploy(.init(renamedWorkflow))
+        }
         #expect(try await node.settledSnapshot().state.notes == [key])
         try await node.client.job("b").create()
         try await node.settle()

@@ -24,7 +24,9 @@ import Testing
     @Test("Each audience reaches exactly its connections")
     func eachAudienceReachesExactlyItsConnections() async throws {
         let node = try await makeNode()
-        let (ada, tab) = (try await UserTab(node.user("ada")), try await UserTab(node.user("ada"), tag: "red"))
+        let (ada, tab) = (
+            try await UserTab(node.user("ada")), try await UserTab(node.user("ada"), tag: "red")
+        )
         let bob = try await UserTab(node.user("bob"), tag: "red")
         for (audience, name) in [
             ("all", ""), ("others", ""), ("sender", ""), ("user", "ada"), ("tag", "red"),
@@ -147,7 +149,9 @@ import Testing
         await old.connection.close()
         #expect(try await new.lounge.users() == ["ada", "bob"])
         try await node.client.lounge("a").destroy()
-        #expect(await thrownError { _ = try await bob.events(before: "") }?.metadata["reason"] == "actor_destroyed")
+        #expect(
+            await thrownError { _ = try await bob.events(before: "") }?.metadata["reason"]
+                == "actor_destroyed")
         node.crash()
         try await node.advance(by: .hours(1))
         let departures = try await node.client.porter("porter").snapshot().state.departures
@@ -215,19 +219,25 @@ import Testing
     func errorsNameExceededLimit() async throws {
         let node = try await makeNode(ConnectionOptions(connectionsMax: 1, signalsPerSecond: 2))
         let bob = try await node.user("bob")
-        let large = await thrownError { _ = try await bob.client.lounge("a").openConnection(.init(padding: 9_000)) }
+        let large = await thrownError {
+            _ = try await bob.client.lounge("a").openConnection(.init(padding: 9_000))
+        }
         #expect(large?.message == "the state of a connection exceeds the limit of 8192 bytes")
         let ada = try await UserTab(node.user("ada"))
         #expect(await thrownError { _ = try await UserTab(bob) }?.is(.tooManyConnections) == true)
         let long = String(repeating: "x", count: 5_000)
-        #expect(await thrownError { try await ada.connection.signal(\.typing, long) }?.metadata["limit"] == "4096")
+        #expect(
+            await thrownError { try await ada.connection.signal(\.typing, long) }?.metadata["limit"] == "4096"
+        )
         #expect(await thrownError { try await ada.lounge.feel(long) }?.metadata["limit"] == "1024")
         for _ in 0..<2 { try await ada.connection.signal(\.typing, "") }
-        #expect(await thrownError { try await ada.connection.signal(\.typing, "") }?.is(.tooManySignals) == true)
+        #expect(
+            await thrownError { try await ada.connection.signal(\.typing, "") }?.is(.tooManySignals) == true)
         try await node.advance(by: .seconds(1))
         try await ada.connection.signal(\.typing, "")
         let porter = bob.client.porter("porter")
-        #expect(await thrownError { _ = try await porter.openConnection() }?.is(.connectionsUnsupported) == true)
+        #expect(
+            await thrownError { _ = try await porter.openConnection() }?.is(.connectionsUnsupported) == true)
     }
 
     @Test("Invalid parameters create no actor")

@@ -54,7 +54,9 @@ private struct CompatibleState: DurableState {
 }
 
 private struct MigratedState: DurableState {
-    static let stateMigrations: [StateMigration] = [StateMigration(from: CompatibleState.self) { _ in MigratedState() }]
+    static let stateMigrations: [StateMigration] = [
+        StateMigration(from: CompatibleState.self) { _ in MigratedState() }
+    ]
 }
 
 private struct Mail: Declarations { let mail = Queue<String>() }

@@ -93,7 +93,10 @@ struct RenamedWorkTests {
     func formerNamesAreUnambiguous() throws {
         struct Both: Registry { let issue = RenamedTicket(), ticket = Ticket() }
         #expect(throws: EvolutionError.self) { try RegistryReader.kinds(of: Both()) }
-        guard case .synchronous(let allows)? = try RegistryReader.kinds(of: CompatibleRegistry())[0].authorizeRule else {
+        guard
+            case .synchronous(let allows)? = try RegistryReader.kinds(of: CompatibleRegistry())[0]
+                .authorizeRule
+        else {
             throw Unretryable("the kind has no guard")
         }
         let decisions: [Bool] = try ["escalate", "remind", "disarm"].map {

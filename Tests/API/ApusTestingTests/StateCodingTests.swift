@@ -23,8 +23,9 @@ private struct Board: DurableState {
 @Suite("Stored state and changed types")
 struct StateCodingTests {
     /// Loads a state, applies one turn, and returns the stored JSON. Both texts use single quotes.
-    private func jsonAfterTurn<State: DurableState>(_ stored: String, _ change: (inout State) -> Void) throws -> String
-    {
+    private func jsonAfterTurn<State: DurableState>(
+        _ stored: String, _ change: (inout State) -> Void
+    ) throws -> String {
         let coding = StateCoding(State.self)
         var loaded = try coding.load(State.self, from: Array(stored.replacing("'", with: "\"").utf8))
         change(&loaded.state)
@@ -71,7 +72,9 @@ struct StateCodingTests {
             """
         #expect(try tags(stored) { $0.byName["a"] = nil }.sorted() == ["b2", "c3", "d4", "e5"])
         #expect(try tags(stored) { ($0.slot, $0.unique) = (.empty, []) } == ["a1", "b2"])
-        #expect(try jsonAfterTurn(stored) { (_: inout Board) in }.contains("'old':[1.50E+000,18446744073709551617]"))
+        #expect(
+            try jsonAfterTurn(stored) { (_: inout Board) in }.contains(
+                "'old':[1.50E+000,18446744073709551617]"))
         #expect(try jsonAfterTurn("{'old':1}") { (_: inout NoState) in } == "{'old':1}")
         #expect(throws: EvolutionError.self) {
             try tags("{'unique':[\(item("a", 1)),\(item("a", 2))]}") { _ in }

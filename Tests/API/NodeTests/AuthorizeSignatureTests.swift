@@ -17,7 +17,9 @@ private struct Mutating: DurableActor {
 }
 private struct Static: DurableActor { static func authorize(_: Caller, _: AccessRequest) -> Bool { false } }
 private struct BritishSpelling: DurableActor { func authorise(_: Caller, _: AccessRequest) -> Bool { false } }
-private struct StringResult: DurableActor { func authorize(_: Caller, _: AccessRequest) async -> String { "no" } }
+private struct StringResult: DurableActor {
+    func authorize(_: Caller, _: AccessRequest) async -> String { "no" }
+}
 
 private struct NoAuthorize: DurableActor {}
 private struct Payment: DurableActor { func authorize(_ cents: Int) -> Bool { cents < 100 } }
@@ -43,12 +45,15 @@ struct AuthorizeSignatureTests {
     @Test("An almost correct signature prevents the node from starting")
     func nearMissPreventsStartup() {
         var kinds: [any DurableActor] = [
-            Labelled(), SwappedParameters(), MissingParameter(), ExtraParameter(), Mutating(), Static(), BritishSpelling(), StringResult(),
+            Labelled(), SwappedParameters(), MissingParameter(), ExtraParameter(), Mutating(), Static(),
+            BritishSpelling(), StringResult(),
         ]
         #if DEBUG && os(Linux)
         kinds.append(UnusualAuthorize())
         #endif
-        for kind in kinds { #expect(throws: InvalidAuthorize.self, "\(type(of: kind))") { try definition(kind) } }
+        for kind in kinds {
+            #expect(throws: InvalidAuthorize.self, "\(type(of: kind))") { try definition(kind) }
+        }
     }
 
     @Test("Correct and unrelated methods are accepted")

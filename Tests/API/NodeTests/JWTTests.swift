@@ -149,7 +149,9 @@ struct JWTTests {
             }
             await client.close()
             for path in ["ann/history", "ann/database"] {
-                #expect(try await sendRequest(node, try fixtures.token("ES256"), path, method: "GET").status == 403)
+                #expect(
+                    try await sendRequest(node, try fixtures.token("ES256"), path, method: "GET").status
+                        == 403)
             }
         }
     }

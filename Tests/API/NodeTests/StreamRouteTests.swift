@@ -66,9 +66,11 @@ struct StreamRouteTests {
         #expect(try await get(Self.poemPath + "?from=\(offsets[1])", at: node).lines == Array(all[4...]))
         #expect(try await get(Self.poemPath + "?from=latest", at: node).lines == Array(all[8...]))
         // This status stops an EventSource from reconnecting.
-        #expect(try await get(Self.poemPath + "?from=oldest", at: node, lastEventID: offsets[4]).status == 204)
+        #expect(
+            try await get(Self.poemPath + "?from=oldest", at: node, lastEventID: offsets[4]).status == 204)
         let statuses = [
-            Self.poemPath + "?from=2-00000000": 410, Self.poemPath + "?from=2": 400, Self.poemPath + "?wait=maybe": 400,
+            Self.poemPath + "?from=2-00000000": 410, Self.poemPath + "?from=2": 400,
+            Self.poemPath + "?wait=maybe": 400,
             "/v2/actors/poet/p/streams/other?wait=false": 404, "/v2/actors/poet/p/streams/drafts": 403,
         ]
         for (path, status) in statuses { #expect(try await get(path, at: node).status == status, "\(path)") }

@@ -140,7 +140,8 @@ struct WebhookTests {
     func aClientCannotForgeAnEventByWritingToTheQueue() async throws {
         struct Created: Decodable { var token: String }
         try await withNode { (provider) async throws in
-            let token = try await provider.sendAsOperator("/access", #"{"may":"call"}"#).json(Created.self).token
+            let token = try await provider.sendAsOperator("/access", #"{"may":"call"}"#).json(Created.self)
+                .token
             for (queue, status) in [("payments", 403), ("notes", 200)] {
                 let answer = try await provider.send(
                     "POST", "/actors/account/a/queues/\(queue)", #"{"body":"x"}"#,
@@ -148,7 +149,8 @@ struct WebhookTests {
                 #expect(answer.status == status)
             }
             #expect(
-                try await provider.sendAsOperator("/actors/account/a/queues/payments", #"{"body":"x"}"#).status
+                try await provider.sendAsOperator("/actors/account/a/queues/payments", #"{"body":"x"}"#)
+                    .status
                     == 200)
         }
     }
@@ -221,7 +223,8 @@ struct WebhookTests {
             for (_, expected) in events {
                 let result = try await provider.sendAsOperator("/v2/actors/build/a/await", "").text
                 #expect(result.contains(expected))
-                try #require(try await provider.sendAsOperator("/v2/actors/build/a/restart", "").status == 200)
+                try #require(
+                    try await provider.sendAsOperator("/v2/actors/build/a/restart", "").status == 200)
             }
         }
     }

@@ -105,7 +105,8 @@ struct CompilerMessageTests {
     @Test(
         "The first message names the mistake, or the troubleshooting page lists it", arguments: [false, true])
     func firstDiagnosticMatches(afterTypeChecking: Bool) throws {
-        let mistakes: [Mistake] = afterTypeChecking ? Self.ownershipMistakes : Self.declarationMistakes + Self.expressionMistakes
+        let mistakes: [Mistake] =
+            afterTypeChecking ? Self.ownershipMistakes : Self.declarationMistakes + Self.expressionMistakes
         let folder = try Folder()
         defer { folder.remove() }
         // Each mistake has one line, so the line number identifies its messages.
@@ -115,7 +116,8 @@ struct CompilerMessageTests {
         try folder.write("import Apus\n" + kinds.joined() + Self.sharedSource, to: "Mistakes.swift")
         let command: String =
             "swiftc -emit-sil -o /dev/null -swift-version 6 -diagnostic-style llvm Mistakes.swift"
-        let output = try folder.run(command.components(separatedBy: " ") + BuildProducts.compilerFlags()).output
+        let output = try folder.run(command.components(separatedBy: " ") + BuildProducts.compilerFlags())
+            .output
         let page = try String(
             contentsOf: Folder.repository.appending(path: "docs/operating/troubleshooting.md"),
             encoding: .utf8)

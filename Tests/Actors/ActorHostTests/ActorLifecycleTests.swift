@@ -71,7 +71,9 @@ private struct Hooks: Registry {
 
 @Suite("Actor identity and lifecycle")
 struct ActorLifecycleTests {
-    static let idleScript: LabActor.Script = { workflow, _ in _ = try await workflow.next("wait", from: \.jobs) }
+    static let idleScript: LabActor.Script = { workflow, _ in
+        _ = try await workflow.next("wait", from: \.jobs)
+    }
 
     @Test("A1: keys with one to eight arbitrary parts round-trip and do not collide")
     func keysRoundTrip() async throws {
@@ -217,7 +219,8 @@ struct ActorLifecycleTests {
             for mode in ["no wake", "end"] {
                 let input = Payload(#"{"mode":"\#(mode)"}"#)
                 seen.append(
-                    try await node.errorCode("hooked", "b", .create(input: input)) == nil ? "made" : "refused")
+                    try await node.errorCode("hooked", "b", .create(input: input)) == nil ? "made" : "refused"
+                )
                 seen.append(try await node.errorCode("hooked", "b", .describe))
             }
             return seen

@@ -106,7 +106,8 @@ struct AddedFieldTests {
         json["added"] = nil
         let bytes = Array(try JSONSerialization.data(withJSONObject: json))
         #expect(try PayloadCoding.decode(AllFieldTypes.self, from: bytes) == value)
-        #expect(try PayloadCoding.decode(AllFieldTypes.self, from: Array("{}".utf8)) == expectedForEmptyObject)
+        #expect(
+            try PayloadCoding.decode(AllFieldTypes.self, from: Array("{}".utf8)) == expectedForEmptyObject)
     }
 
     /// A missing optional decodes as nil regardless of its default, because nil is stored by omission.

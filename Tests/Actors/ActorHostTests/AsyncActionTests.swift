@@ -153,7 +153,8 @@ struct AsyncActionTests {
                 node.crash()
             }
             seen.append(
-                try await node.errorCode("fetcher", "a", .action("fetch", input: Payload("7")), as: .key("f")))
+                try await node.errorCode("fetcher", "a", .action("fetch", input: Payload("7")), as: .key("f"))
+            )
             return seen + [try await node.call("fetcher", "a", "log")]
         }
         #expect(seen == ["user.no", "user.no", "user.no", "actor.validation_error", #"["refuse"]"#])

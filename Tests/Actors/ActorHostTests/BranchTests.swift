@@ -66,7 +66,10 @@ struct BranchTests {
             try await node.create()
             let first = try await node.settledStatus()
             node.crash()
-            return [first, try await node.settledStatus(), try await node.notes(), "\(node.effects.distinctNames)"]
+            return [
+                first, try await node.settledStatus(), try await node.notes(),
+                "\(node.effects.distinctNames)",
+            ]
         }
     }
 
@@ -184,7 +187,10 @@ struct BranchTests {
             try await workflow.turn("count") { $0.state.count = value }
         } _: { node in
             try await node.create()
-            return [try await node.settledStatus(), try await node.notes(), try await node.call("lab", "a", "count")]
+            return [
+                try await node.settledStatus(), try await node.notes(),
+                try await node.call("lab", "a", "count"),
+            ]
         }
     }
 
@@ -225,7 +231,10 @@ struct BranchTests {
             try await workflow.turn("note") { $0.state.notes = ["\(sum)"] }
         } _: { node in
             try await node.create()
-            return [try await node.settledStatus(), try await node.notes(), try await node.call("lab", "a", "count")]
+            return [
+                try await node.settledStatus(), try await node.notes(),
+                try await node.call("lab", "a", "count"),
+            ]
         }
         #expect(effects.map(\.name) == ["y0", "y4"])
     }

@@ -91,7 +91,9 @@ struct ChildLinkTests {
             guard !node.effects.names.isEmpty else { return false }
             return try await node.settle("child", "c").status == "waiting"
         }
-        try await node.waitFor("the parent waits") { try await node.history("parent", "p").contains("result") }
+        try await node.waitFor("the parent waits") {
+            try await node.history("parent", "p").contains("result")
+        }
     }
 
     @Test("W60: a parent does not cancel another actor that has its child's key")

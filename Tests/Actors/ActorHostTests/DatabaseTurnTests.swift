@@ -149,7 +149,8 @@ struct DatabaseTurnTests {
             let failed = try await node.errorCode(
                 "shelf", "a", .action("addAndFail", input: Payload(Self.bookJSON("Lost", 1))))
             // Violates a CHECK constraint, so the state change is rolled back too.
-            _ = try await node.errorCode("shelf", "a", .action("add", input: Payload(Self.bookJSON("Emma", 95))))
+            _ = try await node.errorCode(
+                "shelf", "a", .action("add", input: Payload(Self.bookJSON("Emma", 95))))
             for _ in 0..<2 { try await node.send("shelf", "a", "orders", #""Emma""#) }
             _ = try await node.settle("shelf", "a")
             return [
@@ -198,7 +199,9 @@ struct DatabaseTurnTests {
             let full = try await node.settle("diary", "a")
             try node.deploy(Diary(TableDiary()))
             let all = "[400000,400000,400000,400000]"
-            try await node.waitFor("all pages are there") { try await node.call("diary", "a", "sizes") == all }
+            try await node.waitFor("all pages are there") {
+                try await node.call("diary", "a", "sizes") == all
+            }
             return [full.status, full.reason]
         }
         #expect(

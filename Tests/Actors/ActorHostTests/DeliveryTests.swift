@@ -204,7 +204,9 @@ struct DeliveryTests {
         node.takeOwnership(try node.partition("a"))
         for _ in 0..<4 {
             _ = try await node.callAction("a", "ping", 0)
-            try await node.waitUntil("a hibernates") { try await node.describe("a").contains(#""awake":false"#) }
+            try await node.waitUntil("a hibernates") {
+                try await node.describe("a").contains(#""awake":false"#)
+            }
         }
         _ = try await node.callAction("a", "ping", 0)
         try await node.waitUntil("the hook is repeated") { registry.lab.log.entries.count > 5 }
@@ -234,7 +236,9 @@ struct DeliveryTests {
             }
         }
         try await startWithFullOutbox(node)
-        try await node.waitUntil("the run waits") { try await node.describe("a").contains("room for a message") }
+        try await node.waitUntil("the run waits") {
+            try await node.describe("a").contains("room for a message")
+        }
         _ = try await node.perform("a", .steer(Steering(.cancel(rollback: true))))
         try await node.waitUntil("the rollback ends") {
             try await node.describe("a").contains(#""status":"cancelled""#)
@@ -260,7 +264,9 @@ struct DeliveryTests {
             }
         }
         try await startWithFullOutbox(node)
-        try await node.waitUntil("the first message") { try await node.describe("a").contains(#""count":4097"#) }
+        try await node.waitUntil("the first message") {
+            try await node.describe("a").contains(#""count":4097"#)
+        }
         for _ in 0..<30 {
             node.clock.advance(by: .seconds(2))
             await node.host.settle()

@@ -103,7 +103,9 @@ struct EpochEndTests {
         #expect(node.store.lateAppendCount == 0)
         _ = try await node.perform(.send(queue: "jobs", body: Payload(#""x""#)))
         #expect(
-            await node.waitUntil { (try? await node.perform(.action("notes", input: .null))) == #"["taken"]"# })
+            await node.waitUntil {
+                (try? await node.perform(.action("notes", input: .null))) == #"["taken"]"#
+            })
         try await node.host.stop()
     }
 
@@ -208,7 +210,8 @@ struct EpochEndTests {
         for round in 1...3 {
             node.store.standDown(node.partition)
             await node.acquirePartition()
-            #expect(await node.waitUntil { (try? await node.perform(.describe))?.contains("stalled") ?? false })
+            #expect(
+                await node.waitUntil { (try? await node.perform(.describe))?.contains("stalled") ?? false })
             #expect(try await node.perform(.add()) == "\(round)")
         }
         #expect(node.store.lateAppendCount == 0)
@@ -300,7 +303,10 @@ struct EpochEndTests {
         node.store.becomeOwner(node.partition)
         node.store.resumeCommits()
         stops[1].open()
-        #expect(await node.waitUntil { node.effectCount("state lost") == 1 && node.effectCount("third turn lost") == 1 })
+        #expect(
+            await node.waitUntil {
+                node.effectCount("state lost") == 1 && node.effectCount("third turn lost") == 1
+            })
         await node.settle()
         #expect(node.store.lateAppendCount == 0)
         #expect(try await node.perform(act, kind: "slow", as: identity) == "3")

@@ -131,7 +131,9 @@ import WorkflowTrials
                 next.ledger.plansAtWake = !migrates
                 try node.deploy(next)
                 let add = ActorRequest.Operation.action("add", input: Payload("1"))
-                #expect(try await node.errorCode("ledger", "l", add) == (migrates ? Self.upgradePendingCode : nil))
+                #expect(
+                    try await node.errorCode("ledger", "l", add) == (migrates ? Self.upgradePendingCode : nil)
+                )
                 #expect(try await node.errorCode("ledger", "new", add) == Self.upgradePendingCode)
                 Self.expectVersion1(node)
                 node.store.formatVersion = .v2

@@ -43,7 +43,8 @@ struct GateTests {
         let node = try HeldHost()
         try node.submit("created", .getOrCreate(input: nil))
         _ = await node.arrivals(1)
-        _ = try node.host.subscribe(to: ClientWire.changesEvent, of: node.address) { [arrivals = node.arrivals] in
+        _ = try node.host.subscribe(to: ClientWire.changesEvent, of: node.address) {
+            [arrivals = node.arrivals] in
             let count = $0.payload.text.split(separator: #""count":"#).last?.prefix(1) ?? ""
             arrivals.note("told \(count)")
         }

@@ -143,7 +143,9 @@ struct InterruptedCallTests {
             node.clock.advance(by: .seconds(60))
             // A second `awaitRun` request makes the seller discard the buyer's expired request.
             async let other = node.perform("seller", "s", .awaitRun)
-            try await node.waitFor("the response") { try await !node.history("buyer", "b").contains("waiting") }
+            try await node.waitFor("the response") {
+                try await !node.history("buyer", "b").contains("waiting")
+            }
             try await node.send("seller", "s", "go", "0")
             _ = try await other
             _ = try await node.manage("buyer", "b", .resume)

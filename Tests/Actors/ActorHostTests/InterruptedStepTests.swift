@@ -64,7 +64,9 @@ struct InterruptedStepTests {
             try await startCharging(node)
             let detail = try await outcome(of: .cancel(rollback: rollback), node)
             #expect(detail.contains("outcome unknown: \"charge\""))
-            return [[try await node.settledStatus()], node.effects.distinctNames, try await unknownSteps(node)]
+            return [
+                [try await node.settledStatus()], node.effects.distinctNames, try await unknownSteps(node),
+            ]
         }
     }
 

@@ -56,7 +56,9 @@ extension HarnessNode {
         let partition = store.identity.ring.partition(of: address)
         let actor = try #require(store.actor(at: address, in: partition))
         let items = store.items(of: actor.id, in: partition, space: .page)
-        return [total, integrity, "\(items.count - 1 - Int(try PageItems.decodePageCount(items.first?.body)))"]
+        return [
+            total, integrity, "\(items.count - 1 - Int(try PageItems.decodePageCount(items.first?.body)))",
+        ]
     }
 }
 
@@ -84,11 +86,15 @@ struct LargeDatabaseChangeTests {
             let file = try await node.sendDatabaseRequest(.read, #"{"offset":0}"#, key: "source")
             return [
                 try await node.sendDatabaseRequest(.replace, file),
-                try await node.sendDatabaseRequest(.query, #"{"sql":"UPDATE items SET n = n + 1","write":true}"#),
+                try await node.sendDatabaseRequest(
+                    .query, #"{"sql":"UPDATE items SET n = n + 1","write":true}"#),
             ] + (try await node.inspect())
         }
         #expect(
-            seen == [#"{"received":45056}"#, #"{"changedRows":9,"lastRowId":0}"#, "18", Self.integrityOKResponse, "0"])
+            seen == [
+                #"{"received":45056}"#, #"{"changedRows":9,"lastRowId":0}"#, "18", Self.integrityOKResponse,
+                "0",
+            ])
     }
 
     @Test("An actor does not hibernate between the chunks of an import")
@@ -120,14 +126,16 @@ struct LargeDatabaseChangeTests {
             return [
                 try await node.errorCode("archive", "a", .action("total", input: .null)) ?? "",
                 try await node.manage("archive", "a", .release),
-                try await node.sendDatabaseRequest(.query, #"{"sql":"UPDATE items SET n = -rowid","write":true}"#),
+                try await node.sendDatabaseRequest(
+                    .query, #"{"sql":"UPDATE items SET n = -rowid","write":true}"#),
                 try await node.manage("archive", "a", .release),
             ] + (try await node.inspect())
         }
         #expect(
             seen == [
                 "actor.database_unreadable", "actor.database_unreadable",
-                #"{"changedRows":\#(rows),"lastRowId":0}"#, "done", "\(-rows * (rows - 1) / 2)", Self.integrityOKResponse,
+                #"{"changedRows":\#(rows),"lastRowId":0}"#, "done", "\(-rows * (rows - 1) / 2)",
+                Self.integrityOKResponse,
                 "0",
             ])
     }
@@ -140,7 +148,8 @@ struct LargeDatabaseChangeTests {
             try node.deploy(
                 Archives(["INSERT INTO items SELECT 2, zeroblob(14000000) FROM json_each('[1,2,3,4,5]')"]))
             let refusal = try await node.errorCode("archive", "a", .action("total", input: .null))
-            let upload = try await node.sendDatabaseRequest(.replace, #"{"offset":0,"size":20480000,"bytes":""}"#)
+            let upload = try await node.sendDatabaseRequest(
+                .replace, #"{"offset":0,"size":20480000,"bytes":""}"#)
             let rows = try await node.sendDatabaseRequest(.query, #"{"sql":"SELECT n FROM items"}"#)
             return [refusal ?? "", upload, rows]
         }

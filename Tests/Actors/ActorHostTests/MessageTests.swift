@@ -25,7 +25,8 @@ struct MessageTests {
         }
     }
 
-    static func appendNote(_ text: String, _ name: String, _ workflow: inout Workflow<LabActor>) async throws {
+    static func appendNote(_ text: String, _ name: String, _ workflow: inout Workflow<LabActor>) async throws
+    {
         try await workflow.turn(name) { $0.state.notes.append(text) }
     }
 
@@ -43,7 +44,9 @@ struct MessageTests {
     }
 
     /// Waits until the actor has recorded `count` numbers, and returns them.
-    static func waitForNotes(_ node: HarnessNode<Lab>, _ count: Int, _ key: String = "e") async throws -> String {
+    static func waitForNotes(
+        _ node: HarnessNode<Lab>, _ count: Int, _ key: String = "e"
+    ) async throws -> String {
         try await node.waitFor("\(count) notes of \(key)") {
             try await Self.noteCount(node, key) == count
         }
@@ -62,7 +65,8 @@ struct MessageTests {
         try await inAllModes(expecting: ["completed", #"["4 7 7 1"]"#, "7"], script) { node in
             try await node.create()
             return [
-                try await node.settledStatus(), try await node.notes(), try await node.call("lab", "e", "count"),
+                try await node.settledStatus(), try await node.notes(),
+                try await node.call("lab", "e", "count"),
             ]
         }
     }
@@ -90,7 +94,8 @@ struct MessageTests {
         try await inAllModes(expecting: ["completed", "[\"\(errors)\"]", "0"], script) { node in
             try await node.create()
             return [
-                try await node.settledStatus(), try await node.notes(), try await node.call("lab", "e", "count"),
+                try await node.settledStatus(), try await node.notes(),
+                try await node.call("lab", "e", "count"),
             ]
         }
     }
@@ -113,7 +118,10 @@ struct MessageTests {
             ], script
         ) { node in
             try await node.create()
-            return [try await node.settledStatus(), try await Self.waitForNotes(node, 9), try await Self.waitForNotes(node, 3, "c")]
+            return [
+                try await node.settledStatus(), try await Self.waitForNotes(node, 9),
+                try await Self.waitForNotes(node, 3, "c"),
+            ]
         }
     }
 
@@ -159,7 +167,8 @@ struct MessageTests {
         try await inAllModes(expecting: ["completed", #"["true 2"]"#, "2"], script) { node in
             try await node.create()
             return [
-                try await node.settledStatus(), try await node.notes(), try await node.call("lab", "e", "count"),
+                try await node.settledStatus(), try await node.notes(),
+                try await node.call("lab", "e", "count"),
             ]
         }
     }

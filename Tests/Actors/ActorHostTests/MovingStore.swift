@@ -58,7 +58,9 @@ final class MovingStore: HostStore {
     func setReadable(_ isReadable: Bool) { lockedState.withLock { $0.isReadable = isReadable } }
     func holdApplying() { lockedState.withLock { $0.holdsApplying = true } }
     func holdServing() { lockedState.withLock { $0.holdsServing = true } }
-    func setConfirmation(_ confirmation: Confirmation) { lockedState.withLock { $0.confirmation = confirmation } }
+    func setConfirmation(_ confirmation: Confirmation) {
+        lockedState.withLock { $0.confirmation = confirmation }
+    }
     var lateAppendCount: Int { lockedState.withLock { $0.lateAppendCount } }
     var pendingConfirmationCount: Int { lockedState.withLock { $0.pendingConfirmations.count } }
     var applyRequests: [PartitionID] { lockedState.withLock { $0.applyRequests } }

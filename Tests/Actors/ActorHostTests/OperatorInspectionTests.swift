@@ -58,7 +58,9 @@ struct OperatorInspectionTests {
         } _: { node in
             try await node.create()
             try await node.waitFor("both steps began") { node.effects.entries.count == 2 }
-            try await node.waitFor("the retry is due") { try await node.manage("lab", "a", .retryNow) == "done" }
+            try await node.waitFor("the retry is due") {
+                try await node.manage("lab", "a", .retryNow) == "done"
+            }
             try await node.waitFor("the second attempt has failed") {
                 try await node.history("lab", "a").contains(#""attempts":2,"status":"retrying""#)
             }
@@ -168,7 +170,9 @@ struct OperatorInspectionTests {
     func streamsAndParentMatchStorage() async throws {
         let seen = try await WorkflowHarness { _ in Desk() }.runWithoutCrashes { node in
             try await node.create("writer", "w")
-            try await node.waitFor("it sleeps") { try await node.describe("writer", "w").status == "sleeping" }
+            try await node.waitFor("it sleeps") {
+                try await node.describe("writer", "w").status == "sleeping"
+            }
             let streams = try await node.read(StreamList.self, "writer", "w", .read(ListStreams())).streams
             let child = try await node.read(Links.self, "child", "c", .describe)
             return streams.map { "\($0.name) \($0.status) \($0.events)" } + [child.parent ?? "no parent"]

@@ -54,7 +54,8 @@ struct PausingTests {
             try await node.send("lab", "a", "jobs", #""one""#)
             try await node.create("b")
             seen += [
-                try await node.settledStatus(), try await node.settledStatus("b"), try await node.call("lab", "a", "add", "5"),
+                try await node.settledStatus(), try await node.settledStatus("b"),
+                try await node.call("lab", "a", "add", "5"),
             ]
             let before = node.effects.distinctNames
             seen.append(try await node.manage("lab", "a", .resume))

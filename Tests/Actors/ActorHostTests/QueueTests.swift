@@ -264,14 +264,20 @@ struct QueueTests {
             guard case .document(let found) = try await node.perform("lab", "a", .describe) else {
                 return [] as [String?]
             }
-            return seen + ["\(found.text.contains(#""queues":{"failures":1}"#))", try await node.settledStatus()]
+            return seen + [
+                "\(found.text.contains(#""queues":{"failures":1}"#))", try await node.settledStatus(),
+            ]
         }
     }
 
     @Test("A30: a missing or wrongly typed dead-letter queue is rejected at startup")
     func invalidDeadLetterQueueIsRejected() {
-        #expect(throws: (any Error).self) { try RegistryReader.kinds(of: InvalidQueueRegistry<MissingDeadLetterQueue>()) }
-        #expect(throws: (any Error).self) { try RegistryReader.kinds(of: InvalidQueueRegistry<MistypedDeadLetterQueue>()) }
+        #expect(throws: (any Error).self) {
+            try RegistryReader.kinds(of: InvalidQueueRegistry<MissingDeadLetterQueue>())
+        }
+        #expect(throws: (any Error).self) {
+            try RegistryReader.kinds(of: InvalidQueueRegistry<MistypedDeadLetterQueue>())
+        }
     }
 }
 

@@ -57,7 +57,8 @@ struct RefusedRequestTests {
             try node.deploy(
                 Later.Program { workflow in
                     try await workflow.send(
-                        "tell", String(repeating: "x", count: 70_000), to: \IncompatibleRegistry.Order.Queues.marks,
+                        "tell", String(repeating: "x", count: 70_000),
+                        to: \IncompatibleRegistry.Order.Queues.marks,
                         of: \IncompatibleRegistry.order, "b")
                 })
             try await node.create("order", "a")

@@ -186,7 +186,8 @@ struct ReplayTests {
             for round in 0..<3 {
                 _ = try await workflow.next("wait \(round)", from: \.jobs)
                 try await workflow.step("step \(round)") {}
-                log.record("\(round) \(workflow.now.rawValue) \(workflow.uuid()) \(workflow.random(in: 1...6))")
+                log.record(
+                    "\(round) \(workflow.now.rawValue) \(workflow.uuid()) \(workflow.random(in: 1...6))")
             }
         }.run { node in
             try await node.create()

@@ -232,7 +232,8 @@ struct RequestTests {
     @Test("A31: send returns when the message is durable, and request when it is completed")
     func sendReturnsWhenDurable() async throws {
         try await inAllModes(
-            expecting: [#""re: 0""#, #""re: 1""#, #""re: 2""#, #""re: 3""#, "true"] as [String?], Self.idleScript
+            expecting: [#""re: 0""#, #""re: 1""#, #""re: 2""#, #""re: 3""#, "true"] as [String?],
+            Self.idleScript
         ) { node in
             var seen: [String?] = []
             for number in 0..<4 { seen.append(try await node.request("lab", "a", "asks", #""\#(number)""#)) }
@@ -266,7 +267,8 @@ struct RequestTests {
 
     @Test("A40: committed events are delivered in order, and only to matching subscribers")
     func eventsArriveInOrder() async throws {
-        try await withoutCrashes(expecting: [1, 1, 2, 2, 3, 3].map { "changed a \($0)" }, Self.idleScript) { node in
+        try await withoutCrashes(expecting: [1, 1, 2, 2, 3, 3].map { "changed a \($0)" }, Self.idleScript) {
+            node in
             let receivedEvents = Mutex<[String]>([])
             let host = node.host
             for (event, key) in [("changed", "a"), ("changed", "a"), ("other", "a"), ("changed", "b")] {
@@ -293,7 +295,8 @@ struct RequestTests {
         "A40: a new subscriber gets the retained events and then later ones, each exactly once")
     func subscriberGetsRetainedEvents() async throws {
         let last = ["3", "4", "5"]
-        try await inAllModes(expecting: [[], last, [], last, last + ["6"], [], ["9"]], Self.idleScript) { node in
+        try await inAllModes(expecting: [[], last, [], last, last + ["6"], [], ["9"]], Self.idleScript) {
+            node in
             let address = ActorAddress(kind: try ActorKind("lab"), key: try ActorKey(["a"]))
             func collect(_ event: String, _ body: () async throws -> Void) async throws -> [String] {
                 let receivedEvents = Mutex<[String]>([])

@@ -319,7 +319,10 @@ struct RollbackTests {
             node.crash()
             _ = try await node.settledStatus()
             try await node.send("lab", "a", "jobs", #""go""#)
-            return [try await node.settledStatus(), try await node.call("lab", "a", "count"), try await node.notes()]
+            return [
+                try await node.settledStatus(), try await node.call("lab", "a", "count"),
+                try await node.notes(),
+            ]
         }
     }
 

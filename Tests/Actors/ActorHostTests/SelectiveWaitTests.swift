@@ -82,10 +82,13 @@ struct SelectiveWaitTests {
             try await node.send("lab", "a", "jobs", #""stale""#)
             for (queue, body) in [("numbers", "1"), ("many", "7"), ("numbers", "2"), ("jobs", #""now""#)] {
                 try await node.send("lab", "a", queue, body)
-                if queue == "many" { try await node.waitFor("it is noted") { try await node.notes() != "[]" } }
+                if queue == "many" {
+                    try await node.waitFor("it is noted") { try await node.notes() != "[]" }
+                }
             }
             return [
-                try await node.waitForFinalStatus(), try await node.notes(), try await node.call("lab", "a", "count"),
+                try await node.waitForFinalStatus(), try await node.notes(),
+                try await node.call("lab", "a", "count"),
             ]
         }
     }

@@ -31,7 +31,8 @@ struct StepKeyTests {
                 _ = try await node.perform(
                     "lab", "a", .send(queue: "jobs", body: Payload("\"\(order)\"")), as: key.map { .key($0) })
                 try await node.waitFor("the charge") {
-                    try await node.settledStatus() == "waiting" && node.effects.distinctNames.count == index + 2
+                    try await node.settledStatus() == "waiting"
+                        && node.effects.distinctNames.count == index + 2
                 }
             }
             let history = try await node.history("lab", "a")

@@ -259,7 +259,10 @@ struct StepTests {
             try await workflow.turn("note jobs") { $0.state.notes += bodies }
         } _: { node in
             try await node.create()
-            return [try await node.settledStatus(), try await node.call("lab", "a", "count"), try await node.notes()]
+            return [
+                try await node.settledStatus(), try await node.call("lab", "a", "count"),
+                try await node.notes(),
+            ]
         }
     }
 
@@ -345,7 +348,10 @@ struct StepTests {
             try await node.waitFor("late") { node.effects.names.contains("late") }
             await node.host.waitUntilReady()
             try await node.send("lab", "a", "jobs", #""go""#)
-            return [try await node.notes(), try await node.settledStatus(), try await node.call("lab", "a", "count")]
+            return [
+                try await node.notes(), try await node.settledStatus(),
+                try await node.call("lab", "a", "count"),
+            ]
         }
     }
 }

@@ -8,7 +8,9 @@ import WorkflowTrials
 
 @Suite("Tombstones of destroyed actors")
 struct TombstoneTests {
-    static let idleScript: LabActor.Script = { workflow, _ in _ = try await workflow.next("wait", from: \.jobs) }
+    static let idleScript: LabActor.Script = { workflow, _ in
+        _ = try await workflow.next("wait", from: \.jobs)
+    }
     private static let session = SessionID(high: 5, low: 6)
 
     @Test("A13 A2: a retried destroy gets its original reply and does not affect a new actor")
@@ -75,7 +77,9 @@ struct TombstoneTests {
 
     @Test("A13: an asynchronous action that has committed a turn and failed does not run in a new actor")
     func failedActionDoesNotRunInNewActor() async throws {
-        try await inAllModes(expecting: ["actor.destroyed", "actor.destroyed", "0"] as [String?], Self.idleScript) {
+        try await inAllModes(
+            expecting: ["actor.destroyed", "actor.destroyed", "0"] as [String?], Self.idleScript
+        ) {
             node in
             let slow = ActorRequest.Operation.action("slow", input: Payload("13"))
             #expect(try await node.errorCode("lab", "a", slow, as: .key("slow")) == "user.unlucky")

@@ -55,7 +55,9 @@ struct TrapContainmentTests {
         /// Returns the faulty actor's status, and checks that the shard's other actor still responds.
         func status() async throws -> String {
             #expect(try await send(healthyActor, .action("add", input: Payload("1"))).get() != .output(.null))
-            guard case .success(.document(let text)) = await send(faultyActor, .describe) else { return "absent" }
+            guard case .success(.document(let text)) = await send(faultyActor, .describe) else {
+                return "absent"
+            }
             struct Reported: Decodable {
                 struct Run: Decodable { var status: String }
                 var run: Run

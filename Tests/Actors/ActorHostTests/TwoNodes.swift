@@ -43,7 +43,9 @@ final class TwoNodes: Sendable {
         }
         carrier.connect { [weak self] partition in self.map { $0.hosts[$0.owner(of: partition)] } }
         clock.onAdvance { [weak self] in for host in self?.hosts ?? [] { host.clockDidAdvance() } }
-        for partition in 0..<count { stores[partition % 2].grantOwnership(PartitionID(partition), Epoch(rawValue: 1)) }
+        for partition in 0..<count {
+            stores[partition % 2].grantOwnership(PartitionID(partition), Epoch(rawValue: 1))
+        }
     }
 
     deinit { for host in hosts { host.abandon() } }
@@ -128,7 +130,9 @@ final class UnreliableCarrier: PartitionCarrier {
 
     init(seed: UInt64) { lockedState = Mutex(MutableState(random: SplitMix64(seed: seed))) }
 
-    func connect(_ host: @escaping @Sendable (PartitionID) -> ActorHost?) { lockedState.withLock { $0.host = host } }
+    func connect(_ host: @escaping @Sendable (PartitionID) -> ActorHost?) {
+        lockedState.withLock { $0.host = host }
+    }
 
     /// The number of delivered batches.
     var deliveredCount: Int { lockedState.withLock { $0.deliveredCount } }
@@ -148,7 +152,10 @@ final class UnreliableCarrier: PartitionCarrier {
             lockedState.withLock { $0.delayedDeliveries.append { [self] in deliver(bytes) { _ in } } }
             deliver(bytes, done)
         case 4: lockedState.withLock { $0.delayedDeliveries.append { [self] in deliver(bytes, done) } }
-        case 5: deliver(bytes) { result in self.lockedState.withLock { $0.delayedDeliveries.append { done(result) } } }
+        case 5:
+            deliver(bytes) { result in
+                self.lockedState.withLock { $0.delayedDeliveries.append { done(result) } }
+            }
         default: deliver(bytes, done)
         }
     }
@@ -158,7 +165,9 @@ final class UnreliableCarrier: PartitionCarrier {
         let due = lockedState.withLock { live in
             var due: [@Sendable () -> Void] = []
             while !live.delayedDeliveries.isEmpty, live.random.next() % 3 != 0 {
-                due.append(live.delayedDeliveries.remove(at: Int(live.random.next() % UInt64(live.delayedDeliveries.count))))
+                due.append(
+                    live.delayedDeliveries.remove(
+                        at: Int(live.random.next() % UInt64(live.delayedDeliveries.count))))
             }
             return due
         }

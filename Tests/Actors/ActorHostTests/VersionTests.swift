@@ -113,12 +113,16 @@ struct VersionTests {
             try await effects(of: Self.scriptWithRemovedStep, after: Self.originalScript) == [
                 "completed", "first", "second", "last",
             ])
-        #expect(try await effects(of: Self.scriptWithRemovedStep, after: Self.scriptWithRemovedStep) == ["completed", "first", "last"])
+        #expect(
+            try await effects(of: Self.scriptWithRemovedStep, after: Self.scriptWithRemovedStep) == [
+                "completed", "first", "last",
+            ])
     }
 
     @Test("W70: code that is older than a run's recorded version stalls the run")
     func olderCodeStallsRun() async throws {
-        let (end, _, _) = try await WorkflowHarness { Lab($0, Self.scriptWithAddedSteps) }.run(.live) { node in
+        let (end, _, _) = try await WorkflowHarness { Lab($0, Self.scriptWithAddedSteps) }.run(.live) {
+            node in
             try await node.create("lab", "a", input: #"{"start":0}"#)
             _ = try await node.settle("lab", "a")
             try node.deploy(

@@ -96,7 +96,9 @@ struct WaitTests {
         } _: { node in
             try await node.create()
             for _ in 0..<4 {
-                try await node.waitFor("sleeping") { try await node.describe("lab", "a").status == "sleeping" }
+                try await node.waitFor("sleeping") {
+                    try await node.describe("lab", "a").status == "sleeping"
+                }
                 node.clock.advance(by: .minutes(14))
                 node.crash()
             }

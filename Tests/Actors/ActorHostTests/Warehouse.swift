@@ -116,7 +116,9 @@ extension HarnessNode where R == Warehouse {
 
     /// Advances the clock one second at a time until the run has the given status.
     @discardableResult
-    func pollUntilStatus(_ status: String, _ kind: String = "depot", _ key: String = "a") async throws -> Description {
+    func pollUntilStatus(
+        _ status: String, _ kind: String = "depot", _ key: String = "a"
+    ) async throws -> Description {
         try await poll(kind, key) { $0.status == status }
     }
 

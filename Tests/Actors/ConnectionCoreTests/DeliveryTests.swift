@@ -95,7 +95,9 @@ struct DeliveryTests {
         var restored = room
         try room.runTurn { try $0.send(event: "e", [0x31], to: .all) }
         try client.read(&room)
-        for value: UInt8 in [0x32, 0x33] { try restored.runTurn { try $0.send(event: "e", [value], to: .all) } }
+        for value: UInt8 in [0x32, 0x33] {
+            try restored.runTurn { try $0.send(event: "e", [value], to: .all) }
+        }
         client.resume(in: restored)
         try client.read(&restored)
         #expect(client.gapCount == 1 && client.events == ["1"])

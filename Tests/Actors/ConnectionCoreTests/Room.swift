@@ -38,7 +38,9 @@ struct Room {
     }
 
     private mutating func apply(_ change: ConnectionChange) {
-        if case .put(let record) = change { feed.markChanged(record, replacing: table.openRecords[record.id]) }
+        if case .put(let record) = change {
+            feed.markChanged(record, replacing: table.openRecords[record.id])
+        }
         table.apply(change)
         switch change.operation {
         case .put(_, let id, let value): items[id] = value

@@ -56,7 +56,8 @@ private struct Harness {
 
     mutating func reload() throws {
         queue =
-            try LimitQueue.restore(storedItems.map { ($0.key, $0.value) }).values.first ?? LimitQueue(key: "api")
+            try LimitQueue.restore(storedItems.map { ($0.key, $0.value) }).values.first
+            ?? LimitQueue(key: "api")
     }
 }
 
@@ -312,7 +313,8 @@ private struct Model {
                 model.waitingSteps.append((number, next))
                 grants = try limit.acquire(number, next)
             case 3...5:
-                guard let step = model.holders.popLast() ?? model.waitingSteps.randomElement(using: &random) else {
+                guard let step = model.holders.popLast() ?? model.waitingSteps.randomElement(using: &random)
+                else {
                     break
                 }
                 model.waitingSteps.removeAll { $0.number == step.number }
@@ -331,7 +333,9 @@ private struct Model {
                 if pick(0, 1) == 0 { next.group = step.demand.group }
                 if next != step.demand { model.declaredRule = next.rule.fallingBack(to: model.declaredRule) }
                 model.waitingSteps[0].demand = next
-                if next.group != step.demand.group { model.waitingSteps.append(model.waitingSteps.removeFirst()) }
+                if next.group != step.demand.group {
+                    model.waitingSteps.append(model.waitingSteps.removeFirst())
+                }
                 limit.queue.redeclare(Harness.id(step.number), next, at: limit.now)
             case 9: try limit.reload()
             case 13:

@@ -68,7 +68,8 @@ struct MessageCodingTests {
     func aCallWithAWorkHashHasVersionThree() throws {
         var message = Self.message(.call(action: "a", input: [8, 9]))
         message.workHash = 5
-        let head: [UInt8] = [3] + Self.headerBytes.dropFirst() + [2, 1, 0x61, 2, 8, 9, 5, 0, 0, 0, 0, 0, 0, 0]
+        let head: [UInt8] =
+            [3] + Self.headerBytes.dropFirst() + [2, 1, 0x61, 2, 8, 9, 5, 0, 0, 0, 0, 0, 0, 0]
         for (trace, tail) in [(nil, [0]), ([6, 7], [1, 2, 6, 7])] as [([UInt8]?, [UInt8])] {
             message.encodedTrace = trace
             #expect(message.encoded() == head + tail)
@@ -169,7 +170,8 @@ struct MessageCodingTests {
         let id: [UInt8] = [1, 0, 0, 1, 2]
         #expect(put == .ofPartition(.put(.outbox, id: id + TurnOperation.itemID(1), message.encoded())))
         let shipment = try #require(
-            outbox.takeBatches(from: PartitionID(rawValue: 7), committed: LogPosition(rawValue: 1), now: 0).first)
+            outbox.takeBatches(from: PartitionID(rawValue: 7), committed: LogPosition(rawValue: 1), now: 0)
+                .first)
         let lost = outbox.handleResult(
             .received(through: 1, isHeld: false), of: shipment.stream, attempt: shipment.attempt, now: 1)
         #expect(lost == 0)

@@ -54,11 +54,15 @@ struct MessageStreamTests {
         for (committed, sizes) in [(1, [1]), (300, [256, 43]), (600, [256, 44])] as [(UInt64, [Int])] {
             for size in sizes {
                 let shipment = try #require(
-                    outbox.takeBatches(from: Self.localPartition, committed: LogPosition(rawValue: committed), now: 0).first)
+                    outbox.takeBatches(
+                        from: Self.localPartition, committed: LogPosition(rawValue: committed), now: 0
+                    ).first)
                 #expect(shipment.batch.messages.count == size)
                 #expect(shipment.batch.firstNumber == UInt64(arrived.count) + 1)
                 #expect(
-                    outbox.takeBatches(from: Self.localPartition, committed: LogPosition(rawValue: committed), now: 0).isEmpty)
+                    outbox.takeBatches(
+                        from: Self.localPartition, committed: LogPosition(rawValue: committed), now: 0
+                    ).isEmpty)
                 arrived += shipment.batch.messages
                 _ = outbox.handleResult(
                     .received(through: shipment.batch.lastNumber, isHeld: false), of: Self.requestStream,
@@ -83,7 +87,8 @@ struct MessageStreamTests {
             MessageCodingTests.message(.answer(to: 1, reply: [])), to: Self.remotePartition,
             at: LogPosition(rawValue: 1))
         _ = outbox.post(Self.message(1), to: PartitionID(rawValue: 3), at: LogPosition(rawValue: 1))
-        let shipments = outbox.takeBatches(from: Self.localPartition, committed: LogPosition(rawValue: 1), now: 0)
+        let shipments = outbox.takeBatches(
+            from: Self.localPartition, committed: LogPosition(rawValue: 1), now: 0)
         #expect(shipments.map(\.batch.messages.count) == [2, 1, 1])
         #expect(shipments.map(\.batch.destination.rawValue) == [2, 3, 2])
         #expect(shipments.map(\.batch.flow) == [.request, .request, .answer])
@@ -145,7 +150,8 @@ struct MessageStreamTests {
         #expect(!outbox.hasRoom(for: OutboxCore.countMax + 1, 0, to: Self.remotePartition))
         for number in 1..<UInt64(OutboxCore.countMax) {
             _ = outbox.post(Self.message(number), to: Self.remotePartition, at: .zero)
-            _ = outbox.post(MessageCodingTests.message(.answer(to: 1, reply: [])), to: Self.remotePartition, at: .zero)
+            _ = outbox.post(
+                MessageCodingTests.message(.answer(to: 1, reply: [])), to: Self.remotePartition, at: .zero)
         }
         #expect(outbox.hasRoom(for: 1, 600, to: Self.remotePartition))
         #expect(!outbox.hasRoom(for: 2, 1_200, to: Self.remotePartition))

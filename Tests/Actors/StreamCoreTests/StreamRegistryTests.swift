@@ -62,14 +62,18 @@ import Testing
         try streams.runTurn(.finish(stream(), .cancelled))
         streams.store()
         #expect(try streams.text() == "1=ask 1:1 1:cancelled end:cancelled")
-        #expect(errorCode { try streams.registry.emit(json(2), to: stream(), by: secondWriter) } == "stream.ended")
+        #expect(
+            errorCode { try streams.registry.emit(json(2), to: stream(), by: secondWriter) } == "stream.ended"
+        )
         try streams.runTurn(.open(stream()))
-        #expect(errorCode { try streams.registry.emit(json(2), to: stream(), by: firstWriter) } == "stream.ended")
+        #expect(
+            errorCode { try streams.registry.emit(json(2), to: stream(), by: firstWriter) } == "stream.ended")
     }
 
     @Test("A reopened stream serves old and new readers")
     mutating func aReopenedStreamServesOldAndNewReaders() throws {
-        try streams.runTurn(.append(stream(), json(1)), .append(stream(), json(2)), .finish(stream(), .finished))
+        try streams.runTurn(
+            .append(stream(), json(1)), .append(stream(), json(2)), .finish(stream(), .finished))
         streams.store()
         let old = try #require(try streams.read())
         try streams.runTurn(.open(stream()))
@@ -154,7 +158,9 @@ import Testing
         streams.store()
         try streams.registry.resume(streams.fetch, discarding: ["ask"])
         try streams.runTurn(.finish(stream(), .cancelled))
-        #expect(errorCode { try streams.registry.emit(json(2), to: stream(), by: secondWriter) } == "stream.ended")
+        #expect(
+            errorCode { try streams.registry.emit(json(2), to: stream(), by: secondWriter) } == "stream.ended"
+        )
     }
 
     @Test("A stream that ended with the run rejects writes")
@@ -230,7 +236,8 @@ import Testing
         streams.store()
         let offsets = try #require(try streams.read()).map(\.offset)
         #expect(errorCode { _ = try restored.read(from: .after(offsets[2])) } == "stream.expired")
-        try restored.runTurn(.append(stream(), json(7)), .append(stream(), json(3)), .append(stream(), json(4)))
+        try restored.runTurn(
+            .append(stream(), json(7)), .append(stream(), json(3)), .append(stream(), json(4)))
         restored.store()
         #expect(errorCode { _ = try restored.read(from: .after(offsets[2])) } == "stream.expired")
         #expect(try restored.text(from: .after(offsets[0])) == "7 3 4")

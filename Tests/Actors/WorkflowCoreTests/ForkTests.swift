@@ -25,18 +25,21 @@ struct ForkTests {
             branchEndings: [(2, done, []), (0, failed, []), (1, done, [.end])]),
         Row(
             name: "a join of at most two", rule: .all(failFast: false), limit: 2,
-            initialEffects: [.begin(0), .begin(1)], branchEndings: [(1, done, [.begin(2)]), (0, done, []), (2, done, [.end])]),
+            initialEffects: [.begin(0), .begin(1)],
+            branchEndings: [(1, done, [.begin(2)]), (0, done, []), (2, done, [.end])]),
         Row(
             name: "one after the other", rule: .all(failFast: false), limit: 0, initialEffects: [.begin(0)],
             branchEndings: [(0, failed, [.begin(1)]), (1, done, [.begin(2)]), (2, done, [.end])]),
         Row(
             name: "a join that fails fast", rule: .all(failFast: true), limit: 2,
-            initialEffects: [.begin(0), .begin(1)], branchEndings: [(0, done, [.begin(2)]), (2, failed, [.end])]),
+            initialEffects: [.begin(0), .begin(1)],
+            branchEndings: [(0, done, [.begin(2)]), (2, failed, [.end])]),
         Row(
             name: "a race", rule: .first, initialEffects: [.begin(0), .begin(1), .begin(2)],
             branchEndings: [(1, failed, []), (2, done, [.end])]),
         Row(
-            name: "a race without a winner", branchCount: 2, rule: .first, initialEffects: [.begin(0), .begin(1)],
+            name: "a race without a winner", branchCount: 2, rule: .first,
+            initialEffects: [.begin(0), .begin(1)],
             branchEndings: [(1, failed, []), (0, failed, [.end])]),
     ]
 

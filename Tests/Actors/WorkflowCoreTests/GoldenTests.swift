@@ -38,7 +38,10 @@ struct GoldenTests {
         (.loop(iteration: 4, state: [], result: [0x31]), [5, 4, 0, 1, 1, 0x31]),
         (.completion(message: 300), [6, 0xAC, 2]),
         (.call(sentMessage, deadline: nil, .waiting), [7] + sentMessageBytes + [0, 0]),
-        (.call(sentMessage, deadline: 300, .answered([0x31])), [7] + sentMessageBytes + [1, 0xAC, 2, 1, 1, 0x31]),
+        (
+            .call(sentMessage, deadline: 300, .answered([0x31])),
+            [7] + sentMessageBytes + [1, 0xAC, 2, 1, 1, 0x31]
+        ),
         (.call(sentMessage, deadline: 1, .timedOut), [7] + sentMessageBytes + [1, 1, 2]),
         (.send(sentMessage), [8] + sentMessageBytes),
         (.join([]), [9, 0]),
@@ -104,7 +107,8 @@ struct GoldenTests {
         #expect(try HistoryEntry.decode(whole) == entry)
     }
 
-    @Test("W18: the result of a step whose commit turn threw is encoded as version 6") func uncommittedResultUsesVersion6()
+    @Test("W18: the result of a step whose commit turn threw is encoded as version 6")
+    func uncommittedResultUsesVersion6()
         throws
     {
         let entry = HistoryEntry(

@@ -17,7 +17,8 @@ struct RunCommandTests {
     /// Completes a step that has a compensation.
     private static func completePayStep(_ run: inout RunCore) throws {
         let (node, _) = try run.history.visit(.name("pay"), kind: .step, in: .root)
-        _ = run.recordOperation(.step(.completed(value: []), attempts: 1, failures: [], startedAt: 1), at: node, now)
+        _ = run.recordOperation(
+            .step(.completed(value: []), attempts: 1, failures: [], startedAt: 1), at: node, now)
         let (undo, _) = try run.history.visit(.iteration(0), kind: .rollback, in: node)
         _ = run.recordOperation(
             .rollback(.retrying(at: 0), attempts: 0, failures: [], startedAt: 0), at: undo, now)
@@ -34,12 +35,16 @@ struct RunCommandTests {
             try completePayStep(&run)
             run.stall("", isQuarantined: false, at: now)
         },
-        Row(testDescription: "is undone", expectedDecisions: "do - - - do do") { $0.beginRollback(because: failure) },
+        Row(testDescription: "is undone", expectedDecisions: "do - - - do do") {
+            $0.beginRollback(because: failure)
+        },
         Row(testDescription: "paused while it is undone", expectedDecisions: "- do do - do do") { run in
             run.beginRollback(because: failure)
             run.pause("", at: now)
         },
-        Row(testDescription: "completed", expectedDecisions: "- - - - do do") { $0.complete(with: nil, at: now) },
+        Row(testDescription: "completed", expectedDecisions: "- - - - do do") {
+            $0.complete(with: nil, at: now)
+        },
         Row(testDescription: "in its only attempt", expectedDecisions: "later - do do later later") { run in
             _ = run.beginAttempt(try RunCoreTests.openStep(&run, .never).ticket, at: now)
         },

@@ -100,7 +100,8 @@ struct RunCoreTests {
                 (.proceed, "attempt after started 1"), (.begin, "attempt 1"), (.fail(), "fail Oops"),
             ]),
         StepRow(
-            name: "was tried, only once", retry: .never, recordedState: .started, attempts: 1, hasCrashed: true,
+            name: "was tried, only once", retry: .never, recordedState: .started, attempts: 1,
+            hasCrashed: true,
             events: [(.proceed, "fail ProcessDied")]),
         StepRow(
             name: "the only attempt had not begun", retry: .never,

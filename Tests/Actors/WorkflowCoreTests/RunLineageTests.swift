@@ -28,7 +28,9 @@ struct RunLineageTests {
         lineage.rewind(to: 10)
         lineage.rewind(to: 20)
         #expect(lineage.stepKeySeed([1], 9) == [1])
-        let names = Set([lineage.stepKeySeed([1], 9), lineage.stepKeySeed([1], 10), lineage.stepKeySeed([1], nil)])
+        let names = Set([
+            lineage.stepKeySeed([1], 9), lineage.stepKeySeed([1], 10), lineage.stepKeySeed([1], nil),
+        ])
         #expect(names.count == 3)
         #expect(lineage.stepKeySeed([1], 25) == lineage.stepKeySeed([1], nil))
     }

@@ -20,7 +20,8 @@ struct WorkflowCoreTests {
         var testDescription: String { name }
     }
 
-    static let completedStep = HistoryOperation.step(.completed(value: []), attempts: 1, failures: [], startedAt: 1)
+    static let completedStep = HistoryOperation.step(
+        .completed(value: []), attempts: 1, failures: [], startedAt: 1)
     static let completedTurn = HistoryOperation.turn(.completed(value: []))
 
     static let rows: [Row] = [
@@ -52,7 +53,8 @@ struct WorkflowCoreTests {
             name: "twice afresh", history: [],
             events: [.step("a", recorded: false), .refused("a", .step, .nameReused)]),
         Row(
-            name: "an early end", history: [("a", completedStep), ("b", completedStep), ("c", completedTurn)],
+            name: "an early end",
+            history: [("a", completedStep), ("b", completedStep), ("c", completedTurn)],
             events: [.step("a", recorded: true), .leaveRefused(["step b", "turn c"])]),
         Row(name: "no name", history: [], events: [.refused("", .step, .limit("the name is empty"))]),
     ]

@@ -12,7 +12,8 @@ struct PartitionClockTests {
 
     private func clock(last: UInt64 = 0) -> PartitionClock {
         PartitionClock(
-            last: Timestamp(rawValue: last), reading: reading(wall: Self.start, monotonic: 5 * Self.microsPerSecond))
+            last: Timestamp(rawValue: last),
+            reading: reading(wall: Self.start, monotonic: 5 * Self.microsPerSecond))
     }
 
     @Test("The clock follows a steady wall clock")
@@ -31,7 +32,8 @@ struct PartitionClockTests {
         let last = Self.start + 3600 * Self.microsPerSecond
         var clock = clock(last: last)
         #expect(clock.now.rawValue == last)
-        let later = clock.advance(to: reading(wall: Self.start + Self.microsPerSecond, monotonic: 6 * Self.microsPerSecond))
+        let later = clock.advance(
+            to: reading(wall: Self.start + Self.microsPerSecond, monotonic: 6 * Self.microsPerSecond))
         #expect(later.rawValue == last)
     }
 
@@ -51,7 +53,8 @@ struct PartitionClockTests {
         var clock = clock()
         let before = clock.advance(
             to: reading(wall: Self.start + 10 * Self.microsPerSecond, monotonic: 15 * Self.microsPerSecond))
-        let during = clock.advance(to: reading(wall: Self.start - Self.microsPerSecond, monotonic: 16 * Self.microsPerSecond))
+        let during = clock.advance(
+            to: reading(wall: Self.start - Self.microsPerSecond, monotonic: 16 * Self.microsPerSecond))
         #expect(during == before)
         let after = clock.advance(
             to: reading(wall: Self.start + 12 * Self.microsPerSecond, monotonic: 17 * Self.microsPerSecond))

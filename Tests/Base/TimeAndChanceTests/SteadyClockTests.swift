@@ -56,7 +56,9 @@ struct SteadyClockTests {
             let shown = clock.smooth(ClockReading(wall: wall, monotonic: monotonic)).wall.rawValue
             #expect(shown >= before.wall)
             // The bound includes the slew allowance of one window.
-            #expect(shown - before.wall <= (monotonic - before.monotonic) / 100 * 101 + 2 * Self.microsPerSecond / 50)
+            #expect(
+                shown - before.wall <= (monotonic - before.monotonic) / 100 * 101 + 2 * Self.microsPerSecond
+                    / 50)
             before = (shown, monotonic)
         }
         let passed = monotonic - 5

@@ -77,7 +77,9 @@ final class ActorCluster {
 
     func start(_ number: Int) async throws {
         let kinds = try RegistryReader.kinds(of: World())
-        members[number] = try await lab.start(number, detects: detectsFailures, asksOwners: usesGracefulHandover) {
+        members[number] = try await lab.start(
+            number, detects: detectsFailures, asksOwners: usesGracefulHandover
+        ) {
             store, carrier in
             ActorHost(
                 kinds: kinds, store: store, carrier: carrier, logger: ClusterLab.logger, onFailure: { _ in })

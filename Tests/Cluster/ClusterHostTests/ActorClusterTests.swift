@@ -212,7 +212,8 @@ struct ActorClusterTests {
         let (key, owner) = try Self.findRemoteActor("traveller", try await running.startAll())
         let client = try running.service(1)
         let seen = Mutex<(actor: ActorMirror, events: [String])>((ActorMirror(), []))
-        _ = try client.subscribe(to: ClientWire.changesEvent, of: try Cluster.address("traveller", key)) { event in
+        _ = try client.subscribe(to: ClientWire.changesEvent, of: try Cluster.address("traveller", key)) {
+            event in
             seen.withLock { seen in
                 try? seen.actor.applyChange(event.payload)
                 seen.events.append(event.payload.text)

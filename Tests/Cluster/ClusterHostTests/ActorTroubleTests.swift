@@ -122,7 +122,9 @@ struct ActorTroubleTests {
         let map = try await running.startAll()
         let client = try running.service(1)
         let victim = try #require(map.partitions.compactMap(\.owner?.node).first { $0 != ClusterLab.node(1) })
-        for key in Cluster.keys { _ = try await Cluster.send(client, "worker", key, .getOrCreate(input: nil)) }
+        for key in Cluster.keys {
+            _ = try await Cluster.send(client, "worker", key, .getOrCreate(input: nil))
+        }
         let member = try #require(running.members[Int(victim.rawValue)])
         #expect(await member.handOff(within: .seconds(30)) == 0)
         for key in Cluster.keys {
@@ -190,7 +192,8 @@ extension ActorCluster {
     }
 
     fileprivate static func fireCount(_ service: ClusterService, _ key: String) async throws -> Int {
-        guard case .output(let output) = try await send(service, "sleeper", key, .action("rung", input: .null))
+        guard
+            case .output(let output) = try await send(service, "sleeper", key, .action("rung", input: .null))
         else { throw ClusterLab.Failure.stopped }
         return Int(output.text) ?? -1
     }

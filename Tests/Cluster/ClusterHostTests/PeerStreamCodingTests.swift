@@ -50,7 +50,8 @@ import Testing
         let request = try request(.action("tail", input: .null))
         let older = request.downgraded(to: .v2)
         #expect(older.stream == nil && PeerCall(id: 7, body: .request(older)).encoded().first == 1)
-        let outcome = CallOutcome.answered(.failure(.streamRequired)).mappingUpgradeErrors(for: request, at: .v2)
+        let outcome = CallOutcome.answered(.failure(.streamRequired)).mappingUpgradeErrors(
+            for: request, at: .v2)
         guard case .answered(.failure(let error)) = outcome else { throw ActorError.internalError }
         #expect(error.is(.upgradePending))
     }

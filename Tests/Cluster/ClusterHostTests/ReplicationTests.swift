@@ -106,7 +106,9 @@ struct ReplicationTests {
             }
         }
 
-        func waitUntilServing(_ partition: PartitionID, _ instance: NodeIncarnation, _ epoch: Epoch) async throws {
+        func waitUntilServing(
+            _ partition: PartitionID, _ instance: NodeIncarnation, _ epoch: Epoch
+        ) async throws {
             let host = try #require(hosts[Int(instance.node.rawValue)])
             try await withTimeout("partition \(partition.rawValue) is served") {
                 await host.waitForEvent {

@@ -68,7 +68,9 @@ struct RouteIndexTests {
         let late = after.version.rawValue
         let nothing = await mapCache.routes(after: late, within: .milliseconds(1), sourceNode: Self.localNode)
         #expect(nothing?.entries.isEmpty == true)
-        let left = Task { await mapCache.routes(after: late, within: .seconds(60), sourceNode: Self.localNode) }
+        let left = Task {
+            await mapCache.routes(after: late, within: .seconds(60), sourceNode: Self.localNode)
+        }
         left.cancel()
         #expect(await left.value?.entries.isEmpty == true)
         #expect(mapCache.routeIndex.withLock { $0.waiters.isEmpty })

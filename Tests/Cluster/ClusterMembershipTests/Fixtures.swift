@@ -59,7 +59,9 @@ final class FakeControlPlane: ControlPlane {
     var proposals: [Command] { state.withLock { $0.proposals } }
     func setUnresponsive(_ isSilent: Bool = true) { state.withLock { $0.isUnresponsive = isSilent } }
     func dropProposals(_ count: Int) { state.withLock { $0.proposalsToDrop = count } }
-    func preemptNextProposal(with commands: [Command]) { state.withLock { $0.preemptingCommands += commands } }
+    func preemptNextProposal(with commands: [Command]) {
+        state.withLock { $0.preemptingCommands += commands }
+    }
 
     @discardableResult
     func apply(_ commands: [Command]) -> [Outcome] { state.withLock { Self.apply(commands, &$0) } }
@@ -71,7 +73,9 @@ final class FakeControlPlane: ControlPlane {
     }
 
     func currentMap() async -> ClusterMap? { state.withLock { $0.isUnresponsive ? nil : $0.cluster.map } }
-    func timeWithoutMajority() async -> Duration? { state.withLock { $0.isUnresponsive ? .seconds(12) : nil } }
+    func timeWithoutMajority() async -> Duration? {
+        state.withLock { $0.isUnresponsive ? .seconds(12) : nil }
+    }
 
     func leader() async -> NodeID? { NodeID(rawValue: 1) }
 
@@ -96,7 +100,8 @@ final class FakeControlPlane: ControlPlane {
         guard let known = map?[node], let constants = map?.constants else { throw NoResponse() }
         let registration = Registration(
             cluster: constants.cluster, node: node, store: known.store,
-            lastIncarnation: known.disk.persistedIncarnation, profile: known.profile, formats: constants.formats)
+            lastIncarnation: known.disk.persistedIncarnation, profile: known.profile,
+            formats: constants.formats)
         guard case .registered(let instance) = apply([.register(registration)]).first else {
             throw NoResponse()
         }

@@ -120,7 +120,9 @@ import Testing
         }
         let one = JoinTokenTable.Entry(
             id: [255], memberKey: [], expiresAt: Sample.now + .seconds(1), usesMax: 2)
-        #expect(throws: JoinTokenTable.Rejection.full) { try table.add(one, at: Sample.now + .seconds(86_399)) }
+        #expect(throws: JoinTokenTable.Rejection.full) {
+            try table.add(one, at: Sample.now + .seconds(86_399))
+        }
         try table.add(one, at: Sample.now + .seconds(86_400))
         #expect(table.entries.count == JoinTokenTable.tokensMax && table.entries.first?.id == [1])
         let (a, b, c) = (StoreID(high: 1, low: 1), StoreID(high: 1, low: 2), StoreID(high: 1, low: 3))

@@ -52,7 +52,8 @@ import Testing
             .bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
         let directory = try MemberDirectory.open(path)
         expectError("already") {
-            _ = try directory.bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+            _ = try directory.bootstrap(
+                BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
         }
         #expect(directory.membership?.record == first.record)
     }
@@ -219,7 +220,8 @@ import Testing
         let path = scratch.subpath("n1")
         do {
             let directory = try MemberDirectory.open(path)
-            _ = try directory.bootstrap(BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
+            _ = try directory.bootstrap(
+                BootstrapOptions(partitions: 4), profile: Sample.profile, at: Sample.now)
             let store = try PartitionStore.open(
                 try #require(directory.storeConfiguration), holding: directory.lock)
             try store.recordIncarnation(Incarnation(rawValue: 2))

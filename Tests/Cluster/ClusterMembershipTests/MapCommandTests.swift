@@ -39,7 +39,8 @@ import Testing
     private func run(
         _ testCluster: BootstrappedCluster, _ operation: ClusterOperation, _ request: some Encodable
     ) async throws -> String {
-        let answer = try await testCluster.firstMember.perform(operation, try ClusterAdministrator.json(request))
+        let answer = try await testCluster.firstMember.perform(
+            operation, try ClusterAdministrator.json(request))
         let done: DoneDocument = try ClusterAdministrator.decode(answer)
         return done.message
     }

@@ -39,7 +39,9 @@ struct Checker {
             return
         }
         leaders[raft.term] = (node.member, node.incarnation)
-        for (index, term) in committedTerms.sorted(by: { $0.key < $1.key }) { requireEntry(raft, index, term) }
+        for (index, term) in committedTerms.sorted(by: { $0.key < $1.key }) {
+            requireEntry(raft, index, term)
+        }
     }
 
     private mutating func requireEntry(_ leader: Raft, _ index: Raft.Index, _ term: Raft.Term) {

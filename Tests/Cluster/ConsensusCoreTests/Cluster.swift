@@ -201,7 +201,9 @@ struct Cluster {
         return nextToken
     }
 
-    private mutating func takeName(_ token: UInt64) -> String { tokenNames.removeValue(forKey: token) ?? "\(token)" }
+    private mutating func takeName(_ token: UInt64) -> String {
+        tokenNames.removeValue(forKey: token) ?? "\(token)"
+    }
 
     mutating func propose(_ commands: [String], at number: Int) {
         let proposals = commands.map { Raft.Proposal(token: makeToken($0), command: Array($0.utf8)) }

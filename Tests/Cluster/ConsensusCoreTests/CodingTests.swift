@@ -16,15 +16,18 @@ struct CodingTests {
     ]
 
     static let bodies: [Raft.Message.Body] = [
-        .preVote(last: lastPosition), .preVoteResponse(granted: true), .vote(last: lastPosition, transfer: true),
+        .preVote(last: lastPosition), .preVoteResponse(granted: true),
+        .vote(last: lastPosition, transfer: true),
         .voteResponse(granted: false),
         .append(Raft.Append(previous: lastPosition, entries: entries, commit: 199, round: 3)),
         .appendResponse(Raft.AppendResponse(result: .accepted(match: 201), round: 3)),
         .appendResponse(Raft.AppendResponse(result: .rejected(previous: 200, hint: lastPosition), round: 0)),
         .snapshot(
             Raft.SnapshotChunk(
-                position: lastPosition, configuration: members, stateBytes: 10, offset: 4, bytes: [1, 2], round: 9)),
-        .snapshotResponse(Raft.SnapshotResponse(position: lastPosition, receivedBytes: 6, round: 9)), .timeoutNow,
+                position: lastPosition, configuration: members, stateBytes: 10, offset: 4, bytes: [1, 2],
+                round: 9)),
+        .snapshotResponse(Raft.SnapshotResponse(position: lastPosition, receivedBytes: 6, round: 9)),
+        .timeoutNow,
     ]
 
     static let messages = bodies.map { Raft.Message(from: member1, to: member2, term: 8, body: $0) }

@@ -89,14 +89,17 @@ struct Simulation {
         var number = Int.random(in: 1...nodeCount, using: &random)
         let action = weightedActions.randomElement(using: &random) ?? .tick
         // Bias faults toward leaders, where they have the most effect.
-        if Self.leaderFaults.contains(action), Bool.random(using: &random) { number = randomLeader() ?? number }
+        if Self.leaderFaults.contains(action), Bool.random(using: &random) {
+            number = randomLeader() ?? number
+        }
         let isAwake = cluster[number].raft != nil && !cluster[number].isPaused
         switch action {
         case .tick: if isAwake { handle(.tick, number) }
         case .skewClock: if isAwake { skewClock(number) }
         case .deliver: deliver()
         case .write: if isAwake { write(number) }
-        case .propose: if let leader = randomLeader() { cluster.propose(["c\(cluster.nextToken)"], at: leader) }
+        case .propose:
+            if let leader = randomLeader() { cluster.propose(["c\(cluster.nextToken)"], at: leader) }
         case .read:
             if let leader = randomLeader() {
                 cluster.read("read", at: leader)

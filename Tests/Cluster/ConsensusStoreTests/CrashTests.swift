@@ -60,7 +60,8 @@ import Testing
         try forEachWrite(40, seed: 13, logBytesMax: 1 << 30) { before, after in
             let log = scratch.bytes("after/control.db-wal")
             // No WAL exists before the first write.
-            let had = scratch.fileExists("before/control.db-wal") ? scratch.bytes("before/control.db-wal").count : 0
+            let had =
+                scratch.fileExists("before/control.db-wal") ? scratch.bytes("before/control.db-wal").count : 0
             let sound = min(had, log.count)
             for place in (0..<4).map({ _ in Int.random(in: sound...log.count, using: &random) }) + [log.count]
             {
@@ -110,7 +111,8 @@ import Testing
 
     @Test("File creation is atomic across a crash")
     func fileCreationIsAtomicAcrossCrash() throws {
-        _ = try ConsensusStore.open(directory: scratch.subpath("data"), replica: replica1, creating: initialState)
+        _ = try ConsensusStore.open(
+            directory: scratch.subpath("data"), replica: replica1, creating: initialState)
         for missing in [["control.db", "witness", "control.db-wal"], ["control.db", "control.db-wal"]] {
             scratch.copy("data", to: "crash")
             scratch.write([1, 2, 3], to: "crash/control.db.new")
@@ -152,7 +154,8 @@ import Testing
         #expect(throws: try #require(failure)) { try store.apply(small) }
         scratch.copy("data", to: "crash")
         #expect(try contents(scratch.subpath("crash")) == disk)
-        let again = try ConsensusStore.open(directory: scratch.subpath("crash"), replica: replica1, limits: limits)
+        let again = try ConsensusStore.open(
+            directory: scratch.subpath("crash"), replica: replica1, limits: limits)
         try again.store.apply(small)
         disk.apply(small)
         #expect(try contents(scratch.copy("crash", to: "last")) == disk)

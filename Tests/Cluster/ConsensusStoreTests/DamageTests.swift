@@ -208,7 +208,9 @@ import Testing
     func anotherReplicasFilesAreRejected() throws {
         _ = try fill()
         for other in [ReplicaID(2), ReplicaID(node: replica1.node, store: StoreID(high: 8, low: 8))] {
-            #expect(throws: ConsensusStoreError.foreign(path: scratch.subpath("data/control.db"), owner: replica1)) {
+            #expect(
+                throws: ConsensusStoreError.foreign(path: scratch.subpath("data/control.db"), owner: replica1)
+            ) {
                 try contents(scratch.subpath("data"), other)
             }
         }
@@ -216,7 +218,8 @@ import Testing
 
     @Test("Only one store at a time can open the files (D30)")
     func oneStoreAtTimeHasFilesOpen() throws {
-        let open = try ConsensusStore.open(directory: scratch.subpath("data"), replica: replica1, creating: initialState)
+        let open = try ConsensusStore.open(
+            directory: scratch.subpath("data"), replica: replica1, creating: initialState)
         #expect(throws: ConsensusStoreError.locked(path: scratch.subpath("data/control.db"))) {
             try contents(scratch.subpath("data"))
         }

@@ -99,7 +99,9 @@ struct Group {
 
     private mutating func recordCoverage(_ write: Raft.Write) {
         if write.hardState != nil { coveredKinds.insert(.hardState) }
-        if write.snapshot != nil { coveredKinds.insert(write.removeFrom == 1 ? .installedSnapshot : .snapshot) }
+        if write.snapshot != nil {
+            coveredKinds.insert(write.removeFrom == 1 ? .installedSnapshot : .snapshot)
+        }
         if write.removeFrom ?? 1 > 1 { coveredKinds.insert(.removeFrom) }
         if write.removeThrough != nil { coveredKinds.insert(.removeThrough) }
         for entry in write.entries {

@@ -83,7 +83,8 @@ import Testing
         #expect(harness.replies.count == 50)
     }
 
-    @Test("A probe that is rejected for overload does not count as progress") func overloadedProbeIsNotProgress() throws {
+    @Test("A probe that is rejected for overload does not count as progress")
+    func overloadedProbeIsNotProgress() throws {
         var harness = CallRouterHarness(owner: 1)
         harness.probeResult = .failure(.overloaded)
         try harness.begin("change", .destroy)
@@ -91,7 +92,8 @@ import Testing
         #expect(harness.replies == ["change": .failure(.uncommitted)])
     }
 
-    @Test("A mutation's outcome remains unknown if its retry is rejected") func rejectedRetryLeavesOutcomeUnknown() throws {
+    @Test("A mutation's outcome remains unknown if its retry is rejected")
+    func rejectedRetryLeavesOutcomeUnknown() throws {
         var harness = CallRouterHarness(owner: 1)
         try harness.begin("change", .request(queue: "q", body: .null, timeoutMillis: nil))
         harness.end(harness.attempts[0], .failure(.moved(as: "key")))

@@ -46,7 +46,8 @@ import Testing
             for effect in emitted {
                 switch effect {
                 case .outcomes(_, let outcomes): outcome = outcomes
-                case .unknown: effects += client.handle(.propose(token: UInt64(round + 2), [nodeDownCommand(instance)]))
+                case .unknown:
+                    effects += client.handle(.propose(token: UInt64(round + 2), [nodeDownCommand(instance)]))
                 default: break
                 }
             }

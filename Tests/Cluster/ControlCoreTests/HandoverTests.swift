@@ -110,7 +110,8 @@ import Testing
         _ = client.handle(.delayHandover(partition, handoverRequest.epoch, ticks: 300))
         #expect(run(ticks: isUpgraded ? 299 : 99).isEmpty)
         #expect(
-            voterGroup.servers[leader].nodesDelayingHandover == (isUpgraded ? [InMemoryVoterGroup.node(0)] : []))
+            voterGroup.servers[leader].nodesDelayingHandover
+                == (isUpgraded ? [InMemoryVoterGroup.node(0)] : []))
         #expect(run(ticks: 1) == [.handOver(partition, handoverRequest.epoch, .insist)])
     }
 

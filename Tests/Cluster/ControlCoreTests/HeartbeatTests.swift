@@ -56,7 +56,9 @@ import Testing
         let (victim, other) = ((leader + 1) % 3, (leader + 2) % 3)
         let map = try #require(voterGroup.servers[leader].state.map)
         let incarnation = try #require(map[InMemoryVoterGroup.node(victim)]).incarnation
-        clients[other].unreachableNodes = [.init(node: InMemoryVoterGroup.node(victim), incarnation: incarnation)]
+        clients[other].unreachableNodes = [
+            .init(node: InMemoryVoterGroup.node(victim), incarnation: incarnation)
+        ]
         run(ticks: 20, silent: [victim])
         #expect(evidence[InMemoryVoterGroup.node(victim)]?.reporters == [InMemoryVoterGroup.node(other)])
         clients[other].unreachableNodes[0].incarnation = Incarnation(rawValue: incarnation.rawValue - 1)

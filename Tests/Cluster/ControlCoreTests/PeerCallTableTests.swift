@@ -30,6 +30,7 @@ struct PeerCallTableTests {
         #expect(capacityFlags == [false, true, false, true])
         add(4, isConnection: true)
         let loss = callTable.dropPeer(node)
-        #expect(loss.outgoing.count == 3 && loss.incoming.count == 3 && capacityFlags == [true, true, true, true])
+        #expect(
+            loss.outgoing.count == 3 && loss.incoming.count == 3 && capacityFlags == [true, true, true, true])
     }
 }

@@ -259,7 +259,9 @@ struct GossipUpdateTests {
     @Test("A new node pulls the full state until it succeeds, and rarely afterwards")
     func newNodePullsFullState() {
         var harness = SwimHarness(5)
-        func pulls(_ effects: [Swim.Effect]) -> Int { SwimHarness.sentMessages(effects).count { $0.body == .pull } }
+        func pulls(_ effects: [Swim.Effect]) -> Int {
+            SwimHarness.sentMessages(effects).count { $0.body == .pull }
+        }
         let first = harness.tick(for: .seconds(5))
         #expect(pulls(first) >= 4)
         harness.receive(2, .push)

@@ -114,7 +114,9 @@ struct MembersTests {
         harness.receive(view[1].rawValue, .gossip, [SwimHarness.update(lost.rawValue, .left)])
         #expect(harness.swim.activeView.count == 13 && !harness.swim.activeView.contains(lost))
         #expect(Set(view.dropFirst()).isSubset(of: harness.swim.activeView))
-        let recipients = SwimHarness.sentMessages(harness.tick(for: .seconds(1))).filter { $0.body == .gossip }.map(
+        let recipients = SwimHarness.sentMessages(harness.tick(for: .seconds(1))).filter {
+            $0.body == .gossip
+        }.map(
             \.to)
         #expect(!recipients.isEmpty && Set(recipients).isSubset(of: harness.swim.activeView))
     }

@@ -96,7 +96,8 @@ struct ProbingTests {
     func helperRelaysAckOrSendsNack() throws {
         var harness = SwimHarness(4)
         harness.tick(for: .milliseconds(100))
-        let pings = SwimHarness.sentMessages(harness.receive(2, .pingRequest(50, target: SwimHarness.node(3))))
+        let pings = SwimHarness.sentMessages(
+            harness.receive(2, .pingRequest(50, target: SwimHarness.node(3))))
         guard case .ping(let own) = pings.first?.body else {
             Issue.record("\(pings)")
             return
@@ -108,10 +109,13 @@ struct ProbingTests {
         #expect(acks.first?.rumours.first?.status == MemberStatus(.alive, Incarnation(rawValue: 1), 4))
 
         harness.receive(2, .pingRequest(51, target: SwimHarness.node(3)))
-        let nacks = SwimHarness.sentMessages(harness.tick(for: .milliseconds(300))).filter { $0.body == .nack(51) }
+        let nacks = SwimHarness.sentMessages(harness.tick(for: .milliseconds(300))).filter {
+            $0.body == .nack(51)
+        }
         #expect(nacks.map(\.to) == [SwimHarness.node(2)])
         // A request to ping an unknown node gets a nack.
-        let refused = SwimHarness.sentMessages(harness.receive(2, .pingRequest(52, target: SwimHarness.node(99))))
+        let refused = SwimHarness.sentMessages(
+            harness.receive(2, .pingRequest(52, target: SwimHarness.node(99))))
         #expect(refused.map(\.body) == [.nack(52)])
     }
 
@@ -147,7 +151,9 @@ struct ProbingTests {
         var harness = SwimHarness(3)
         harness.receive(3, .gossip, [SwimHarness.update(2, .unreachable(by: SwimHarness.node(3)))])
         #expect(harness.state(2) == .unreachable)
-        let sent = SwimHarness.sentMessages(harness.tick(for: .seconds(3))).filter { $0.to == SwimHarness.node(2) }
+        let sent = SwimHarness.sentMessages(harness.tick(for: .seconds(3))).filter {
+            $0.to == SwimHarness.node(2)
+        }
         #expect(sent.count >= 2)
         // Each message tells the member that it is considered unreachable, because only the member itself can
         // refute that.

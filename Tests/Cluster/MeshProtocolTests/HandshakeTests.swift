@@ -141,7 +141,8 @@ struct HandshakeTests {
         var other = Self.dialler
         other.versions = ProtocolVersions(oldest: 2, newest: 3)
         expect(
-            Self.run(other), .versionMismatch, "versions 1 to 1, but the peer supports 2 to 3: upgrade the older"
+            Self.run(other), .versionMismatch,
+            "versions 1 to 1, but the peer supports 2 to 3: upgrade the older"
         )
     }
 
@@ -240,7 +241,8 @@ struct HandshakeTests {
             CertificateIdentity(cluster: cluster, node: NodeID(rawValue: node))
         }
         #expect(
-            Self.run(diallersCertificate: certificate(1), acceptorsCertificate: certificate(2)).rejection == nil
+            Self.run(diallersCertificate: certificate(1), acceptorsCertificate: certificate(2)).rejection
+                == nil
         )
         expect(
             Self.run(diallersCertificate: certificate(3)), .certificateMismatch,
@@ -273,7 +275,8 @@ struct HandshakeTests {
         #expect(result.rejection?.needsOperator == true, sourceLocation: location)
         // The rejected side receives the same message.
         #expect(result.receivedRejection == result.rejection, sourceLocation: location)
-        #expect(result.rejection.map { $0.message.utf8.count <= HandshakeRejection.closeTextBytesMax } == true)
+        #expect(
+            result.rejection.map { $0.message.utf8.count <= HandshakeRejection.closeTextBytesMax } == true)
     }
 
     @Test("Frames in the wrong order are rejected")

@@ -290,7 +290,8 @@ import Testing
             bytesMax: 1 << 20, framesMax: 100, highBytes: 1 << 18, lowBytes: 1 << 16)
         settings.deadlines.writeProgress = .seconds(3)
         var mesh = connectedPair(settings: settings)
-        let link = mesh.cores[0].establishedLinks[LinkKey(node: mesh.id(1), lane: .data)] ?? LinkID(rawValue: 0)
+        let link =
+            mesh.cores[0].establishedLinks[LinkKey(node: mesh.id(1), lane: .data)] ?? LinkID(rawValue: 0)
         mesh.blockedEnds = [VirtualMesh.End(node: 0, link: link)]
         let payload = [UInt8](repeating: 1, count: 1 << 16)
         var outcomes: [SendOutcome] = []

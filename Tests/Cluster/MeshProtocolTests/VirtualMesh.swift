@@ -93,7 +93,8 @@ struct VirtualMesh {
     }
 
     private mutating func flush(_ end: End) {
-        guard let wire = wireByEnd[end], !blockedEnds.contains(end), let side = wires[wire]?.ends.firstIndex(of: end)
+        guard let wire = wireByEnd[end], !blockedEnds.contains(end),
+            let side = wires[wire]?.ends.firstIndex(of: end)
         else { return }
         while true {
             let bytes = [UInt8](unsafeUninitializedCapacity: 100) { buffer, count in

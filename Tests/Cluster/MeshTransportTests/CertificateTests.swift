@@ -36,13 +36,17 @@ import Darwin
     @Test("A certificate identifies its cluster and node, and verifies only against its issuer")
     func certificateIdentifiesNode() throws {
         let authority = try ClusterAuthority(cluster: Self.cluster, at: TestMesh.time)
-        let credentials = try authority.credentials(for: Self.node, at: TestMesh.time, validFor: .seconds(3600))
+        let credentials = try authority.credentials(
+            for: Self.node, at: TestMesh.time, validFor: .seconds(3600))
         let certificate = credentials.certificate
         #expect(certificate.identity == CertificateIdentity(cluster: Self.cluster, node: Self.node))
         #expect(authority.certificate.identity == nil)
-        #expect(certificate.isValid(at: TestMesh.time) && !certificate.isValid(at: TestMesh.time + .seconds(3700)))
         #expect(
-            credentials.renewAt > TestMesh.time + .seconds(2000) && credentials.renewAt < TestMesh.time + .seconds(2600)
+            certificate.isValid(at: TestMesh.time) && !certificate.isValid(at: TestMesh.time + .seconds(3700))
+        )
+        #expect(
+            credentials.renewAt > TestMesh.time + .seconds(2000)
+                && credentials.renewAt < TestMesh.time + .seconds(2600)
         )
         try certificate.check(issuedBy: authority.certificate, at: TestMesh.time)
         #expect(throws: CertificateError.outsideValidity) {

@@ -7,8 +7,9 @@ import Testing
 @Suite("Rejected mesh connections", .timeLimit(.minutes(2)))
 struct RejectedNodeTests {
     /// Connects two nodes and returns the failure reasons reported by the dialer and the acceptor.
-    private func failures(_ dialler: LoopbackNode, _ acceptor: LoopbackNode) async -> (LinkCloseReason, LinkCloseReason)
-    {
+    private func failures(
+        _ dialler: LoopbackNode, _ acceptor: LoopbackNode
+    ) async -> (LinkCloseReason, LinkCloseReason) {
         await dialler.connect(to: acceptor)
         let reasons = (await dialler.waitForFailure(), await acceptor.waitForFailure())
         await dialler.transport.close()
@@ -42,7 +43,8 @@ struct RejectedNodeTests {
         let lab = try TestMesh()
         let other = try ClusterAuthority(cluster: TestMesh.cluster, at: TestMesh.time)
         let key = try PrivateKey()
-        let issued = try other.issue(to: NodeID(rawValue: 1), for: CertificateRequest(for: key), at: TestMesh.time)
+        let issued = try other.issue(
+            to: NodeID(rawValue: 1), for: CertificateRequest(for: key), at: TestMesh.time)
         let untrusted = try NodeCredentials(
             key: key, certificate: issued, authorities: [lab.authority.certificate])
         let reasons = await failures(
@@ -143,7 +145,8 @@ struct RejectedNodeTests {
         #expect("\(await node.waitForFailure())".contains("has connected to itself"))
         let copy = try await lab.node(1, identity: TestMesh.identity(1, incarnation: 2))
         await copy.transport.discoverNode(node.address)
-        #expect("\(await copy.waitForFailure())".contains("two processes run with copies of one data directory"))
+        #expect(
+            "\(await copy.waitForFailure())".contains("two processes run with copies of one data directory"))
         await node.transport.close()
         await copy.transport.close()
     }

@@ -313,7 +313,9 @@ struct ControllerTests {
         let one = cluster.plane.instance(1)
         cluster.plane.run(.drain(one.node, one.incarnation, true))
         cluster.tick(200)
-        #expect(cluster.voters == [2, 3, 4] && cluster.mapMatchesGroup && cluster.controller.localReplica.node != one.node)
+        #expect(
+            cluster.voters == [2, 3, 4] && cluster.mapMatchesGroup
+                && cluster.controller.localReplica.node != one.node)
         cluster.plane.run(.drain(one.node, one.incarnation, false))
         cluster.tick(100)
         #expect(cluster.voters == [2, 3, 4])

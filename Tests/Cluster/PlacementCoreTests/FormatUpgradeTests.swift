@@ -64,7 +64,9 @@ struct FormatUpgradeTests {
         #expect(cluster.markedNodes == [1, 2] && cluster.plane.map.formatVersion == .v1)
         cluster.slowDisks = []
         cluster.run()
-        #expect(cluster.plane.map.formatVersion == .v3 && cluster.plane.map.constants.formats.supportsAccessTokens)
+        #expect(
+            cluster.plane.map.formatVersion == .v3 && cluster.plane.map.constants.formats.supportsAccessTokens
+        )
     }
 
     @Test("A node that is down or was rolled back prevents the format upgrade")

@@ -116,7 +116,9 @@ struct PlannerTests {
         returned.run([.register(registration)])
         returned.run([.confirm(returned.map[node.id]!.instance)])
         let return1 = returned.settle()
-        #expect(return1.copies == 0 && returned.replicaCount(node.id) == held && returned.ownedCount(node.id) == 0)
+        #expect(
+            return1.copies == 0 && returned.replicaCount(node.id) == held && returned.ownedCount(node.id) == 0
+        )
         returned.hints.ineligibleOwners = []
         #expect(returned.settle().copies == 0)
         #expect(returned.placementViolations() == [])
@@ -234,7 +236,8 @@ struct PlannerTests {
     @Test("Fair shares follow weights, respect node and zone limits, and redistribute the excess")
     func sharesFollowWeights() {
         func shares(_ weights: [Double], _ zones: [Int], _ copies: Int) -> [Double] {
-            FairShares(weights: weights, zones: zones, partitions: 12, replicationFactor: copies).replicasPerNode
+            FairShares(weights: weights, zones: zones, partitions: 12, replicationFactor: copies)
+                .replicasPerNode
         }
         let table: [(weights: [Double], zones: [Int], copies: Int, shares: [Double])] = [
             ([1, 1, 1], [0, 0, 0], 2, [8, 8, 8]),

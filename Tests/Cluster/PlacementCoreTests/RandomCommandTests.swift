@@ -77,7 +77,8 @@ struct RandomCommandTests {
             let known = map.nodes.first { $0.record(of: ControlPlane.store(store)) != nil }
             let last =
                 randomBool(6)
-                ? randomInt(0..<9) : Int(known?.record(of: ControlPlane.store(store))?.persistedIncarnation.rawValue ?? 0)
+                ? randomInt(0..<9)
+                : Int(known?.record(of: ControlPlane.store(store))?.persistedIncarnation.rawValue ?? 0)
             let node = randomBool(2) ? nil : known?.id.rawValue ?? UInt64(randomInt(1..<8))
             return .register(ControlPlane.registration(node: node, store: store, last: UInt32(last)))
         }

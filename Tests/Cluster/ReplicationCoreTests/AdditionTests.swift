@@ -127,7 +127,9 @@ import Testing
             pair.append()
             pair.acknowledge(as: Pair.instance(2, 1), last)
             isAsked = !pair.requests(after: 300).isEmpty
-            if isAsked { #expect(pair.owner.commitPosition <= last, "R9: it has everything that is committed") }
+            if isAsked {
+                #expect(pair.owner.commitPosition <= last, "R9: it has everything that is committed")
+            }
             last = pair.end.position
         }
         #expect(isAsked)

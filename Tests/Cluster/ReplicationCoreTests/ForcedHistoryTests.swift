@@ -72,7 +72,9 @@ import Testing
         var learner = learner(trimmedThrough: 50)
         let known = learner.handle(append(after: Self.mark(40, 1), through: 40), now: 1)
         #expect(
-            sentMessages(known) == [.acknowledged(epoch: Epoch(rawValue: 2), position: LogPosition(rawValue: 40))])
+            sentMessages(known) == [
+                .acknowledged(epoch: Epoch(rawValue: 2), position: LogPosition(rawValue: 40))
+            ])
         let next = learner.handle(append(after: Self.mark(50, 1), through: 52), now: 1)
         #expect(next.contains { if case .persist(_, .append) = $0 { true } else { false } })
         #expect(!learner.isDamaged)

@@ -5,7 +5,8 @@ import Testing
 @Suite("Replicas under random schedules") struct RandomizedReplicaTests {
     /// `APUS_REPLICA_SEED=n` runs only that seed, with tracing.
     static let selectedSeed = ProcessInfo.processInfo.environment["APUS_REPLICA_SEED"].flatMap { UInt64($0) }
-    static let seedCount = ProcessInfo.processInfo.environment["APUS_REPLICA_SEEDS"].flatMap { UInt64($0) } ?? 400
+    static let seedCount =
+        ProcessInfo.processInfo.environment["APUS_REPLICA_SEEDS"].flatMap { UInt64($0) } ?? 400
 
     @Test("No acknowledged record is lost")
     func noAcknowledgedRecordIsLost() throws {
@@ -33,9 +34,11 @@ import Testing
     }
 
     static let mutants = [
-        Mutant(name: "R1", omittedRules: .allInSyncCommit), Mutant(name: "R2", omittedRules: .shrinkByControlPlane),
+        Mutant(name: "R1", omittedRules: .allInSyncCommit),
+        Mutant(name: "R2", omittedRules: .shrinkByControlPlane),
         Mutant(name: "R3", omittedRules: .maximalInSync), Mutant(name: "R4", promotesOutOfSyncNodes: true),
-        Mutant(name: "R6", omittedRules: .acknowledgeSynced), Mutant(name: "R7", omittedRules: .truncateByMatch),
+        Mutant(name: "R6", omittedRules: .acknowledgeSynced),
+        Mutant(name: "R7", omittedRules: .truncateByMatch),
         // Also disable the new owner's log check, which would discover the missing records.
         Mutant(name: "R8", omittedRules: .logCheckBeforeEpoch, checksRequests: false),
         Mutant(name: "R10", omittedRules: .syncBeforeDuplicateAck),

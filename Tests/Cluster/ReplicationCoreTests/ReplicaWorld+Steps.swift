@@ -78,7 +78,8 @@ extension ReplicaWorld {
 
     private mutating func learnMap(_ index: Int) {
         guard let process = nodes[index].process else { return }
-        let first = rules.contains(.learnsEpochsFirst) ? max(process.mapIndex, process.mapAtStart) : process.mapIndex
+        let first =
+            rules.contains(.learnsEpochsFirst) ? max(process.mapIndex, process.mapAtStart) : process.mapIndex
         let version = Int.random(in: first..<maps.count, using: &random)
         nodes[index].process?.mapIndex = version
         perform(.configured(maps[version]), at: index)
@@ -105,7 +106,8 @@ extension ReplicaWorld {
                 map.learners.append(present)
             }
         case .add(let instance):
-            guard registeredInstances[Self.index(instance.node)] == instance || !settings.checksRequests else {
+            guard registeredInstances[Self.index(instance.node)] == instance || !settings.checksRequests
+            else {
                 for index in nodes.indices { perform(.changeRefused(request), at: index) }
                 return
             }
@@ -157,7 +159,9 @@ extension ReplicaWorld {
     /// Trims committed and applied records from the journal.
     private mutating func trimJournal(_ index: Int) {
         guard let process = nodes[index].process else { return }
-        let safe = min(process.replica.commitPosition, process.replica.durablePosition, process.replica.log.base.position)
+        let safe = min(
+            process.replica.commitPosition, process.replica.durablePosition, process.replica.log.base.position
+        )
         while let first = nodes[index].disk.records.first, first.mark.position <= safe {
             let start = nodes[index].disk.baseEpochs.last?.epoch
             if start.map({ first.mark.epoch > $0 }) ?? true {
@@ -167,7 +171,8 @@ extension ReplicaWorld {
             nodes[index].disk.base = first.mark
             nodes[index].disk.records.removeFirst()
         }
-        nodes[index].disk.appliedPosition = max(nodes[index].disk.appliedPosition, nodes[index].disk.base.position)
+        nodes[index].disk.appliedPosition = max(
+            nodes[index].disk.appliedPosition, nodes[index].disk.base.position)
     }
 
     private mutating func fail(_ index: Int) {
@@ -224,7 +229,8 @@ extension ReplicaWorld {
         throw Violation(
             description: "no progress: acknowledged \(acknowledgedEnd.rawValue), map \(config), ends "
                 + nodes.map {
-                    $0.process.map { "\($0.replica.log.end) durable \($0.replica.durablePosition.rawValue)" } ?? "-"
+                    $0.process.map { "\($0.replica.log.end) durable \($0.replica.durablePosition.rawValue)" }
+                        ?? "-"
                 }
                 .joined(separator: ", "))
     }

@@ -185,7 +185,8 @@ struct ReplicaWorld {
         let survivors = Int.random(in: 0...process.pendingWrites.count, using: &random)
         for write in process.pendingWrites.prefix(survivors) { nodes[index].disk.apply(write) }
         nodes[index].process = nil
-        addTrace("\(process.instance) crashes; \(survivors) of \(process.pendingWrites.count) writes had arrived")
+        addTrace(
+            "\(process.instance) crashes; \(survivors) of \(process.pendingWrites.count) writes had arrived")
         linksChanged(Self.id(index))
     }
 

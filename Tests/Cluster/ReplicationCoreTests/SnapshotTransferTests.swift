@@ -163,7 +163,8 @@ private struct Transfer {
                 }
             }
             #expect(transfer.isInstalled, "seed \(seed)")
-            let isKnown = transfer.senderOutcomes == [.installed] || transfer.senderOutcomes == [.refused(.notWanted)]
+            let isKnown =
+                transfer.senderOutcomes == [.installed] || transfer.senderOutcomes == [.refused(.notWanted)]
             #expect(isKnown, "seed \(seed): \(transfer.senderOutcomes)")
             #expect(transfer.writtenChunks == transfer.chunks, "seed \(seed)")
             if restarts == 0 { resent = max(resent, transfer.sentCount - transfer.chunks.count) }

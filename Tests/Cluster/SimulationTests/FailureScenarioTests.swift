@@ -26,7 +26,9 @@ import Testing
     }
 
     /// Returns the calls that started more than `micros` into the fault and completed before it ended.
-    private static func completedCalls(_ report: SimulationReport, after micros: UInt64) -> [SimulatedOperation] {
+    private static func completedCalls(
+        _ report: SimulationReport, after micros: UInt64
+    ) -> [SimulatedOperation] {
         report.history.filter { $0.calledAt > faultStart + micros && $0.returnedAt < faultEnd }
     }
 

@@ -14,7 +14,9 @@ import Testing
         let (totals, failures) = await SeedBudget.run(seeds) { SimulationSettings.whole(seed: $0) }
         for failure in failures.prefix(3) { Issue.record("\(failure)") }
         #expect(failures.isEmpty)
-        print("\(totals.runs) whole plans, \(Int(totals.virtualSeconds)) virtual s, \(totals.acknowledgedCount)")
+        print(
+            "\(totals.runs) whole plans, \(Int(totals.virtualSeconds)) virtual s, \(totals.acknowledgedCount)"
+        )
         print("answers, \(totals.records) turns, \(totals.effects) effects; faults: \(totals.faultsByKind)")
         print(totals.routingSummary)
         // Check that the clusters did meaningful work.
@@ -84,7 +86,8 @@ import Testing
     @Test("A missing rule is caught", arguments: cases)
     func aMissingRuleIsCaught(example: Case) async {
         #expect(SimulationSettings.ruleNames.contains(example.rule))
-        let found = await SeedBudget.firstFailure(example.firstSeed..<example.firstSeed + example.seedCount) { seed in
+        let found = await SeedBudget.firstFailure(example.firstSeed..<example.firstSeed + example.seedCount) {
+            seed in
             var settings = SimulationSettings.whole(seed: seed)
             settings.disable(rule: example.rule)
             return settings

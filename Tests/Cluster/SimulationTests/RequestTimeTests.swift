@@ -50,7 +50,8 @@ import Testing
             // Every third client is configured to ignore the map for ten seconds at a time.
             let calls = report.callTimes.filter { $0.key % 3 != 2 }.values.joined()
             var latest: UInt64 = 0
-            for call in calls where call.lowerBound < end + Self.second && call.upperBound > Self.failureMicros {
+            for call in calls
+            where call.lowerBound < end + Self.second && call.upperBound > Self.failureMicros {
                 let allowed = max(end, call.lowerBound) + Self.second
                 #expect(call.upperBound <= allowed, "seed \(seed): the failover ended at \(end)")
                 if call.lowerBound < end { latest = max(latest, call.upperBound) }

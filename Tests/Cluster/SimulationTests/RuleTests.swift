@@ -36,7 +36,8 @@ import Testing
     @Test("A missing rule is detected", arguments: cases)
     func missingRuleIsDetected(example: Case) async {
         #expect(SimulationSettings.ruleNames.contains(example.rule))
-        let found = await SeedBudget.firstFailure(example.firstSeed..<example.firstSeed + example.seedCount) { seed in
+        let found = await SeedBudget.firstFailure(example.firstSeed..<example.firstSeed + example.seedCount) {
+            seed in
             var settings = SimulationSettings.swarm(seed: seed)
             settings.disable(rule: example.rule)
             return settings

@@ -10,7 +10,9 @@ import Testing
         let (totals, failures) = await SeedBudget.run(seeds) { SimulationSettings.swarm(seed: $0) }
         for failure in failures.prefix(3) { Issue.record("\(failure)") }
         #expect(failures.isEmpty)
-        print("\(totals.runs) seeds, \(Int(totals.virtualSeconds)) virtual s, \(totals.acknowledgedCount) answers")
+        print(
+            "\(totals.runs) seeds, \(Int(totals.virtualSeconds)) virtual s, \(totals.acknowledgedCount) answers"
+        )
         print("faults: \(totals.faultsByKind)")
         guard SeedBudget.seedCount >= 100 else { return }
         // Check that the clusters did meaningful work.

@@ -4,7 +4,8 @@ import ApusProtocol
 extension FuzzTarget {
     /// A decoded token table can be queried and modified. The input is also tried with a corrected checksum,
     /// to reach the rest of the decoder.
-    package static let accessTable = FuzzTarget("AccessBook", corpus: [sampleAccessTable.encoded()]) { bytes in
+    package static let accessTable = FuzzTarget("AccessBook", corpus: [sampleAccessTable.encoded()]) {
+        bytes in
         var sealed = Array(bytes.dropLast(4))
         var end = ByteWriter()
         end.fixed(CRC32C.checksum(sealed))

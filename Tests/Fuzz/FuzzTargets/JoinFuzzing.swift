@@ -3,7 +3,8 @@ import ApusMesh
 
 extension FuzzTarget {
     /// A join message from an unauthenticated peer round-trips and fails verification.
-    package static let joinExchange = FuzzTarget("JoinExchange", corpus: [joinMessage(5), joinMessage(4)]) { bytes in
+    package static let joinExchange = FuzzTarget("JoinExchange", corpus: [joinMessage(5), joinMessage(4)]) {
+        bytes in
         if let request = try? JoinRequest(decoding: bytes) {
             guard (try? JoinRequest(decoding: request.encoded)) == request else {
                 return "a join request changed on its way"

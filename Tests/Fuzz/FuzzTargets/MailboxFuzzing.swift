@@ -59,7 +59,9 @@ extension FuzzTarget {
     }
 
     /// Any retained event that can be restored allows another event to be appended.
-    package static let retainedEvents = FuzzTarget("RetainedEvents", corpus: [retainedItem.id, retainedItem.value]) {
+    package static let retainedEvents = FuzzTarget(
+        "RetainedEvents", corpus: [retainedItem.id, retainedItem.value]
+    ) {
         bytes in
         var events = RetainedEvents()
         try? events.restore(id: bytes, value: retainedItem.value)

@@ -65,8 +65,9 @@ extension FuzzTarget {
     }
 
     /// A decoded undelivered message round-trips, and another can be added after it.
-    package static let undeliveredMessage = FuzzTarget("UndeliveredMessage", corpus: [sampleUndelivered.encoded()])
-    {
+    package static let undeliveredMessage = FuzzTarget(
+        "UndeliveredMessage", corpus: [sampleUndelivered.encoded()]
+    ) {
         bytes in
         var kept = UndeliveredMessages()
         try? kept.restore(id: bytes, value: sampleUndelivered.encoded())

@@ -52,7 +52,8 @@ extension FuzzTarget {
             return actor == ActorMirror() ? nil : "half taken"
         }
         let first = actor
-        return (try? actor.applyChange(Payload(bytes))) != nil && actor == first ? nil : "it was taken differently"
+        return (try? actor.applyChange(Payload(bytes))) != nil && actor == first
+            ? nil : "it was taken differently"
     }
 
     /// A request line of the form `METHOD PATH`. A parsed actor address round-trips through its path.

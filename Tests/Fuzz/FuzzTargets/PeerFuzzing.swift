@@ -17,7 +17,9 @@ extension FuzzTarget {
             ? nil : "an answer changed on its way"
     }
 
-    package static let mailFrame = FuzzTarget("MessageBatchFrame", corpus: [MessageBatchFrame(id: 300, [1, 2]).encoded()]) {
+    package static let mailFrame = FuzzTarget(
+        "MessageBatchFrame", corpus: [MessageBatchFrame(id: 300, [1, 2]).encoded()]
+    ) {
         bytes in
         guard let mail = try? MessageBatchFrame.decode(bytes) else { return nil }
         return (try? MessageBatchFrame.decode(mail.encoded())) == mail ? nil : "messages changed on their way"

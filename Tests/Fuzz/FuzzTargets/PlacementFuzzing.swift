@@ -88,7 +88,10 @@ extension FuzzTarget {
             let constants = ClusterConstants(
                 cluster: cluster, ring: HashRing(partitionCount: 2, seed: (1, 2))!, formats: formats)
             let commands: [[Command]] = [
-                [.initialize(constants, ClusterSettings(), store: firstInstance.store, profile), .confirm(firstInstance)],
+                [
+                    .initialize(constants, ClusterSettings(), store: firstInstance.store, profile),
+                    .confirm(firstInstance),
+                ],
                 [
                     .register(
                         Registration(

@@ -28,7 +28,9 @@ extension FuzzTarget {
     }
 
     /// A replica's decoded response round-trips, and the sender can process it.
-    package static let snapshotReply = FuzzTarget("SnapshotAnswer", corpus: snapshotReplies.map { $0.encoded() }) {
+    package static let snapshotReply = FuzzTarget(
+        "SnapshotAnswer", corpus: snapshotReplies.map { $0.encoded() }
+    ) {
         bytes in
         guard var answer = try? SnapshotReply.decode(bytes) else { return nil }
         guard (try? SnapshotReply.decode(answer.encoded())) == answer else {

@@ -28,7 +28,8 @@ extension FuzzTarget {
     }
 
     /// A control entry in a journal row has a unique encoding.
-    package static let controlEntry = FuzzTarget("ControlEntry", corpus: controlEntries.map { $0.encoded() }) {
+    package static let controlEntry = FuzzTarget("ControlEntry", corpus: controlEntries.map { $0.encoded() })
+    {
         bytes in
         var reader = ByteReader(bytes)
         guard let control = try? ControlEntry.decode(&reader) else { return nil }
@@ -87,7 +88,8 @@ extension FuzzTarget {
     package static let logScan = FuzzTarget("LogScan", corpus: logs) { bytes in
         let scan = WALScan(bytes)
         let frames = max(0, bytes.count - 32) / (24 + 512)
-        return scan.validFrameCount + scan.trailingCommitCount <= frames ? nil : "more frames than fit: \(scan)"
+        return scan.validFrameCount + scan.trailingCommitCount <= frames
+            ? nil : "more frames than fit: \(scan)"
     }
 
     private static let rows: [[UInt8]] = [1, 2, 3].flatMap { version in

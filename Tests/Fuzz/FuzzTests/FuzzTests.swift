@@ -157,7 +157,9 @@ struct FuzzTests {
             if reads { found.insert(place.joined(separator: "/")) }
         }
         #expect(found.count > 10)
-        for file in found { #expect(Self.targetsByFile[file] != nil, "\(file).swift decodes, and is not fuzzed") }
+        for file in found {
+            #expect(Self.targetsByFile[file] != nil, "\(file).swift decodes, and is not fuzzed")
+        }
         let names = Set(FuzzTarget.all.map(\.name))
         for (file, target) in Self.targetsByFile { #expect(names.contains(target), "\(file): \(target)") }
     }

@@ -251,7 +251,8 @@ struct AccessMatrixTests {
             #expect(try await status("DELETE", "/access/shop", Self.operatorToken) == 200)
             #expect(try await status("GET", "/actors/counter/org-1/a") == 401)
             #expect(try await status("GET", "/audit", Self.operatorToken) == 200)
-            let audit = try await http.request("GET", "/audit", headers: [Self.bearer(Self.operatorToken)]).body
+            let audit = try await http.request("GET", "/audit", headers: [Self.bearer(Self.operatorToken)])
+                .body
             #expect(audit.contains(#""command":"tokens revoke shop","result":"done""#), "\(audit)")
             #expect(audit.contains(#""command":"cancel""#), "\(audit)")
             #expect(!audit.contains(token))
@@ -285,7 +286,8 @@ struct AccessMatrixTests {
             #expect(try await http.request("GET", "/cluster").body == #"{"member":false}"#)
             #expect(try await http.request("GET", "/healthz").body == #"{"status":"ok"}"#)
             #expect(
-                try await http.request("GET", "/healthz", headers: [Self.bearer(token)]).body.contains("kinds"))
+                try await http.request("GET", "/healthz", headers: [Self.bearer(token)]).body.contains(
+                    "kinds"))
             let whole = try await http.request("GET", "/cluster", headers: [Self.bearer(token)]).body
             #expect(whole == #"{"member":false,"node":1}"#)
         }
@@ -306,7 +308,8 @@ struct AccessMatrixTests {
         try await Self.withGateway { running, make in
             let token = try await make(#"{"may":"call","kinds":"counter","keys":"org-1/*"}"#)
             let http = try await running.connect()
-            #expect(try await http.request("GET", "/cluster/map", headers: [Self.bearer(token)]).status == 200)
+            #expect(
+                try await http.request("GET", "/cluster/map", headers: [Self.bearer(token)]).status == 200)
         }
     }
 

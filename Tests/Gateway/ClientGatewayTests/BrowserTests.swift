@@ -75,7 +75,8 @@ import Testing
                 #expect(answer.headers["access-control-allow-origin"] == "https://shop.example")
                 #expect(answer.headers["vary"] == "Origin")
             }
-            try await http.send(RawWebSocket.upgradeRequest.replacing("\r\n\r\n", with: "\r\n\(origin)\r\n\r\n"))
+            try await http.send(
+                RawWebSocket.upgradeRequest.replacing("\r\n\r\n", with: "\r\n\(origin)\r\n\r\n"))
             #expect(try await http.takeResponse().status == 101)
         }
     }

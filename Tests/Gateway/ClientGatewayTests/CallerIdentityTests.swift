@@ -90,8 +90,10 @@ struct CallerIdentityTests {
         try await withGateway { (running) async throws in
             let large = "\"" + String(repeating: "x", count: 100 << 10) + "\""
             #expect(
-                try await sendRequest(running, "ann.call.newKey", "POST", "/actors/counter/a/actions/echo", large)
-                    .status == 200)
+                try await sendRequest(
+                    running, "ann.call.newKey", "POST", "/actors/counter/a/actions/echo", large
+                )
+                .status == 200)
             verifier.hasNewKey.withLock { $0 = false }
             let open = try await openSocket(running, "bob.call.")
             #expect(try await open.takeText().contains("output"))
@@ -135,7 +137,8 @@ struct CallerIdentityTests {
             case .storedTokenRevoked:
                 _ = try await sendRequest(running, AccessMatrixTests.operatorToken, "DELETE", "/access/ann")
             case .subjectRevoked:
-                _ = try await sendRequest(running, AccessMatrixTests.operatorToken, "DELETE", "/access/jwt:ann")
+                _ = try await sendRequest(
+                    running, AccessMatrixTests.operatorToken, "DELETE", "/access/jwt:ann")
             case .keyWithdrawn: verifier.isKeyWithdrawn.withLock { $0 = true }
             }
             #expect(try await waiting.takeResponse().status == 401)
@@ -153,7 +156,9 @@ struct CallerIdentityTests {
     @Test("A waiting request ends when its token expires")
     func aWaitingRequestEndsWhenItsTokenExpires() async throws {
         try await withGateway { (running) async throws in
-            #expect(try await sendRequest(running, "ann.call.brief", "POST", "/actors/counter/a/await").status == 401)
+            #expect(
+                try await sendRequest(running, "ann.call.brief", "POST", "/actors/counter/a/await").status
+                    == 401)
         }
     }
 
@@ -193,7 +198,9 @@ struct CallerIdentityTests {
     func aFollowerReceivesOnlyTheStateAndTheStatusOfTheRun() async throws {
         try await withGateway { (running) async throws in
             let actor = #"{"state":1,"input":"private","run":{"status":"waiting","steering":["private"]}}"#
-            let sockets = [try await openSocket(running, "ann.follow."), try await openSocket(running, "bob.read.")]
+            let sockets = [
+                try await openSocket(running, "ann.follow."), try await openSocket(running, "bob.read."),
+            ]
             for socket in sockets {
                 try await socket.send(.subscribe(id: 2, counter("a"), event: ClientWire.changesEvent))
                 for _ in 0..<2 { _ = try await socket.takeText() }

@@ -114,14 +114,16 @@ import Testing
             let unknown = try await http.request("POST", "/actors/counter/a/actions/nope")
             #expect(unknown.status == 404 && unknown.body.contains("increment"))
             #expect(try await http.request("POST", "/actors/nope/a/actions/x").status == 404)
-            #expect(try await http.request("POST", "/actors/counter/a/queues/nope", #"{"body":1}"#).status == 404)
+            #expect(
+                try await http.request("POST", "/actors/counter/a/queues/nope", #"{"body":1}"#).status == 404)
             for bad in ["{", "nul", "[1,]", "\"\u{1}\"", "1 2"] {
                 let answer = try await http.request("POST", "/actors/counter/a/actions/echo", bad)
                 #expect(answer.status == 400 && answer.body.contains("validation_error"), "\(bad)")
             }
             let typed = try await http.request("POST", "/actors/counter/a/actions/increment", #""four""#)
             #expect(typed.status == 400 && typed.body.contains(#""field":"input""#))
-            #expect(try await http.request("POST", "/actors/counter/a/actions/count").body == #"{"output":0}"#)
+            #expect(
+                try await http.request("POST", "/actors/counter/a/actions/count").body == #"{"output":0}"#)
         }
     }
 
@@ -139,7 +141,8 @@ import Testing
             #expect(garbled.status == 400 && garbled.body.contains("UTF-8"))
             let long = String(repeating: "k", count: 256)
             #expect(
-                try await http.request("POST", path, "1", headers: ["Idempotency-Key: \(long)"]).status == 400)
+                try await http.request("POST", path, "1", headers: ["Idempotency-Key: \(long)"]).status == 400
+            )
         }
     }
 
@@ -184,7 +187,8 @@ import Testing
         }
     }
 
-    @Test("A half-close or a malformed request waits behind pipelined requests", arguments: ["", "?\r\n\r\n"])
+    @Test(
+        "A half-close or a malformed request waits behind pipelined requests", arguments: ["", "?\r\n\r\n"])
     func endOfInputWaitsBehindPipelinedRequests(tail: String) async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()

@@ -70,7 +70,8 @@ struct RequestTargetTests {
             let answer = try await http.request("POST", path, "1", headers: ["Content-Encoding: GZIP"])
             #expect(answer.status == 415 && answer.headers["accept-encoding"] == "identity")
             #expect(
-                try await http.request("POST", path, "1", headers: ["Content-Encoding: identity"]).status == 200)
+                try await http.request("POST", path, "1", headers: ["Content-Encoding: identity"]).status
+                    == 200)
         }
     }
 }

@@ -26,7 +26,8 @@ import Testing
     private static let body = "{\"id\": \"evt_1\",\n \"name\": \"Zoë\"}"
     private static let time: UInt64 = 1_700_000_000
     private static let stripeSignature = "4a73d806d27018904cb4d405c99437f111d97c4bdf0a0bdca606c016a1481e75"
-    private static let v0Signature: String = "v0=07aebdc6916b6e73fc409326640460400c04e67f1337545b0bfbb3c83feb3ee6"
+    private static let v0Signature: String =
+        "v0=07aebdc6916b6e73fc409326640460400c04e67f1337545b0bfbb3c83feb3ee6"
 
     static let samples: [Sample] =
         [

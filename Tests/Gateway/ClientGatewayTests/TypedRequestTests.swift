@@ -78,7 +78,8 @@ struct TypedRequestTests {
     func datesAreFormattedAsText() async throws {
         try await RunningGateway.with { running in
             let http = try await running.connect()
-            let answer = try await http.request("POST", "/actors/counter/a/actions/echo", "[804592800.5E+000]")
+            let answer = try await http.request(
+                "POST", "/actors/counter/a/actions/echo", "[804592800.5E+000]")
             #expect(answer.body == #"{"output":["2026-07-01T10:00:00.500Z"]}"#)
         }
     }

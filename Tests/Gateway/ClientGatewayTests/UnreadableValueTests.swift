@@ -13,7 +13,8 @@ import Testing
     @Test(
         "A14: a stored reply with invalid JSON becomes an error, in JSON and in CBOR",
         arguments: [
-            ("{\"total\":NaN}", "apus.v1.json"), (nestedArrays(64), "apus.v1.json"), (nestedArrays(64), "apus.v1.cbor"),
+            ("{\"total\":NaN}", "apus.v1.json"), (nestedArrays(64), "apus.v1.json"),
+            (nestedArrays(64), "apus.v1.cbor"),
         ])
     func invalidReplyBecomesError(value: String, encoding: String) async throws {
         try await RunningGateway.with { running in

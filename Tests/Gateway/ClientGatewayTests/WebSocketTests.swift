@@ -205,7 +205,8 @@ func counter(_ key: String...) -> ActorAddress {
                 try await socket.takeFrame()
                     == .event(id: 1, name: changes, payload: Payload("1"), at: "3.4"))
             await running.service.waitForSubscriptions(2)
-            #expect(running.service.startPositions == ["1.2", "3.4"] && running.service.subscriptionCount == 1)
+            #expect(
+                running.service.startPositions == ["1.2", "3.4"] && running.service.subscriptionCount == 1)
             running.service.broadcast(changes, of: counter("a"), Payload("2"), at: "5.6")
             #expect(
                 try await socket.takeFrame()

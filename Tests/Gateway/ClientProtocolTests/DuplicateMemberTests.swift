@@ -9,7 +9,8 @@ struct DuplicateMemberTests {
         "A member is a duplicate only within one object, however it is spelled",
         arguments: [
             (#"{"a":1,"b":2,"a" : 3}"#, true), (#"[{"x":{"a":1,"\u0061":2}}]"#, true),
-            ("{\(manyMembers),\"k7\":1}", true), (#"{"a":{"b":1},"c":[{"b":1}],"a":0}"#, true), ("{\(manyMembers)}", false),
+            ("{\(manyMembers),\"k7\":1}", true), (#"{"a":{"b":1},"c":[{"b":1}],"a":0}"#, true),
+            ("{\(manyMembers)}", false),
             (#"{"a":{"a":1},"b":[{"a":1},{"a":"a"}]}"#, false), (#"{"a":"\"a\":{","b":"}"}"#, false),
         ])
     func duplicatesAreDetectedPerObject(json: String, isDuplicate: Bool) {

@@ -168,7 +168,9 @@ struct RoutingHarness {
     }
 
     /// Returns a client that is connected to node 1. Node 1 owns partition 0, and node 2 owns partition 1.
-    static func connectedToFirst(_ settings: RoutingCore.Settings = .init()) throws -> (RoutingHarness, ClientLinkID) {
+    static func connectedToFirst(
+        _ settings: RoutingCore.Settings = .init()
+    ) throws -> (RoutingHarness, ClientLinkID) {
         var harness = RoutingHarness(["n1:1"], settings)
         harness.connect()
         let (link, _) = try harness.nextConnection()

@@ -40,7 +40,8 @@ import Testing
 
     private func rejectNext(_ harness: inout RoutingHarness) throws {
         let (link, _) = try harness.nextConnection()
-        harness.withCore { core, now, effects in core.tlsFailed(link, because: "expired", now: now, &effects) }
+        harness.withCore { core, now, effects in core.tlsFailed(link, because: "expired", now: now, &effects)
+        }
     }
 
     @Test("Requests and subscriptions fail with the cause when TLS fails at every seed")

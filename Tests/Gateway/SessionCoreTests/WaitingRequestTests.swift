@@ -6,7 +6,8 @@ import Testing
 @Suite("Waiting requests of a connection") struct WaitingRequestTests {
     private var session: ClientSession
     private let target: ActorAddress
-    private static let waitingOperation = RequestFrame.Operation.request(queue: "q", body: .null, timeoutMillis: nil)
+    private static let waitingOperation = RequestFrame.Operation.request(
+        queue: "q", body: .null, timeoutMillis: nil)
 
     init() throws {
         var limits = SessionLimits()
@@ -31,7 +32,9 @@ import Testing
         let (mayRead, call) = (session.mayRead(), send(8, .get))
         #expect(mayRead && call == nil)
         _ = session.receive(.cancel(id: 1))
-        let (large, small) = (send(9, Self.waitingOperation, bytes: 996), send(10, Self.waitingOperation, bytes: 995))
+        let (large, small) = (
+            send(9, Self.waitingOperation, bytes: 996), send(10, Self.waitingOperation, bytes: 995)
+        )
         #expect(large == "too_many_waiting" && small == nil)
         let abandoned = session.end().requests.map(\.rawValue).sorted()
         #expect(abandoned == [2, 3, 4, 5, 6, 8, 10])

@@ -258,6 +258,7 @@ private struct Limit {
 
     private static func groupedDigits(_ number: Int) -> String {
         number < 1_000
-            ? String(number) : groupedDigits(number / 1_000) + "," + String(1_000 + number % 1_000).dropFirst()
+            ? String(number)
+            : groupedDigits(number / 1_000) + "," + String(1_000 + number % 1_000).dropFirst()
     }
 }

@@ -45,7 +45,9 @@ struct PageTests {
         let ways = WalkthroughReferences(page: page)
         #expect(ways.count >= 5, "a request, a step, a failover, a message to another actor, and a database")
         for page in sources where page.path.hasSuffix(".md") && page.text.contains(".swift: ") {
-            for breach in WalkthroughReferences(page: page).violations(among: sources) { Issue.record("\(breach)") }
+            for breach in WalkthroughReferences(page: page).violations(among: sources) {
+                Issue.record("\(breach)")
+            }
         }
     }
 

@@ -34,7 +34,10 @@ struct ScriptTests {
                 PRAGMA foreign_key_check; PRAGMA foreign_keys=ON; PRAGMA defer_foreign_keys=OFF;
                 """, [1, 2]
             ),
-            ("PRAGMA foreign_keys=OFF;--> statement-breakpoint\n\(rebuildScript) PRAGMA foreign_keys=ON;", [1, 2]),
+            (
+                "PRAGMA foreign_keys=OFF;--> statement-breakpoint\n\(rebuildScript) PRAGMA foreign_keys=ON;",
+                [1, 2]
+            ),
             ("\u{FEFF}-- Your SQL goes here\r\nBEGIN; \(rebuildScript) COMMIT; -- done", [1, 2]),
             ("-- This is an empty migration.\n", [1, 2]), ("", [1, 2]),
             ("PRAGMA defer_foreign_keys = ON; \(rebuildScript)", [1, 2]),

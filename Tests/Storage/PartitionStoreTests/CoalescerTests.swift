@@ -93,7 +93,9 @@ private struct ReferenceStateStore {
 
     /// Writes and deletes pages directly, as a restore and a change that spans several records do.
     private func pageItems(_ pages: [[UInt8]: [UInt8]], _ random: inout SplitMix64) -> [TurnOperation] {
-        guard let count = try? PageItems.decodePageCount(pages[PageItems.countID]), count > 0 else { return [] }
+        guard let count = try? PageItems.decodePageCount(pages[PageItems.countID]), count > 0 else {
+            return []
+        }
         let id = PageItems.id(of: UInt32.random(in: 1...count, using: &random))
         let page = [UInt8](repeating: UInt8(random.next() & 255), count: PageDelta.pageBytes)
         return [

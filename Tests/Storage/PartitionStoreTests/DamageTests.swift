@@ -109,7 +109,8 @@ import Testing
         try PartitionStore.open(configuration).close()
         try FileManager.default.removeItem(atPath: scratch.subpath("data") + "/lanes/0/journal.db-wal")
         let file = "lanes/0/journal.db"
-        let pages = try Data(contentsOf: URL(fileURLWithPath: scratch.subpath("data") + "/" + file)).count / 4_096
+        let pages =
+            try Data(contentsOf: URL(fileURLWithPath: scratch.subpath("data") + "/" + file)).count / 4_096
         #expect(pages > 10)
         for offset in Array(24..<60) + (0..<pages).map({ $0 * 4_096 + 3 }) {
             try corruptFile(file) { $0[offset] ^= 1 << UInt8(offset & 7) }
@@ -148,7 +149,8 @@ import Testing
     @Test("An older journal beside a newer witness is damage (D19)")
     func olderJournalBesideNewerWitnessIsDamage() throws {
         let logs = try fill(4)
-        let old = try Data(contentsOf: URL(fileURLWithPath: scratch.subpath("data") + "/lanes/0/journal.db-wal"))
+        let old = try Data(
+            contentsOf: URL(fileURLWithPath: scratch.subpath("data") + "/lanes/0/journal.db-wal"))
         let more = try PartitionStore.open(.test(scratch.subpath("data"), partitions: 4))
         let listener = Listener()
         listener.start(more)

@@ -14,7 +14,8 @@ extension DiskHarness {
             case .commit(let commit, let isAfterFailure):
                 guard !isAfterFailure else { throw makeViolation("acknowledged after an error (R14)") }
                 try processEvents(commit)
-                recordEvent("durable \(commit.marks.map { "\($0.partition.rawValue):\($0.position.rawValue)" })")
+                recordEvent(
+                    "durable \(commit.marks.map { "\($0.partition.rawValue):\($0.position.rawValue)" })")
             case .read(let partition, let after, let records):
                 try check(records, partition, after)
             case .installed(let partition): installingPartitions.remove(partition)
@@ -91,8 +92,11 @@ extension DiskHarness {
             guard applied <= commitPositions[partition], Int(applied.rawValue) <= log.count else {
                 throw makeViolation("partition \(partition) has applied \(applied.rawValue), not committed")
             }
-            if expectedStates[partition].appliedPosition > applied { expectedStates[partition] = ModelState() }
-            for record in log[Int(expectedStates[partition].appliedPosition.rawValue)..<Int(applied.rawValue)] {
+            if expectedStates[partition].appliedPosition > applied {
+                expectedStates[partition] = ModelState()
+            }
+            for record in log[Int(expectedStates[partition].appliedPosition.rawValue)..<Int(applied.rawValue)]
+            {
                 expectedStates[partition].apply(record)
             }
             try compare(store, partition)
@@ -143,7 +147,8 @@ extension DiskHarness {
             markSnapshotCommitted(pendingEntries[count])
             count += 1
         }
-        recordEvent("found \(Self.text(found)), \(count) of \(pendingEntries.count) that were not acknowledged")
+        recordEvent(
+            "found \(Self.text(found)), \(count) of \(pendingEntries.count) that were not acknowledged")
         let promised = appendedLogs.logs.map(\.promisedEpoch)
         durableLogs = logs
         pendingEntries = []
@@ -159,7 +164,9 @@ extension DiskHarness {
     private func verifyRecoveredEpochs(_ store: PartitionStore, _ promised: [Epoch]) throws {
         for partition in 0..<partitions {
             let log = store.recoveredLog(of: PartitionID(partition))
-            guard log.promisedEpoch >= durableLogs.logs[partition].promisedEpoch, log.promisedEpoch <= promised[partition] else {
+            guard log.promisedEpoch >= durableLogs.logs[partition].promisedEpoch,
+                log.promisedEpoch <= promised[partition]
+            else {
                 throw makeViolation(
                     "the epoch \(durableLogs.logs[partition].promisedEpoch.rawValue) is forgotten (R18)")
             }
@@ -204,7 +211,8 @@ extension DiskHarness {
         self.store = store
         try verifyRecovery(store)
         store.start(
-            onCommit: { [callbacks] in callbacks.commit($0) }, onFailure: { [callbacks] in callbacks.fail($0) })
+            onCommit: { [callbacks] in callbacks.commit($0) },
+            onFailure: { [callbacks] in callbacks.fail($0) })
         nextBatch = 0
         batches = []
         for _ in 0..<10 { try step() }
@@ -218,7 +226,9 @@ extension DiskHarness {
             try StoreFile.replace(
                 configuration.directory + "/lanes/0/witness", with: Witness(sequence: 0, hash: 0).encoded())
         }
-        guard let place = disk.flipBit(configuration.directory + "/" + file, seed: random.next()) else { return }
+        guard let place = disk.flipBit(configuration.directory + "/" + file, seed: random.next()) else {
+            return
+        }
         recordEvent("byte \(place) of \(file) rots")
         let again: PartitionStore
         do throws(StoreError) {

@@ -34,7 +34,9 @@ final class DiskHarness {
         func read(_ partition: Int, after: LogPosition, _ records: [LogRecord]?) {
             state.withLock { $0.storeEvents.append(.read(partition, after: after, records)) }
         }
-        func recordInstall(_ partition: Int) { state.withLock { $0.storeEvents.append(.installed(partition)) } }
+        func recordInstall(_ partition: Int) {
+            state.withLock { $0.storeEvents.append(.installed(partition)) }
+        }
         func takeEvents() -> [StoreEvent] {
             state.withLock { state in
                 defer { state.storeEvents = [] }
@@ -215,7 +217,8 @@ final class DiskHarness {
         callbacks = CallbackRecorder()
         try verifyRecovery(opened)
         opened.start(
-            onCommit: { [callbacks] in callbacks.commit($0) }, onFailure: { [callbacks] in callbacks.fail($0) })
+            onCommit: { [callbacks] in callbacks.commit($0) },
+            onFailure: { [callbacks] in callbacks.fail($0) })
         nextBatch = 0
         batches = []
         return true
@@ -370,7 +373,9 @@ final class DiskHarness {
 
     private func survivingDurableCount(_ partition: Int) -> Int {
         var kept = Int.max
-        for case .truncate(partition, let position) in pendingEntries { kept = min(kept, Int(position.rawValue)) }
+        for case .truncate(partition, let position) in pendingEntries {
+            kept = min(kept, Int(position.rawValue))
+        }
         return kept
     }
 }

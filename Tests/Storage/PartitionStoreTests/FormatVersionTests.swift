@@ -38,7 +38,9 @@ struct FormatVersionTests {
 
     private func firstLine() throws -> String {
         String(
-            try String(contentsOfFile: scratch.subpath("data/identity"), encoding: .utf8).prefix { $0 != "\n" })
+            try String(contentsOfFile: scratch.subpath("data/identity"), encoding: .utf8).prefix {
+                $0 != "\n"
+            })
     }
 
     private func tableVersion() throws -> String? {
@@ -153,7 +155,8 @@ struct FormatVersionTests {
     @Test("An examination does not call a directory of a newer release damaged")
     func examinationDoesNotCallDirectoryOfNewerReleaseDamaged() throws {
         try append(creationBody("a"))
-        try "apus-store 5\n".write(toFile: scratch.subpath("data/identity"), atomically: true, encoding: .utf8)
+        try "apus-store 5\n".write(
+            toFile: scratch.subpath("data/identity"), atomically: true, encoding: .utf8)
         let found = try StoreExamination(of: scratch.subpath("data"))
         let expected = StoreError.newerFormat(what: "the identity file", found: 5, newest: 4)
         #expect(found.hasNewerFormat && found.faults == [expected.description])

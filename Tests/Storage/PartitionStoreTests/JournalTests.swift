@@ -17,11 +17,17 @@ import Testing
         retention.add(sequence: 3, bytes: 10, marks: [mark(1, 2)])
         func trim(_ synced: (PartitionID) -> LogPosition) -> UInt64? { retention.trim(synced: synced)?.last }
         #expect(trim { $0 == PartitionID(0) ? LogPosition(rawValue: 9) : .zero } == nil)
-        #expect(retention.partitionsToCheckpoint(target: 0) { _ in .zero } == [PartitionID(0), PartitionID(1)])
         #expect(
-            retention.partitionsToCheckpoint(target: 0) { LogPosition(rawValue: $0 == PartitionID(0) ? 1 : 5) }
+            retention.partitionsToCheckpoint(target: 0) { _ in .zero } == [PartitionID(0), PartitionID(1)])
+        #expect(
+            retention.partitionsToCheckpoint(target: 0) {
+                LogPosition(rawValue: $0 == PartitionID(0) ? 1 : 5)
+            }
                 == [PartitionID(0)])
-        #expect(retention.partitionsToCheckpoint(target: 20) { LogPosition(rawValue: $0 == PartitionID(0) ? 1 : 5) } == [])
+        #expect(
+            retention.partitionsToCheckpoint(target: 20) {
+                LogPosition(rawValue: $0 == PartitionID(0) ? 1 : 5)
+            } == [])
         #expect(trim { _ in LogPosition(rawValue: 1) } == 1)
         #expect(retention.bytes == 20)
         #expect(trim { _ in LogPosition(rawValue: 1) } == nil)

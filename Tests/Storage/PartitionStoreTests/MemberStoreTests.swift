@@ -90,20 +90,24 @@ import Testing
                 return "opened"
             } catch { return "\(error)" }
         }
-        let alone = errorMessage { () throws(StoreError) in try Self.open(scratch.subpath("alone"), as: member) }
+        let alone = errorMessage { () throws(StoreError) in
+            try Self.open(scratch.subpath("alone"), as: member)
+        }
         #expect(alone.contains("a single node") && alone.contains("empty directory"))
         let unasked = errorMessage { () throws(StoreError) in
             try PartitionStore.open(StoreConfiguration(directory: scratch.subpath("member")))
         }
         #expect(unasked.contains("belongs to node 2") && unasked.contains("--mesh"))
         for other in [try Self.member(8), try Self.member(node: 8), try Self.member(store: 8)] {
-            let text = errorMessage { () throws(StoreError) in try Self.open(scratch.subpath("member"), as: other)
+            let text = errorMessage { () throws(StoreError) in
+                try Self.open(scratch.subpath("member"), as: other)
             }
             #expect(text.contains("two data directories were mixed"))
         }
         var ring = member
         ring.ring = try #require(HashRing(partitionCount: 4, seed: (5, 7)))
-        let seed = errorMessage { () throws(StoreError) in try Self.open(scratch.subpath("member"), as: ring) }
+        let seed = errorMessage { () throws(StoreError) in try Self.open(scratch.subpath("member"), as: ring)
+        }
         #expect(seed.contains("hash seed"))
         // The failed attempts did not modify the directories.
         #expect(try PartitionStore.storedIdentity(in: scratch.subpath("alone"))?.incarnation.rawValue == 1)

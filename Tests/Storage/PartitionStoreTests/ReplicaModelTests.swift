@@ -158,7 +158,9 @@ private final class ReplicaCrashHarness {
             #expect(applied <= commitPositions[partition])
             for position in 0..<applied {
                 let actor = try store.actor(ActorID(rawValue: position + 1), in: id)
-                #expect(actor?.createdAt == currentLogs[partition].records[Int(position)].time, "what was committed")
+                #expect(
+                    actor?.createdAt == currentLogs[partition].records[Int(position)].time,
+                    "what was committed")
             }
         }
     }
@@ -181,7 +183,8 @@ private final class ReplicaCrashHarness {
         case 1:
             let last = UInt64.random(in: commitPositions[partition]...end.position.rawValue, using: &random)
             let position = LogPosition(rawValue: last)
-            addToModel(partition, .control(ControlEntry(partition: id, kind: .truncate(after: position))), time: 0)
+            addToModel(
+                partition, .control(ControlEntry(partition: id, kind: .truncate(after: position))), time: 0)
             return (id, .truncate(after: position))
         default:
             var log = LogMaker(partition, end: end)
@@ -192,7 +195,8 @@ private final class ReplicaCrashHarness {
                 let value = [UInt8](repeating: UInt8(nameCounter & 255), count: size)
                 log.end.time = UInt64(nameCounter)
                 let record = log.turn(
-                    nil, .create(address("A", "\(nameCounter)"), time: UInt64(nameCounter + 1)), .set(.state, value))
+                    nil, .create(address("A", "\(nameCounter)"), time: UInt64(nameCounter + 1)),
+                    .set(.state, value))
                 addToModel(partition, .record(record), time: log.end.time)
                 return record
             }

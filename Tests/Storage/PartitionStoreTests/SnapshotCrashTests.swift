@@ -84,7 +84,8 @@ import Testing
             let found = store.recoveredLog(of: partition)
             #expect(found.tail.base == header.mark, comment)
             #expect(found.tail.end == header.mark, comment)
-            #expect(try store.matchesState(owner.states, in: partition, through: header.mark.position), comment)
+            #expect(
+                try store.matchesState(owner.states, in: partition, through: header.mark.position), comment)
             #expect(try StoreFile.fileNames(in: path + "/incoming").isEmpty, comment)
             try store.close()
         }

@@ -207,7 +207,8 @@ import Testing
             return record
         }
         for index in [0, 1] { listener.waitUntilApplied(write(index, "a")) }
-        var shell: Connection? = try Connection(path: scratch.subpath("data/parts/0000/state.db"), create: false)
+        var shell: Connection? = try Connection(
+            path: scratch.subpath("data/parts/0000/state.db"), create: false)
         try shell?.execute("SELECT * FROM actor")
         let refused = DispatchSemaphore(value: 0)
         store.exportSnapshot(of: PartitionID(0), epoch: Epoch(rawValue: 1), epochs: []) { result in
@@ -303,7 +304,8 @@ import Testing
         let scratch = Scratch()
         let store = try PartitionStore.open(.test(scratch.subpath("data")))
         defer { try? store.close() }
-        try FileManager.default.createDirectory(atPath: scratch.subpath("own"), withIntermediateDirectories: true)
+        try FileManager.default.createDirectory(
+            atPath: scratch.subpath("own"), withIntermediateDirectories: true)
         let tables = StateStoreSet(partitionCount: 4, parts: scratch.subpath("own"), openMax: 16)
         defer { tables.shutDown() }
         for index in 0..<4 {

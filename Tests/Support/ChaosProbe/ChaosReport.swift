@@ -59,7 +59,10 @@ package struct ChaosReport: Sendable {
     /// The probe's exit code. It is 1 if operations were lost, duplicated or early, or if responses were
     /// inconsistent. It is 75 if the run is inconclusive or the cluster did not recover, and otherwise 0.
     package var exitCode: Int32 {
-        if lostCount + duplicateCount + earlyCount + contradictions > 0 || linearizability.explanation != nil { return 1 }
+        if lostCount + duplicateCount + earlyCount + contradictions > 0 || linearizability.explanation != nil
+        {
+            return 1
+        }
         return caveats.isEmpty ? 0 : 75
     }
 

@@ -40,10 +40,13 @@ package struct Outages: Hashable, Sendable {
             case "inject":
                 open[name] = occurrences.count
                 occurrences.append(
-                    FaultOccurrence(fault: line.fault, node: line.node, injectedAt: line.at * 1_000, healedAt: .max))
+                    FaultOccurrence(
+                        fault: line.fault, node: line.node, injectedAt: line.at * 1_000, healedAt: .max))
             case "struck": if let index = open[name] { occurrences[index].injectedAt = line.at * 1_000 }
             case "heal":
-                if let index = open.removeValue(forKey: name) { occurrences[index].healedAt = line.at * 1_000 }
+                if let index = open.removeValue(forKey: name) {
+                    occurrences[index].healedAt = line.at * 1_000
+                }
             default: break
             }
         }

@@ -126,8 +126,12 @@ struct ChaosReportTests {
         ]
         let faults = [fault(10, "kill", "inject"), fault(20, "kill", "heal")]
         let outage = report(faults: faults, calls: calls).outages[0]
-        #expect(outage.occurrences == 1 && outage.recoveryMicros == [2_000_000, 3_000_000] && outage.unrecoveredCount == 0)
-        #expect(outage.recoveryTime(percentile: 50) == 2_000_000 && outage.recoveryTime(percentile: 99) == 3_000_000)
+        #expect(
+            outage.occurrences == 1 && outage.recoveryMicros == [2_000_000, 3_000_000]
+                && outage.unrecoveredCount == 0)
+        #expect(
+            outage.recoveryTime(percentile: 50) == 2_000_000
+                && outage.recoveryTime(percentile: 99) == 3_000_000)
         #expect(outage.longestCall == 3_010_000)
     }
 
@@ -178,7 +182,8 @@ struct ChaosReportTests {
         let arguments = ["--faults", faults, "--calls", calls, "--load", silent, "--fact", "seed=7=8"]
         let report = try ProbeCommand.Report.parse(arguments).report()
         #expect(
-            report.faults.count == 1 && report.probeCount == 1 && report.loadsWithoutResults == ["load1.json"])
+            report.faults.count == 1 && report.probeCount == 1 && report.loadsWithoutResults == ["load1.json"]
+        )
         #expect(report.headerRows.map(\.value) == ["7=8"])
         _ = try write("calls", line + "\n{\n")
         #expect(throws: JSONLines.Unreadable(file: calls, line: 2)) {

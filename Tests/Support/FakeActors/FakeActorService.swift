@@ -121,7 +121,8 @@ package final class FakeActorService: ActorService {
         let (token, result) = state.withLock { state in
             let token = RequestToken(rawValue: state.nextToken)
             state.nextToken += 1
-            if let identity = request.identity?.withoutAcknowledgement, let known = state.cachedReplies[identity]
+            if let identity = request.identity?.withoutAcknowledgement,
+                let known = state.cachedReplies[identity]
             {
                 return (token, Optional(known))
             }

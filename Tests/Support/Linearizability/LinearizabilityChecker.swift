@@ -107,7 +107,9 @@ private struct LinearizationSearch<Model: SequentialModel> {
     /// Records the furthest return that blocked the search. The history stops being linearizable there, so
     /// the explanation ignores later events.
     private mutating func recordBlockingReturn(at place: Int) {
-        guard place > furthestReturn || place == furthestReturn && order.count > furthestOrder.count else { return }
+        guard place > furthestReturn || place == furthestReturn && order.count > furthestOrder.count else {
+            return
+        }
         furthestReturn = place
         furthestOrder = order.map(\.operation)
     }

@@ -34,7 +34,9 @@ extension Explanation: CustomStringConvertible {
 
     package var description: String {
         var lines = ["\(actor) is not linearizable. In order:"]
-        if prefix.count > Self.printedOperationsMax { lines.append("  (\(prefix.count - Self.printedOperationsMax) operations)") }
+        if prefix.count > Self.printedOperationsMax {
+            lines.append("  (\(prefix.count - Self.printedOperationsMax) operations)")
+        }
         lines += prefix.suffix(Self.printedOperationsMax).map { "  \($0)" }
         lines.append("Then the state is \(state), and there is no place for")
         lines.append("  \(blockedOperation)")

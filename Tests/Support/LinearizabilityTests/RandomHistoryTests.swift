@@ -115,7 +115,8 @@ struct RandomHistoryTests {
         let verdict = LinearizabilityChecker.check(history)
         #expect(verdict.isLinearizable, "seed \(seed): \(verdict)")
         let wrong = try #require(
-            RandomHistory.corrupted(history, using: &random) { input, _ in Model.impossibleOutput(for: input) })
+            RandomHistory.corrupted(history, using: &random) { input, _ in Model.impossibleOutput(for: input)
+            })
         #expect(LinearizabilityChecker.check(wrong).explanation != nil, "seed \(seed)")
     }
 
@@ -156,7 +157,9 @@ extension DedupCounter: RandomizableModel {
         random.next() % 3 == 0 ? .read : .increment(request: Int(random.next() % 20))
     }
 
-    static func plausibleOutput(for input: Input, using random: inout SplitMix64) -> Int { Int(random.next() % 6) }
+    static func plausibleOutput(for input: Input, using random: inout SplitMix64) -> Int {
+        Int(random.next() % 6)
+    }
     static func impossibleOutput(for input: Input) -> Int? { 99 }
 }
 
@@ -171,7 +174,9 @@ extension AppendList: RandomizableModel {
         return .elements((0..<count).map { _ in Int(random.next() % 3) })
     }
 
-    static func impossibleOutput(for input: Input) -> Output? { input == .read ? .elements([99]) : .count(99) }
+    static func impossibleOutput(for input: Input) -> Output? {
+        input == .read ? .elements([99]) : .count(99)
+    }
 }
 
 extension FirstInFirstOut: RandomizableModel {

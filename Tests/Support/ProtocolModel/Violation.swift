@@ -26,7 +26,9 @@ extension Model {
         if !nodes.contains(where: world.hasMember) { return .noCopy }
         for node in nodes {
             let replica = world[node]
-            if world.hasMember(node), let index = firstMissingIndex(in: replica.disk.log, of: world.acknowledgedLog) {
+            if world.hasMember(node),
+                let index = firstMissingIndex(in: replica.disk.log, of: world.acknowledgedLog)
+            {
                 return .lost(index: index, member: node)
             }
             guard replica.role == .owner else { continue }

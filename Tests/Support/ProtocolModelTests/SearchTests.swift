@@ -67,7 +67,8 @@ struct SearchTests {
     @Test("Random walks find no violation", arguments: LargeScope.walkScopes)
     func walksFindNoViolation(large: LargeScope) {
         let report = Model(scope: large.scope).walk(count: Budget.walkCount, seed: Budget.seed)
-        print("\(large.name): \(report.walkCount) walks, \(report.totalSteps) steps, from seed \(Budget.seed)")
+        print(
+            "\(large.name): \(report.walkCount) walks, \(report.totalSteps) steps, from seed \(Budget.seed)")
         guard let found = report.counterexample, let seed = report.seed else { return }
         Issue.record(
             """

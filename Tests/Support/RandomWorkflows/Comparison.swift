@@ -11,7 +11,8 @@ struct Comparison {
     /// The cancellation that permanently ended the run, if any.
     private let cancel: RandomNode.AppliedCommand?
 
-    init(run: ProgramRun, _ found: RandomNode.Outcome, _ world: EffectRecorder, _ given: [ProgramRun.Command]) {
+    init(run: ProgramRun, _ found: RandomNode.Outcome, _ world: EffectRecorder, _ given: [ProgramRun.Command])
+    {
         (self.run, self.actual, expected) = (run, found, Expectation(run.program))
         (successes, compensations) = (world.successes, world.compensations)
         interruptions = run.crashPoints.count + given.count { $0 == .pause || $0 == .stop }
@@ -81,7 +82,8 @@ struct Comparison {
         try check(actual.peerMessageCount, expected.sends, "messages sent")
         if expected.result != nil, cancel == nil {
             let taken = run.program.reduce(0) { $0 + $1.receivesMax } - actual.queuedMessageCount
-            try expect(expected.receives ~= taken, "\(taken) messages were taken, and not \(expected.receives)")
+            try expect(
+                expected.receives ~= taken, "\(taken) messages were taken, and not \(expected.receives)")
         }
         for place in Set(expected.effects.keys).union(successes.keys) {
             let once = expected.effects[place] ?? 0...0
@@ -100,7 +102,8 @@ struct Comparison {
         guard !run.program.contains(where: \.hasBranches) else { return }
         var seen: Set<String> = []
         let order = compensations.filter { seen.insert($0).inserted }
-        try expect(order == expected.compensationOrder, "undone was \(order), and not \(expected.compensationOrder)")
+        try expect(
+            order == expected.compensationOrder, "undone was \(order), and not \(expected.compensationOrder)")
     }
 
     /// Checks that no effect follows a cancellation, and that steps are compensated if and only if rollback
@@ -111,7 +114,8 @@ struct Comparison {
         }
         guard cancel.command == .cancel(rollback: true) else {
             return try expect(
-                compensations.count == cancel.compensationCountAfter, "steps were undone after the cancellation")
+                compensations.count == cancel.compensationCountAfter,
+                "steps were undone after the cancellation")
         }
         guard !run.program.contains(where: \.hasCheckpoints) else { return }
         for entry in actual.history
@@ -137,7 +141,8 @@ struct Comparison {
                 !Self.areInSiblingBranches(entry.path, rewind.targetPath)
             {
                 try expect(
-                    count > rewind.effectsBefore[entry.path, default: 0], "\(entry.path) was not performed again")
+                    count > rewind.effectsBefore[entry.path, default: 0],
+                    "\(entry.path) was not performed again")
             }
         }
     }

@@ -89,7 +89,9 @@ package struct Expectation {
             if isCertain {
                 pendingCompensations.removeSubrange(branch...)
             } else {
-                for index in pendingCompensations.indices[branch...] { pendingCompensations[index].isCertain = false }
+                for index in pendingCompensations.indices[branch...] {
+                    pendingCompensations[index].isCertain = false
+                }
             }
         case .loop(let times, let body):
             var sum = 0
@@ -114,7 +116,8 @@ package struct Expectation {
             return results.reduce(0) { sum, value in value.flatMap { value in sum.map { combine($0, value) } }
             }
         case .race(let winner, let loser):
-            let value = perform(winner, at: "\(place)/0", isCertain: isCertain, from: pendingCompensations.count)
+            let value = perform(
+                winner, at: "\(place)/0", isCertain: isCertain, from: pendingCompensations.count)
             _ = perform(loser, at: "\(place)/1", isCertain: false, from: pendingCompensations.count)
             return value
         case .attempt(let isUndone, let body):

@@ -143,7 +143,8 @@ struct RandomNode {
             steer(.resume)
         case .cancel(let rollback):
             steer(.cancel(rollback: rollback))
-            appliedCommands[lastRequestNumber] = AppliedCommand(command: command, effectsBefore: mockService.successes)
+            appliedCommands[lastRequestNumber] = AppliedCommand(
+                command: command, effectsBefore: mockService.successes)
         case .rewind(let pick, let toScope):
             let entries = Expectation(run.program).entries
             guard !entries.isEmpty else { return }
@@ -154,7 +155,8 @@ struct RandomNode {
             }
             steer(.rewind(step: path.joined(separator: "/")))
             appliedCommands[lastRequestNumber] = AppliedCommand(
-                command: command, targetPath: "/" + names.joined(separator: "/"), effectsBefore: mockService.successes)
+                command: command, targetPath: "/" + names.joined(separator: "/"),
+                effectsBefore: mockService.successes)
         case .stop:
             host.beginStop()
             runUntilIdle()
@@ -180,7 +182,8 @@ struct RandomNode {
         for operation in [ActorRequest.Operation.describe, .history] {
             sendRequest("scripted", "a", operation)
             runUntilIdle()
-            guard case .success(.document(let document))? = replies.results.withLock({ $0[lastRequestNumber] })
+            guard
+                case .success(.document(let document))? = replies.results.withLock({ $0[lastRequestNumber] })
             else {
                 return nil
             }
@@ -195,7 +198,8 @@ struct RandomNode {
         for (kind, key) in [("scripted", "a"), ("peer", "p")] {
             sendRequest(kind, key, .describe)
             runUntilIdle()
-            guard case .success(.document(let document))? = replies.results.withLock({ $0[lastRequestNumber] })
+            guard
+                case .success(.document(let document))? = replies.results.withLock({ $0[lastRequestNumber] })
             else {
                 continue
             }

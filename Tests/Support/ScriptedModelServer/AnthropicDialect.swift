@@ -126,7 +126,9 @@ struct AnthropicDialect: ModelDialect {
             blocks.append(
                 Block(
                     start: ["type": "thinking", "thinking": "", "signature": ""], deltas: deltas,
-                    completeBlock: ["type": "thinking", "thinking": .string(thinking), "signature": signature]))
+                    completeBlock: [
+                        "type": "thinking", "thinking": .string(thinking), "signature": signature,
+                    ]))
         }
         if !generation.text.isEmpty {
             blocks.append(

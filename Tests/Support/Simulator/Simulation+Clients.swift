@@ -24,9 +24,12 @@ extension Simulation {
                     .request(request, from: peer(line.from, seenBy: line.to)), time: time), at: line.to)
         case .reply(let reply):
             if case .map = reply.body, injectsFaults, randomBool(settings.extremes.lostMapPercent) { return }
-            performEffects(process.client.handle(.reply(reply, from: peer(line.from, seenBy: line.to))), at: line.to)
+            performEffects(
+                process.client.handle(.reply(reply, from: peer(line.from, seenBy: line.to))), at: line.to)
         case .handovers(let bytes):
-            do { performEffects(process.client.handle(.handOver(try Handover.decode(bytes))), at: line.to) } catch {
+            do {
+                performEffects(process.client.handle(.handOver(try Handover.decode(bytes))), at: line.to)
+            } catch {
                 checker.fail("m\(line.to) cannot read a handover of m\(line.from): \(error)")
             }
         case .gossip(let bytes):
@@ -35,7 +38,9 @@ extension Simulation {
             receiveGossip(bytes, line, process)
         case .replication(let bytes, let instance): replicate(bytes, from: instance, line.to, process)
         case .snapshot(let partition, let snapshot, let epoch, _):
-            if !install(snapshot, partition, epoch, line.to, process) { events.schedule(event, at: now + 500) }
+            if !install(snapshot, partition, epoch, line.to, process) {
+                events.schedule(event, at: now + 500)
+            }
         case .call(let request): handleCall(request, line.to, process)
         case .answer, .serverFrame: break
         case .clientFrame(let link, let frame): receiveAtGateway(frame, link, line, process)

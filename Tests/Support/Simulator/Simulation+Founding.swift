@@ -94,7 +94,8 @@ extension Simulation {
     }
 
     func join(_ index: Int, at member: Int) throws {
-        guard machines[index].disk.bootstrapper == nil, let founder = machines[member].disk.bootstrapper else {
+        guard machines[index].disk.bootstrapper == nil, let founder = machines[member].disk.bootstrapper
+        else {
             throw Violation("m\(index) cannot join at m\(member): it must be empty, and the other a member")
         }
         let registration = Registration(

@@ -31,7 +31,8 @@ extension Simulation {
     func endHandover(
         _ partition: PartitionID, _ epoch: Epoch, _ index: Int, _ process: SimulatedProcess
     ) {
-        guard let host = process.hosts[partition], host.isHandingOver, host.gatedReplies.isEmpty, host.reads.isEmpty
+        guard let host = process.hosts[partition], host.isHandingOver, host.gatedReplies.isEmpty,
+            host.reads.isEmpty
         else { return }
         performEffects(process.client.handle(.readyToHandOver(partition, epoch)), at: index)
     }

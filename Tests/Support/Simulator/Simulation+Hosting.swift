@@ -32,7 +32,8 @@ extension Simulation {
             return checker.fail(
                 "m\(index) leads p\(partition.rawValue) after \(end), its disk has \(stored.end)")
         }
-        process.hosts[partition] = SimulatedHost(epoch: epoch, state: stored.counterState, end: end, time: now)
+        process.hosts[partition] = SimulatedHost(
+            epoch: epoch, state: stored.counterState, end: end, time: now)
         append(kind: .epochStart, [], to: partition, index, process)
     }
 
@@ -158,7 +159,8 @@ extension Simulation {
         let mark = stored.record(at: stored.appliedPosition)?.mark ?? stored.base
         if let me = process.replication?.localInstance {
             let snapshot = PartitionSnapshot(
-                mark: mark, epochs: epochs.filter { $0.firstPosition <= mark.position }, counterState: stored.counterState,
+                mark: mark, epochs: epochs.filter { $0.firstPosition <= mark.position },
+                counterState: stored.counterState,
                 rows: stored.rows, time: stored.time)
             addTrace("m\(index) sends a snapshot of p\(partition.rawValue) up to \(mark) to \(replica)")
             send(

@@ -48,7 +48,9 @@ extension Simulation {
         }
     }
 
-    func receiveGossip(_ gossiped: [UInt8], _ line: SimulatedNetwork.DirectedLink, _ process: SimulatedProcess) {
+    func receiveGossip(
+        _ gossiped: [UInt8], _ line: SimulatedNetwork.DirectedLink, _ process: SimulatedProcess
+    ) {
         do { gossip(.message(try SwimMessage.decode(gossiped)), line.to, process) } catch {
             checker.fail("m\(line.to) cannot read the gossip of m\(line.from): \(error)")
         }

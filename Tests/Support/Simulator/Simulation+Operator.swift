@@ -12,7 +12,9 @@ extension Simulation {
             map, group: process.server.group, isLeader: process.server.isLeader,
             evidence: process.server.isLeader ? process.server.evidence() : [:],
             unfit: process.server.isLeader ? process.server.unfitNodes : [],
-            reports: { settings.extremes.reportsLogs ? reports($0, of: machines[index].disk.bootstrapper) : [] })
+            reports: {
+                settings.extremes.reportsLogs ? reports($0, of: machines[index].disk.bootstrapper) : []
+            })
         for decision in decisions {
             addTrace("controller at m\(index): \(decision)")
             switch decision {
@@ -27,7 +29,8 @@ extension Simulation {
             case .changeVoters(let change):
                 let token = process.nextToken
                 process.nextToken += 1
-                performEffects(process.client.handle(.changeVoters(token: token, Raft.Change(change))), at: index)
+                performEffects(
+                    process.client.handle(.changeVoters(token: token, Raft.Change(change))), at: index)
             case .spare: break
             case .handOver(let voter):
                 performOutput(process.server.handle(.handOver(to: voter), time: time), at: index)
@@ -140,7 +143,8 @@ extension Simulation {
     /// Replaces each disk that the cluster rejected with an empty one.
     private func replaceRejectedDisks() {
         for machine in machines where machine.rejectionReason != nil && machine.process == nil {
-            addTrace("m\(machine.index) was refused (\(machine.rejectionReason ?? "")) and gets an empty disk")
+            addTrace(
+                "m\(machine.index) was refused (\(machine.rejectionReason ?? "")) and gets an empty disk")
             replaceDisk(machine.index)
         }
     }

@@ -124,7 +124,9 @@ extension Simulation {
             send(.reply(reply), from: index, to: machine(peer, seenBy: index), isControl: true)
         }
         withChecker(at: index) { $0.observe(process.server, at: index) }
-        if let leader = output.newLeader { performEffects(process.client.handle(.elected(leader)), at: index) }
+        if let leader = output.newLeader {
+            performEffects(process.client.handle(.elected(leader)), at: index)
+        }
         guard output.hasMapChanged, let map = process.server.state.map else { return }
         withChecker(at: index) { $0.decide(map) }
         if wholeRun != nil { recordFailovers(map) }
@@ -178,7 +180,9 @@ extension Simulation {
                 }
                 process.replication?.handleOutcomes(requests, outcomes, now: now)
             case .unknown(let token):
-                if let order = process.operatorRequests.removeValue(forKey: token) { retryLater(order, index) }
+                if let order = process.operatorRequests.removeValue(forKey: token) {
+                    retryLater(order, index)
+                }
                 let requests = process.proposals.removeValue(forKey: token) ?? []
                 process.replication?.handleOutcomes(requests, nil, now: now)
             case .votersChanged: break
@@ -192,7 +196,8 @@ extension Simulation {
         stop(index, "refused: \(refusal)")
         switch refusal {
         case .otherCluster: checker.fail("D29: m\(index) is refused: \(refusal)")
-        case .staleIncarnation, .notUp: events.schedule(.start(machine: index), at: now + draw(10_000...500_000))
+        case .staleIncarnation, .notUp:
+            events.schedule(.start(machine: index), at: now + draw(10_000...500_000))
         default: machines[index].rejectionReason = "\(refusal)"
         }
     }

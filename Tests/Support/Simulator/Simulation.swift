@@ -230,7 +230,8 @@ package final class Simulation {
         case .exitAfterTrap(let machine, let number):
             if let node = processOrDefer(machine, number, event)?.node { exitAfterTrap(machine, node) }
         case .world(let call): completeServiceCall(call)
-        case .clientTurn(let index): if wholeRun == nil { startNextCall(index) } else { startNextRequest(index) }
+        case .clientTurn(let index):
+            if wholeRun == nil { startNextCall(index) } else { startNextRequest(index) }
         case .clientConnects(let client, let link, let machine): acceptClientConnection(client, link, machine)
         case .clientLinked(let client, let link, let isOpen): handleLinkChange(client, link, isOpen: isOpen)
         case .clientTick(let client): tickClient(client)

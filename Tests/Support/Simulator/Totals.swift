@@ -37,7 +37,9 @@ package struct Totals: Sendable {
     }
 
     /// A one-line summary of redirects and timeouts.
-    package var routingSummary: String { "clients followed \(redirects) redirects and gave \(timeoutCount) looks up" }
+    package var routingSummary: String {
+        "clients followed \(redirects) redirects and gave \(timeoutCount) looks up"
+    }
 
     /// A one-line summary of traps.
     package var trapSummary: String {

@@ -75,7 +75,8 @@ final class BackupSafetyTests {
         try await restore(to: "member")
         let directory = try MemberDirectory.open(scratchDirectory + "/member")
         let profile = NodeProfile(meshAddress: "127.0.0.1:1", clientAddress: "127.0.0.1:2")
-        let membership = try directory.bootstrap(BootstrapOptions(), profile: profile, at: Timestamp(rawValue: 2))
+        let membership = try directory.bootstrap(
+            BootstrapOptions(), profile: profile, at: Timestamp(rawValue: 2))
         let (_, stored) = try ConsensusStore.open(
             directory: directory.consensusDirectory, replica: membership.replica)
         #expect(try ClusterState.decode(stored.snapshot.state).map?.access == table)

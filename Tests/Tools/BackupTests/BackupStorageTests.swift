@@ -212,7 +212,8 @@ final class BackupStorageTests {
             }
             #expect(failure?.description.contains(advice) == true, "\(String(describing: failure))")
             #expect(
-                try await BackupRun(from: node, to: open(.folder).folder, rate: nil).run().partitionCount == 1)
+                try await BackupRun(from: node, to: open(.folder).folder, rate: nil).run().partitionCount == 1
+            )
         }
     }
 }

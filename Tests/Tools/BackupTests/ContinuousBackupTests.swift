@@ -113,7 +113,8 @@ private final class ShippingNode {
 
     /// Returns the times of the restored records of each partition.
     func restoredTimes(at second: UInt64? = nil, cluster: String? = nil) async throws -> [[UInt64]] {
-        let point = try await folder.restorePoint(at: second.map { Timeline.formattedTime($0 * 1_000_000) }, of: cluster)
+        let point = try await folder.restorePoint(
+            at: second.map { Timeline.formattedTime($0 * 1_000_000) }, of: cluster)
         let files = try await point.load(into: directory)
         defer { withExtendedLifetime(files) {} }
         return try [0, 1].map { index in
@@ -324,6 +325,7 @@ struct ContinuousBackupTests {
             ("1969-01-01", nil),
         ] as [(String, String?)])
     func restoreTimesAreExactOrRejected(text: String, expected: String?) {
-        #expect(RestorePoint.parseTime(text).map(Timeline.formattedTime) == expected.map { "2027-01-31T" + $0 })
+        #expect(
+            RestorePoint.parseTime(text).map(Timeline.formattedTime) == expected.map { "2027-01-31T" + $0 })
     }
 }

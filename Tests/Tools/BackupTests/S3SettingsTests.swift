@@ -63,16 +63,24 @@ struct S3SettingsTests {
     @Test(
         "Invalid settings are rejected",
         arguments: [
-            ("s3://", credentialVariables, "no valid bucket"), ("s3://id:password@bucket", credentialVariables, "no valid bucket"),
-            ("s3://localhost:9000/bucket", credentialVariables, "--s3-endpoint"), ("s3://bucket/../a", credentialVariables, "segments"),
+            ("s3://", credentialVariables, "no valid bucket"),
+            ("s3://id:password@bucket", credentialVariables, "no valid bucket"),
+            ("s3://localhost:9000/bucket", credentialVariables, "--s3-endpoint"),
+            ("s3://bucket/../a", credentialVariables, "segments"),
             ("s3://bucket", [:], "no S3 credentials"),
             (
                 "s3://bucket", ["AWS_WEB_IDENTITY_TOKEN_FILE": "t", "AWS_ROLE_ARN": "r"],
                 "AWS_ENDPOINT_URL_STS"
             ),
             ("s3://bucket", ["AWS_ACCESS_KEY_ID": "id"], "AWS_SECRET_ACCESS_KEY is not"),
-            ("s3://bucket", credentialVariables.merging(["AWS_ENDPOINT_URL": "localhost:9000"]) { $1 }, "http://HOST:PORT"),
-            ("s3://bucket", credentialVariables.merging(["AWS_REGION": "a.test/"]) { $1 }, "not a valid S3 region"),
+            (
+                "s3://bucket", credentialVariables.merging(["AWS_ENDPOINT_URL": "localhost:9000"]) { $1 },
+                "http://HOST:PORT"
+            ),
+            (
+                "s3://bucket", credentialVariables.merging(["AWS_REGION": "a.test/"]) { $1 },
+                "not a valid S3 region"
+            ),
         ] as [(String, [String: String], String)])
     func rejectsInvalidSettings(location: String, environment: [String: String], cause: String) throws {
         let options = try S3Options.parse([])

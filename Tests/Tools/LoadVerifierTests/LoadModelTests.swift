@@ -9,7 +9,8 @@ struct LoadModelTests {
         var model = LoadModel()
         for (counter, delta, total) in changes {
             model.record(
-                .increment(counter: counter, by: delta), .acknowledged(total: total), latency: .milliseconds(1))
+                .increment(counter: counter, by: delta), .acknowledged(total: total),
+                latency: .milliseconds(1))
         }
         for delta in unknown {
             model.record(.request(counter: 0, by: delta), .unknown("no answer"), latency: .seconds(60))
@@ -17,7 +18,8 @@ struct LoadModelTests {
         return model
     }
 
-    private func finalFindings(_ model: LoadModel, _ totals: [Int: Int], of counters: Int = 2) -> LoadFindings {
+    private func finalFindings(_ model: LoadModel, _ totals: [Int: Int], of counters: Int = 2) -> LoadFindings
+    {
         var model = model
         model.judge(counters: 0..<counters, totals)
         return model.violations

@@ -47,10 +47,12 @@ import Testing
             """#
         let document = try JSONDecoder().decode(ClusterDocument.self, from: Data(json.utf8))
         #expect(
-            ClusterText.summaryLines(document, .plain).map { $0.split(separator: " ").joined(separator: " ") } == [
-                "format version 2", "releases node 1: 0.3.0, supports format version 3", "node 2: unknown",
-                "format version 3 requires the new release to run on node 2",
-            ])
+            ClusterText.summaryLines(document, .plain).map { $0.split(separator: " ").joined(separator: " ") }
+                == [
+                    "format version 2", "releases node 1: 0.3.0, supports format version 3",
+                    "node 2: unknown",
+                    "format version 3 requires the new release to run on node 2",
+                ])
     }
 
     @Test("Nodes are printed as a table")

@@ -35,7 +35,8 @@ struct RunTextTests {
 
     @Test("A waiting run shows its wait and history")
     func aWaitingRunShowsItsWaitAndHistory() throws {
-        let runText = try Self.runText(run: Self.waitingRun, entries: Self.retriedStep, queues: #""approval":2"#)
+        let runText = try Self.runText(
+            run: Self.waitingRun, entries: Self.retriedStep, queues: #""approval":2"#)
         #expect(
             runText.lines(now: Self.now, .plain) == [
                 "order/o-1/a%20b  waiting for 1m 34s",
@@ -206,7 +207,8 @@ struct RunTextTests {
         let entry =
             #"{"sequence":1,"path":"a\u001b[2J","kind":"turn","at":"2026-11-23T03:43:26.417Z","#
             + #""status":"completed","value":"x\u001b[2J\u009b"}"#
-        let text = try Self.runText(run: Self.waitingRun, entries: entry).lines(now: Self.now, .plain).joined()
+        let text = try Self.runText(run: Self.waitingRun, entries: entry).lines(now: Self.now, .plain)
+            .joined()
         #expect(!text.unicodeScalars.contains { $0.properties.generalCategory == .control })
         #expect(text.contains(#""x\u001b[2J\u009b""#))
     }

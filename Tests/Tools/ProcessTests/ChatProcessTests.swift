@@ -40,7 +40,8 @@ extension ProcessTests {
                 try await fixture.kill(owner)
 
                 let next = #"{"body":{"content":"Hello"},"wait":true}"#
-                _ = try await fixture.sendRetrying(client, .POST, "\(Self.actor)/queues/prompts", next, key: "next")
+                _ = try await fixture.sendRetrying(
+                    client, .POST, "\(Self.actor)/queues/prompts", next, key: "next")
                 let answers =
                     try await call("transcript", "null")?.elements?.compactMap { $0["answer"] } ?? []
                 #expect(answers.map { $0["status"]?.string } == ["stopped", "completed"])

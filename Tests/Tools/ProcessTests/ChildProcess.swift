@@ -181,7 +181,9 @@ final class ProcessOutput: Sendable {
         }
         close(descriptor)
         state.withLock { state in
-            if !state.partialLine.isEmpty { Self.add(String(decoding: state.partialLine, as: UTF8.self), &state) }
+            if !state.partialLine.isEmpty {
+                Self.add(String(decoding: state.partialLine, as: UTF8.self), &state)
+            }
             state.isAtEnd = true
             for watcher in state.watchers { watcher.promise.fulfil(nil) }
             state.watchers = []

@@ -199,7 +199,8 @@ final class ClusterFixture: LoadTarget {
 
     /// Creates a join token on the first node.
     func createJoinToken(_ client: HTTPClient) async throws -> String {
-        try await postCommand(client, allMembers[0], "/cluster/tokens", #"{"uses": 9}"#).json["token"] as? String ?? ""
+        try await postCommand(client, allMembers[0], "/cluster/tokens", #"{"uses": 9}"#).json["token"]
+            as? String ?? ""
     }
 
     /// Joins a node to the first node's cluster.

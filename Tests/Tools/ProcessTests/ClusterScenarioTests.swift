@@ -139,7 +139,8 @@ extension ProcessTests {
         }
 
         private func cut(
-            _ fixture: ClusterFixture, _ counting: CounterWorkload, _ attempted: CounterWorkload, _ command: String,
+            _ fixture: ClusterFixture, _ counting: CounterWorkload, _ attempted: CounterWorkload,
+            _ command: String,
             isolatedNodes: [Int], isLong: Bool = false
         ) async throws {
             let network = try #require(fixture.network)

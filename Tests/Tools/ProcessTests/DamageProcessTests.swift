@@ -16,7 +16,8 @@ extension ProcessTests {
         func journalDamageIsNeverSilent() async throws {
             try await ProcessFixture.with { fixture in
                 let expectedStates = try await fill(fixture)
-                try FileManager.default.moveItem(atPath: fixture.dataDirectory, toPath: fixture.directory + "/kept")
+                try FileManager.default.moveItem(
+                    atPath: fixture.dataDirectory, toPath: fixture.directory + "/kept")
                 #expect(try await servesAfterDamage(fixture, expectedStates, rollBack: false) { _ in })
                 // The journal alone restores the state store changes that a power failure lost.
                 #expect(try await servesAfterDamage(fixture, expectedStates, rollBack: true) { _ in })
@@ -25,7 +26,9 @@ extension ProcessTests {
                 for file in ["journal.db-wal", "journal.db"] {
                     for number in 0..<16 {
                         let place = UInt64.random(in: 0 ... .max, using: &random)
-                        let isServed = try await servesAfterDamage(fixture, expectedStates, rollBack: number % 4 > 0) {
+                        let isServed = try await servesAfterDamage(
+                            fixture, expectedStates, rollBack: number % 4 > 0
+                        ) {
                             lane in
                             try Self.modifyFile(lane + "/" + file) { bytes in
                                 let bit = place % (UInt64(bytes.count) * 8)
@@ -35,7 +38,8 @@ extension ProcessTests {
                         if !isServed { refused += 1 }
                     }
                     for share in [0.0, 0.3, 0.6, 0.9] {
-                        let isServed = try await servesAfterDamage(fixture, expectedStates, rollBack: false) { lane in
+                        let isServed = try await servesAfterDamage(fixture, expectedStates, rollBack: false) {
+                            lane in
                             try Self.modifyFile(lane + "/" + file) { bytes in
                                 bytes.removeLast(bytes.count - Int(Double(bytes.count) * share))
                             }
@@ -86,7 +90,9 @@ extension ProcessTests {
             _ damage: (_ lane: String) throws -> Void
         ) async throws -> Bool {
             let files = FileManager.default
-            if files.fileExists(atPath: fixture.dataDirectory) { try files.removeItem(atPath: fixture.dataDirectory) }
+            if files.fileExists(atPath: fixture.dataDirectory) {
+                try files.removeItem(atPath: fixture.dataDirectory)
+            }
             try files.copyItem(atPath: fixture.directory + "/kept", toPath: fixture.dataDirectory)
             if rollBack {
                 for name in try files.contentsOfDirectory(atPath: fixture.dataDirectory + "/parts") {

@@ -249,8 +249,9 @@ extension ProcessTests {
         }
 
         /// Starts runs that wait for a message and for a timer, and returns their descriptions.
-        private func startWaitingRuns(_ fixture: ProcessFixture) async throws -> [(path: String, before: TestResponse)]
-        {
+        private func startWaitingRuns(
+            _ fixture: ProcessFixture
+        ) async throws -> [(path: String, before: TestResponse)] {
             var waiting: [(path: String, before: TestResponse)] = []
             for (path, wanted) in [("/actors/order/o", "waiting"), ("/actors/emailDrip/e", "sleeping")] {
                 _ = try await fixture.sendRetrying(client, .PUT, path)

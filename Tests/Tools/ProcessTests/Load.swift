@@ -87,7 +87,9 @@ final class Load: Sendable {
         return (number, "counter/c\(number / Self.changesPerCounter)")
     }
 
-    private func recordReply(_ counter: String, _ delta: Int?, _ total: Int?, began: Int, _ answer: TestResponse) throws {
+    private func recordReply(
+        _ counter: String, _ delta: Int?, _ total: Int?, began: Int, _ answer: TestResponse
+    ) throws {
         guard let total else { throw UnexpectedResponse(request: counter, response: answer) }
         let reply = Evidence.CounterReply(
             counter: counter, delta: delta, total: total, startTime: began, endTime: nextLogicalTime())
@@ -99,7 +101,8 @@ final class Load: Sendable {
         let delta = Int.random(in: 1...9, using: &random)
         let path = "/actors/\(counter)/actions/increment"
         let began = nextLogicalTime()
-        let answer = try await fixture.sendRetrying(client, .POST, path, "\(delta)", key: "increment-\(number)")
+        let answer = try await fixture.sendRetrying(
+            client, .POST, path, "\(delta)", key: "increment-\(number)")
         try expect(answer, 200, to: path)
         try recordReply(counter, delta, answer.json["output"] as? Int, began: began, answer)
         try await Task.sleep(for: .milliseconds(5))
@@ -260,7 +263,9 @@ final class Load: Sendable {
             (answer.json["state"] as? [String: Any])?["processed"] as? Int ?? 0 >= jobs.count
                 || (answer.json["run"] as? [String: Any])?["status"] as? String == "failed"
         }
-        observations.withLock { $0.jobs.append(Evidence.Jobs(worker: path, sentPaths: jobs, processedCount: 0)) }
+        observations.withLock {
+            $0.jobs.append(Evidence.Jobs(worker: path, sentPaths: jobs, processedCount: 0))
+        }
     }
 
     /// Injects random faults into the mock services.

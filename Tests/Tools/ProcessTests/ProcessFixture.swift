@@ -129,7 +129,8 @@ final class ProcessFixture: LoadTarget {
             // Avoid a busy loop while the node is down.
             try await Task.sleep(for: .milliseconds(5))
         }
-        throw DeadlineExceeded(expectation: "an answer to \(method) \(path) (last: \(last))", limit: .seconds(90))
+        throw DeadlineExceeded(
+            expectation: "an answer to \(method) \(path) (last: \(last))", limit: .seconds(90))
     }
 }
 

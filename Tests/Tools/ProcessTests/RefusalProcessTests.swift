@@ -127,7 +127,8 @@ extension ProcessTests {
             let copy = fixture.directory + "/copy"
             // Suspend the node, so that no file changes during the copy.
             original.send(SIGSTOP)
-            try FileManager.default.copyItem(atPath: fixture.allMembers[lastIndex].dataDirectory, toPath: copy)
+            try FileManager.default.copyItem(
+                atPath: fixture.allMembers[lastIndex].dataDirectory, toPath: copy)
             original.send(SIGCONT)
             try await increment(fixture, to: 2)
             let again = fixture.directory + "/again"

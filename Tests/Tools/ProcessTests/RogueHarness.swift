@@ -32,11 +32,14 @@ final class RogueHarness: Sendable {
     /// Returns a harness for the same actors on other ports.
     func moved(to port: @escaping @Sendable (Int) -> Int) -> RogueHarness {
         RogueHarness(
-            marks: markerFolder, changes: changeCounts.withLock { $0 }, awaitingMessage: awaitingMessage.withLock { $0 },
+            marks: markerFolder, changes: changeCounts.withLock { $0 },
+            awaitingMessage: awaitingMessage.withLock { $0 },
             port: port)
     }
 
-    func writeMarker(_ name: String) throws { try Data().write(to: URL(fileURLWithPath: markerFolder + "/" + name)) }
+    func writeMarker(_ name: String) throws {
+        try Data().write(to: URL(fileURLWithPath: markerFolder + "/" + name))
+    }
 
     private func sendRequest(
         _ client: HTTPClient, _ method: HTTPMethod, _ path: String, _ body: String = "", at number: Int = 0
@@ -56,7 +59,9 @@ final class RogueHarness: Sendable {
             #expect(run["status"] as? String == cell.expectedStatus, "\(cell): \(run)")
             guard cell.expectedStatus == "quarantined" else { return }
             let reason = run["reason"] as? String ?? ""
-            #expect(reason.contains(cell.expectedLocation) && reason.contains("rogue/\(cell.key)"), "\(cell): \(reason)")
+            #expect(
+                reason.contains(cell.expectedLocation) && reason.contains("rogue/\(cell.key)"),
+                "\(cell): \(reason)")
         }
     }
 

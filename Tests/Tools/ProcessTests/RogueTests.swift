@@ -16,7 +16,9 @@ extension ProcessTests {
             try FileManager.default.createDirectory(atPath: marks, withIntermediateDirectories: true)
             defer { try? FileManager.default.removeItem(atPath: marks) }
             var setup = ClusterFixture.Setup()
-            (setup.program, setup.environment, setup.logLevel) = ("RogueNode", ["ROGUE_MARKS": marks], "warning")
+            (setup.program, setup.environment, setup.logLevel) = (
+                "RogueNode", ["ROGUE_MARKS": marks], "warning"
+            )
             setup.bootstrapBody = #"{"partitions": 32}"#
             try await ClusterFixture.with(setup) { fixture in
                 try await fixture.waitUntilBalanced(HTTPClient())
@@ -38,7 +40,9 @@ extension ProcessTests {
                 try harness.writeMarker("fixed")
                 try await fixture.startNode(environment: environment)
                 let again = try await fixture.port()
-                let count = RogueCell.all.count { $0.expectedStatus == "quarantined" && $0.bug.place != .onCreate }
+                let count = RogueCell.all.count {
+                    $0.expectedStatus == "quarantined" && $0.bug.place != .onCreate
+                }
                 let reported = try await Self.runCommand(
                     ["runs", "recover", "--kind", "rogue", "--status", "quarantined", "--by", "ada"],
                     at: again)

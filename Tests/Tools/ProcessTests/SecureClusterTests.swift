@@ -16,7 +16,8 @@ extension ProcessTests {
         private var nodes: [ChildProcess] = []
 
         init() throws {
-            try FileManager.default.createDirectory(atPath: scratchDirectory, withIntermediateDirectories: true)
+            try FileManager.default.createDirectory(
+                atPath: scratchDirectory, withIntermediateDirectories: true)
         }
 
         deinit {
@@ -68,7 +69,8 @@ extension ProcessTests {
             let second = try await member()
             let third = try await member(["--join", first, "--token-file", tokenFile])
             let trust = ["--ca-file", identity.file, "--node"]
-            try await runCommand(["cluster", "init", "--partitions", "4", "--seed", second] + trust + [first])
+            try await runCommand(
+                ["cluster", "init", "--partitions", "4", "--seed", second] + trust + [first])
             try await runCommand(["cluster", "token", "--uses", "2", "--file", tokenFile] + trust + [first])
             try await runCommand(["cluster", "join", first, "--token-file", tokenFile] + trust + [second])
             let isWhole = try await eventually {
@@ -81,7 +83,8 @@ extension ProcessTests {
 
             let client = try connect(third, caFile: identity.file)
             #expect(try await increment(client) == "1")
-            try await runCommand(["backup", "create", "--to", scratchDirectory + "/backups"] + trust + [second])
+            try await runCommand(
+                ["backup", "create", "--to", scratchDirectory + "/backups"] + trust + [second])
             #expect(try await increment(client) == "2")
             // The client knows the other nodes only from the partition map.
             try await nodes[2].terminateAtOnce()
@@ -101,8 +104,9 @@ extension ProcessTests {
                 ("https://127.0.0.1:\(named)", other.file, "not valid for this host"),
             ] {
                 #expect(
-                    try await runCommand(["status", "--node", url, "--ca-file", caFile], exitCode: 69).contains(
-                        cause))
+                    try await runCommand(["status", "--node", url, "--ca-file", caFile], exitCode: 69)
+                        .contains(
+                            cause))
                 let client = try connect(url, caFile: caFile)
                 let error = await #expect(throws: ClientError.self) { try await self.increment(client) }
                 #expect(error?.description.contains(cause) == true, "\(url): \(String(describing: error))")

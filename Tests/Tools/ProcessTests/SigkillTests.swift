@@ -39,7 +39,9 @@ extension ProcessTests {
             }
         }
 
-        private static func expectNoFaults(_ verdict: Verdict, kills: Int, _ starting: Duration, again: String) {
+        private static func expectNoFaults(
+            _ verdict: Verdict, kills: Int, _ starting: Duration, again: String
+        ) {
             print(
                 """
                 \(kills) kills, \(verdict.runCount) runs (\(verdict.exhaustedRunCount) out of attempts), \

@@ -37,7 +37,9 @@ struct SteeringPageTests {
         _ = try await terminal.execute("outside-world --listen 127.0.0.1:7500 &")
         _ = try await terminal.execute("steered-shop &")
         _ = try await terminal.execute("curl -s -X PUT 'localhost:7420/actors/order/[1-5]'")
-        try await eventually { try await terminal.execute("apus actors list").ranges(of: "waiting").count == 5 }
+        try await eventually {
+            try await terminal.execute("apus actors list").ranges(of: "waiting").count == 5
+        }
         let verify = "apus verify --with $(which steered-shop)"
         let report = try await terminal.execute("RELEASE=2 \(verify)")
         #expect(report.contains(#"and 2 more: at "check""#) && report.hasSuffix("5 checked: 5 incompatible"))

@@ -91,7 +91,8 @@ extension ProcessTests {
                 let node = try ChildProcess(
                     Self.unshare,
                     Self.namespace + [
-                        try Programs.path("RogueNode"), "--data", fixture.dataDirectory, "--listen", "127.0.0.1:0",
+                        try Programs.path("RogueNode"), "--data", fixture.dataDirectory, "--listen",
+                        "127.0.0.1:0",
                     ],
                     environment: ["MALLOC_ARENA_MAX": "1"])
                 defer { node.send(SIGKILL) }

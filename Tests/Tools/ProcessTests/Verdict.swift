@@ -60,7 +60,8 @@ struct Verdict: Sendable {
     }
 
     /// Each increment returns the new total, so the increments must be contiguous when sorted by total.
-    private mutating func checkContiguity(_ counter: String, _ replies: [Evidence.CounterReply], final: Int?) {
+    private mutating func checkContiguity(_ counter: String, _ replies: [Evidence.CounterReply], final: Int?)
+    {
         var totals: Set<Int> = [0]
         var total = 0
         for reply in replies.filter({ $0.delta != nil }).sorted(by: { $0.total < $1.total }) {

@@ -65,7 +65,8 @@ extension ActorHTTPRequest {
         let delimiter = Array("\r\n--\(boundary)".utf8)
         // The first delimiter needs no line break before it.
         var start =
-            body.starts(with: delimiter.dropFirst(2)) ? delimiter.count - 2 : endOffset(of: delimiter, from: 0)
+            body.starts(with: delimiter.dropFirst(2))
+            ? delimiter.count - 2 : endOffset(of: delimiter, from: 0)
         var parts: [FormPart] = []
         while let first = start {
             if body[first...].starts(with: "--".utf8) { return parts }

@@ -107,7 +107,9 @@ extension JSONOutput {
             own?.takePreviousEntry([Element].self, level: start.level)
             ?? Entry(elements: [Element](), level: 0)
         let sources = (old.elements as? [Element] ?? []).withUnsafeBytes { old in
-            elements.withUnsafeBytes { layout.matchingIndices(of: $0, in: old, stride: MemoryLayout<Element>.stride) }
+            elements.withUnsafeBytes {
+                layout.matchingIndices(of: $0, in: old, stride: MemoryLayout<Element>.stride)
+            }
         }
         var new = Entry(elements: elements, level: start.level)
         new.startOffsets.reserveCapacity(sources.count + 1)
@@ -145,7 +147,8 @@ extension JSONOutput {
         for (index, source) in sources.enumerated() { if let source { moved[source] = index } }
         let starts = new.startOffsets
         // Swift's sort merges presorted runs, so this takes nearly linear time.
-        new.sortedIndices = (old.sortedIndices.compactMap { moved[$0] } + sources.indices.filter { sources[$0] == nil })
+        new.sortedIndices =
+            (old.sortedIndices.compactMap { moved[$0] } + sources.indices.filter { sources[$0] == nil })
             .sorted { keyPrecedes(offset + starts[$0], offset + starts[$1]) }
         bytes.removeLast(new.json.count)
         new.json.withUnsafeBufferPointer { json in
@@ -170,7 +173,8 @@ extension ValueLayout {
         var next = 0
         return (0..<count).map { index in
             func fits(_ source: Int) -> Bool {
-                source >= 0 && source < oldCount && areIdentical(at: new + index * stride, old + source * stride)
+                source >= 0 && source < oldCount
+                    && areIdentical(at: new + index * stride, old + source * stride)
             }
             let fromEnd = index + oldCount - count
             let found =

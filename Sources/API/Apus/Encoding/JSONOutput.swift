@@ -155,7 +155,9 @@ final class JSONOutput {
     /// Returns the coding path and triggers the fallback, because path-dependent output cannot be cached.
     func path(to place: Position) -> [any CodingKey] {
         needsFallback = true
-        return openContainers.prefix(place.level).map { $0.lastKey?.codingKey ?? max(0, $0.count - 1).codingKey }
+        return openContainers.prefix(place.level).map {
+            $0.lastKey?.codingKey ?? max(0, $0.count - 1).codingKey
+        }
     }
 
     func write(key: String) {

@@ -71,7 +71,9 @@ struct JSONOutputEncoder: Encoder {
         mutating func nestedContainer<Nested>(keyedBy type: Nested.Type) -> KeyedEncodingContainer<Nested> {
             nextEncoder().container(keyedBy: type)
         }
-        mutating func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { nextEncoder().unkeyedContainer() }
+        mutating func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer {
+            nextEncoder().unkeyedContainer()
+        }
         mutating func superEncoder() -> any Encoder { nextEncoder().triggerFallback() }
     }
 }

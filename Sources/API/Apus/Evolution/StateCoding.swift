@@ -72,7 +72,8 @@ package final class StateCoding: Sendable {
         _: State.Type, in description: [UInt8]
     ) throws -> [UInt8] {
         let coding = StateCoding(State.self)
-        guard !coding.storesNativeJSON, var document = JSONContainer(description), let stored = document["state"]
+        guard !coding.storesNativeJSON, var document = JSONContainer(description),
+            let stored = document["state"]
         else {
             return description
         }
@@ -117,11 +118,13 @@ package final class StateCoding: Sendable {
         _: State.Type, from stored: [UInt8], _ removed: [PropertyChange]
     ) throws -> LoadedState<State> {
         let json = withCurrentNames(stored)
-        var loaded = LoadedState(state: try PayloadCoding.decodeWithPaths(State.self, from: json), nativeJSON: json)
+        var loaded = LoadedState(
+            state: try PayloadCoding.decodeWithPaths(State.self, from: json), nativeJSON: json)
         loaded.collections = EncodedCollections()
         do {
             // If the re-encoded state equals the stored bytes, which is the usual case, no values are unread.
-            guard let plain = try PayloadCoding.encode(loaded.state, previous: json, &loaded.collections) else {
+            guard let plain = try PayloadCoding.encode(loaded.state, previous: json, &loaded.collections)
+            else {
                 return loaded
             }
             loaded.nativeJSON = plain

@@ -42,7 +42,8 @@ package struct StoredNames: Sendable {
     }
 
     /// Throws if a rename makes a name ambiguous.
-    static func checkUnambiguous(_ renames: [String: String], among stored: [String], in place: String) throws {
+    static func checkUnambiguous(_ renames: [String: String], among stored: [String], in place: String) throws
+    {
         for (current, former) in renames.sorted(by: <)
         where stored.contains(current) || stored.count(where: { $0 == former }) > 1 {
             throw EvolutionError(

@@ -43,15 +43,27 @@ extension _AuthorizeNearMisses {
     public func authorize(caller: Caller, request: AccessRequest) async throws -> _AuthorizeMiss {
         throw PlaceholderError()
     }
-    public func authorize(_: Caller, request: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
-    public func authorize(caller: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
-    public func authorize(_: Caller, for _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
-    public func authorize(_: Caller, to _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
-    public func authorize(_: AccessRequest, _: Caller) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorize(_: Caller, request: AccessRequest) async throws -> _AuthorizeMiss {
+        throw PlaceholderError()
+    }
+    public func authorize(caller: Caller, _: AccessRequest) async throws -> _AuthorizeMiss {
+        throw PlaceholderError()
+    }
+    public func authorize(_: Caller, for _: AccessRequest) async throws -> _AuthorizeMiss {
+        throw PlaceholderError()
+    }
+    public func authorize(_: Caller, to _: AccessRequest) async throws -> _AuthorizeMiss {
+        throw PlaceholderError()
+    }
+    public func authorize(_: AccessRequest, _: Caller) async throws -> _AuthorizeMiss {
+        throw PlaceholderError()
+    }
     public func authorize(request: AccessRequest, caller: Caller) async throws -> _AuthorizeMiss {
         throw PlaceholderError()
     }
-    public func authorize(_: Caller?, _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorize(_: Caller?, _: AccessRequest) async throws -> _AuthorizeMiss {
+        throw PlaceholderError()
+    }
     public func authorize(_: Caller, _: String) async throws -> _AuthorizeMiss { throw PlaceholderError() }
     public func authorize(_: Caller) async throws -> _AuthorizeMiss { throw PlaceholderError() }
     public func authorize(caller: Caller) async throws -> _AuthorizeMiss { throw PlaceholderError() }
@@ -62,8 +74,12 @@ extension _AuthorizeNearMisses {
     }
     public func authorize(_: Caller, _: AccessRequest, state: _AuthorizeExtra) async throws -> _AuthorizeMiss
     { throw PlaceholderError() }
-    public func authorise(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
-    public func onAuthorize(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss { throw PlaceholderError() }
+    public func authorise(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss {
+        throw PlaceholderError()
+    }
+    public func onAuthorize(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss {
+        throw PlaceholderError()
+    }
     public static func authorize(_: Caller, _: AccessRequest) async throws -> _AuthorizeMiss {
         throw PlaceholderError()
     }

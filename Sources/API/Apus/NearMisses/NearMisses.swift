@@ -15,11 +15,14 @@ package enum NearMisses {
     }
 
     /// Returns the near misses of one kind.
-    static func warnings<Definition: DurableActor>(in definition: Definition, named kind: String) -> [String] {
+    static func warnings<Definition: DurableActor>(in definition: Definition, named kind: String) -> [String]
+    {
         let members = TypeMember.all(of: definition)
         var found: [String] = hooks.filter { $0.isMisdeclared(in: members) }.map(\.warning)
         found += definition._ignoredGuards + settingWarnings(of: definition, members)
-        found += groupWarnings(Definition.Actions.self, "Actions") + groupWarnings(Definition.Queues.self, "Queues")
+        found +=
+            groupWarnings(Definition.Actions.self, "Actions")
+            + groupWarnings(Definition.Queues.self, "Queues")
         found += groupWarnings(Definition.Events.self, "Events")
         found += groupWarnings(Definition.SearchAttributes.self, "SearchAttributes")
         found += stateWarnings(of: Definition.State.self, members)
@@ -83,7 +86,8 @@ package enum NearMisses {
     // MARK: Settings
 
     /// Reports each setting that has its default value although the kind has a member that resembles it.
-    private static func settingWarnings(of definition: some DurableActor, _ members: [TypeMember]) -> [String] {
+    private static func settingWarnings(of definition: some DurableActor, _ members: [TypeMember]) -> [String]
+    {
         func check(
             _ name: String, _ type: String, isDefault: @autoclosure () -> Bool,
             resembles: (TypeMember) -> Bool

@@ -29,7 +29,9 @@ enum ProgramSymbols {
         guard count > 0, let start = mmap(nil, count, PROT_READ, MAP_PRIVATE, file, 0), start != MAP_FAILED
         else { return [] }
         defer { munmap(start, count) }
-        guard let table = stringTableRange(in: UnsafeRawBufferPointer(start: start, count: count)) else { return [] }
+        guard let table = stringTableRange(in: UnsafeRawBufferPointer(start: start, count: count)) else {
+            return []
+        }
         var (symbols, offset) = ([String](), table.lowerBound)
         let length = prefix.utf8.count
         prefix.withCString { prefix in

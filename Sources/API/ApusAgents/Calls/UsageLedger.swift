@@ -74,7 +74,8 @@ struct UsageLedger {
     func enclosingScope(_ toolScope: String?) throws -> String {
         try AgentSchema.usage.create(in: db)
         if let toolScope, try !lineage(of: toolScope).isEmpty { return toolScope }
-        guard try AgentSchema.chat.exists(in: db), let exchange = try Transcript(db: db).unfinishedExchanges().first,
+        guard try AgentSchema.chat.exists(in: db),
+            let exchange = try Transcript(db: db).unfinishedExchanges().first,
             exchange.status == .running
         else { return Self.rootScope }
         return Self.scope(ofExchange: exchange.number)

@@ -35,7 +35,9 @@ struct AnswerCursor {
     /// Creates a cursor for a reader that has the stored message, but not the current states of its calls.
     init(step: MessageKey, continuing parts: [Exchange.Part]) {
         self.step = step
-        sentParts = parts.map { if case .tool(let use) = $0 { Self.placeholderCall(use.id, use.name) } else { $0 } }
+        sentParts = parts.map {
+            if case .tool(let use) = $0 { Self.placeholderCall(use.id, use.name) } else { $0 }
+        }
         (hasStarted, isStored) = (true, true)
     }
 
@@ -72,7 +74,9 @@ struct AnswerCursor {
             case .text(let text):
                 if let rest = Self.unsentSuffix(of: text, after: old) { events.append(.text(delta: rest)) }
             case .reasoning(let text):
-                if let rest = Self.unsentSuffix(of: text, after: old) { events.append(.reasoning(delta: rest)) }
+                if let rest = Self.unsentSuffix(of: text, after: old) {
+                    events.append(.reasoning(delta: rest))
+                }
             case .tool(let use):
                 if old == nil { events.append(.toolStart(id: use.id, name: use.name)) }
                 if old != part { events.append(.tool(use: use)) }

@@ -62,7 +62,8 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
 
     /// Waits for the decision on a call. The decision is read from the database; a signal only triggers the
     /// read.
-    private func waitForApproval(_ key: CallKey, _ workflow: inout Workflow<Definition>) async throws -> Bool {
+    private func waitForApproval(_ key: CallKey, _ workflow: inout Workflow<Definition>) async throws -> Bool
+    {
         try await workflow.loop("approval") { loop in
             let state: ToolUse.State? = try await loop.turn("read") {
                 try Transcript(db: $0.db).call(key)?.state

@@ -31,13 +31,17 @@ extension _MayDecideNearMisses {
     public func mayDecide(on: ToolUse, caller: RequestContext?) {}
     public func mayDecide(on: ToolUse, caller: Caller?) throws -> _DecideMiss { throw PlaceholderError() }
     public func mayDecide(on: ToolUse, caller: Caller) throws -> _DecideMiss { throw PlaceholderError() }
-    public func mayDecide(on: ToolUse, caller: RequestContext) throws -> _DecideMiss { throw PlaceholderError() }
+    public func mayDecide(on: ToolUse, caller: RequestContext) throws -> _DecideMiss {
+        throw PlaceholderError()
+    }
     public func mayDecide(on: ToolCall, caller: Caller?) throws -> _DecideMiss { throw PlaceholderError() }
     public func mayDecide(on: ToolCall, caller: Caller) throws -> _DecideMiss { throw PlaceholderError() }
     public func mayDecide(on: ToolCall, caller: RequestContext?) throws -> _DecideMiss {
         throw PlaceholderError()
     }
-    public func mayDecide(_: ToolUse, caller: RequestContext?) throws -> _DecideMiss { throw PlaceholderError() }
+    public func mayDecide(_: ToolUse, caller: RequestContext?) throws -> _DecideMiss {
+        throw PlaceholderError()
+    }
     public func mayDecide(_: ToolUse, _: RequestContext?) throws -> _DecideMiss { throw PlaceholderError() }
     public func mayDecide(use: ToolUse, caller: RequestContext?) throws -> _DecideMiss {
         throw PlaceholderError()

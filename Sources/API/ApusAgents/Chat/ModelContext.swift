@@ -62,7 +62,8 @@ struct ModelContext {
                 (exchange, position) > (\(summary?.exchange ?? 0), \(summary?.position ?? 0))
                 AND exchange <= \(exchange)
                 """)
-        recentMessages = try ContextFilter(from: summary?.exchange ?? 0, trying: repair, db: db).apply(to: stored)
+        recentMessages = try ContextFilter(from: summary?.exchange ?? 0, trying: repair, db: db).apply(
+            to: stored)
         coveredPrompt =
             summary?.exchange == exchange
             ? try transcript.message(MessageKey(exchange: exchange, position: 0)) : nil
@@ -120,7 +121,9 @@ struct ModelContext {
         return messages
     }
 
-    var tokenEstimate: Int { estimatedTokens(bytes: (summary?.text.utf8.count ?? 0) + recentMessages.contentBytes) }
+    var tokenEstimate: Int {
+        estimatedTokens(bytes: (summary?.text.utf8.count ?? 0) + recentMessages.contentBytes)
+    }
 
     /// Returns a request that summarizes the oldest messages, or `nil` if no summary is needed or possible.
     ///

@@ -14,7 +14,9 @@ struct Transcript {
     }
 
     /// Returns the running exchange, if any, followed by the queued exchanges.
-    func unfinishedExchanges() throws -> [ExchangeRow] { try db.query(ExchangeRow.self, ExchangeRow.unfinishedQuery) }
+    func unfinishedExchanges() throws -> [ExchangeRow] {
+        try db.query(ExchangeRow.self, ExchangeRow.unfinishedQuery)
+    }
 
     func isInProgress(_ step: MessageKey) throws -> Bool {
         try exchange(step.exchange).map { $0.status == .running && $0.step == step } ?? false

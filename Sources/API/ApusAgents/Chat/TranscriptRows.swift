@@ -132,7 +132,8 @@ struct StoredMessage: Sendable {
                     ($0, row)
                 }
             }
-            return StoredMessage(key: key, message: message, calls: Array(zip(calls, own)), relayedCalls: relayed)
+            return StoredMessage(
+                key: key, message: message, calls: Array(zip(calls, own)), relayedCalls: relayed)
         }
     }
 

@@ -97,7 +97,9 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
     private func answerOldest(_ workflow: inout Workflow<Definition>) async throws {
         let options = planner.options
         let number: Int? = try await workflow.turn("begin") { turn in
-            guard let number = try Transcript(db: turn.db).unfinishedExchanges().first?.number else { return nil }
+            guard let number = try Transcript(db: turn.db).unfinishedExchanges().first?.number else {
+                return nil
+            }
             try turn.db.execute("UPDATE agent_exchanges SET status = 'running' WHERE number = \(number)")
             // No tool is running, so any remaining budget grant is orphaned.
             try turn.releaseGrants()

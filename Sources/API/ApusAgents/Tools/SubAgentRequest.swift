@@ -131,9 +131,10 @@ extension Turn where Definition: ChatAgent {
         var place = stored.calls.count + stored.relayedCalls.count
         for use in uses {
             let details = CallDetails(decidedBy: use.decidedBy, decidedAt: use.decidedAt)
-            if let known = stored.relayedCalls.first(where: { $0.call.link == link && $0.call.use.id == use.id })?
-                .row
-            {
+            if let known = stored.relayedCalls.first(where: {
+                $0.call.link == link && $0.call.use.id == use.id
+            })?
+            .row {
                 // Statuses can arrive out of order, so a call never returns to an earlier state.
                 guard !known.state.isFinished, use.state != .awaitingApproval else { continue }
                 try details.store(for: known.key, in: db)

@@ -35,7 +35,9 @@ extension Tool {
             ToolDefinition(name: name, description: description, inputSchema: schema.json), isWorkflow: true,
             approval: false, decode: { try schema.decode($0) },
             execute: { workflow, input, site in
-                try await workflow.runToolBranch(name, site) { try await delegation.ask(input.task, site, &$0) }
+                try await workflow.runToolBranch(name, site) {
+                    try await delegation.ask(input.task, site, &$0)
+                }
             })
         function.isAgent = true
         function.endDelegation = { workflow, site in
@@ -85,7 +87,9 @@ where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
         _ task: String, _ site: ToolCallContext<Definition>, _ workflow: inout Workflow<Definition>
     ) async throws {
         let (id, timeout) = (site.delegationID, Self.stopTimeout)
-        let reserved: Budget? = try await workflow.turn("grant") { try UsageLedger(db: $0.db).grantBudget(id) }
+        let reserved: Budget? = try await workflow.turn("grant") {
+            try UsageLedger(db: $0.db).grantBudget(id)
+        }
         guard let reserved else { return }
         let (prompt, key) = (Prompt(task, id: id, budget: reserved), key ?? id)
         do {

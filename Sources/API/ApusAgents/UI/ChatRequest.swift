@@ -67,7 +67,8 @@ struct ChatRequest: Codable, Sendable {
             return decision.approved.map { Approval(id: decision.id, approved: $0, reason: decision.reason) }
         }
         guard !approvals.isEmpty else {
-            throw Self.unsupportedError("the last message is neither a user message nor a response to an approval")
+            throw Self.unsupportedError(
+                "the last message is neither a user message nor a response to an approval")
         }
         return .decide(approvals)
     }
@@ -84,7 +85,8 @@ extension Turn {
         guard url.starts(with: "data:".utf8) else {
             let path = Substring(url.prefix { $0 != UInt8(ascii: "?") }).split(separator: "/").suffix(2)
             guard path.first == "blobs", let id = path.last else {
-                throw ChatRequest.unsupportedError("a file needs a data URL, or the path of a blob of this chat")
+                throw ChatRequest.unsupportedError(
+                    "a file needs a data URL, or the path of a blob of this chat")
             }
             return try blobs.get(String(id))
         }
@@ -96,7 +98,8 @@ extension Turn {
         }
         let limit = definition.options.uploadBytesMax
         guard limit > 0 else {
-            throw ChatRequest.unsupportedError("this chat accepts no files; set uploadBytesMax in its options")
+            throw ChatRequest.unsupportedError(
+                "this chat accepts no files; set uploadBytesMax in its options")
         }
         guard bytes.count <= limit else { throw ActorError.tooLarge("the file", limit: limit) }
         return blobs.store(bytes, name: part.filename, contentType: part.mediaType)

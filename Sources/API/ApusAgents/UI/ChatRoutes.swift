@@ -84,7 +84,8 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
     /// Stops each earlier answer as soon as it waits for approval. `useChat` can approve calls only in its
     /// last message, so such an answer would block the new prompt.
     private func stopPausedAnswers(before row: ExchangeRow) async throws {
-        for earlier in try await reader.exchanges(ExchangeRow.unfinishedQuery) where earlier.number < row.number {
+        for earlier in try await reader.exchanges(ExchangeRow.unfinishedQuery)
+        where earlier.number < row.number {
             try await reader.follow(earlier, endsAtPause: true) { _ in }
             try await reader.context.turn("overtake-\(earlier.number)") { turn in
                 let transcript = Transcript(db: turn.db)
@@ -117,7 +118,8 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
     }
 
     func messages() async throws -> ActorHTTPResponse {
-        let page = TranscriptPage(before: try integerParameter("before"), limit: try integerParameter("limit"))
+        let page = TranscriptPage(
+            before: try integerParameter("before"), limit: try integerParameter("limit"))
         let body = try await reader.uiMessages(page)
         return ActorHTTPResponse(
             headers: [.contentType: "application/json", .cacheControl: "no-store"], body: body.bytes)

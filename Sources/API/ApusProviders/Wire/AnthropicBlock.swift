@@ -70,7 +70,8 @@ struct AnthropicBlock: Sendable {
         switch type {
         case "text":
             guard !content.text.isEmpty else { return [] }
-            return [.text(content.text)] + (unknownFields.providerFields(provider).map { [.opaque($0)] } ?? [])
+            return [.text(content.text)]
+                + (unknownFields.providerFields(provider).map { [.opaque($0)] } ?? [])
         case _ where isIncomplete: return []
         case "thinking":
             let quote = [UInt8(ascii: "\"")]

@@ -36,7 +36,8 @@ package struct AnthropicDecoder: ResponseDecoder {
             if let place = fields["index"]?.integer.flatMap({ blockPositions.removeValue(forKey: $0) }) {
                 blocks[place].isIncomplete = true
             }
-        case "content_block_start": return try startBlock(fields["content_block"], at: fields["index"]?.integer)
+        case "content_block_start":
+            return try startBlock(fields["content_block"], at: fields["index"]?.integer)
         case "content_block_delta":
             guard let place = fields["index"]?.integer.flatMap({ blockPositions[$0] }) else {
                 throw ModelError(.invalidResponse, "a delta belongs to a content block that has not started")
@@ -78,7 +79,8 @@ package struct AnthropicDecoder: ResponseDecoder {
         for name in Self.inputCounters + ["output_tokens"] {
             // The top-level counters exclude the iterations that compact the conversation.
             let total = iterations.reduce(0) { $0 + ($1[name]?.tokenCount ?? 0) }
-            tokenCounts[name] = max(tokenCounts[name] ?? 0, fields[name]?.tokenCount ?? 0, min(total, 1 << 30))
+            tokenCounts[name] = max(
+                tokenCounts[name] ?? 0, fields[name]?.tokenCount ?? 0, min(total, 1 << 30))
         }
         tokenCounts["thinking"] =
             fields["output_tokens_details"]?["thinking_tokens"]?.tokenCount ?? tokenCounts["thinking"]

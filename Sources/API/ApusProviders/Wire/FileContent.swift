@@ -72,7 +72,8 @@ enum FileContent {
 
     var completionsPart: RawJSON {
         switch self {
-        case .image(let type, let data): ["type": "image_url", "image_url": ["url": Self.dataURL(type, data)]]
+        case .image(let type, let data):
+            ["type": "image_url", "image_url": ["url": Self.dataURL(type, data)]]
         case .pdf(let name, let data):
             [
                 "type": "file",
@@ -87,7 +88,10 @@ enum FileContent {
         case .image(let type, let data):
             ["type": "input_image", "image_url": Self.dataURL(type, data), "detail": "auto"]
         case .pdf(let name, let data):
-            ["type": "input_file", "filename": .string(name), "file_data": Self.dataURL("application/pdf", data)]
+            [
+                "type": "input_file", "filename": .string(name),
+                "file_data": Self.dataURL("application/pdf", data),
+            ]
         case .text(let text): ["type": "input_text", "text": .string(text)]
         }
     }

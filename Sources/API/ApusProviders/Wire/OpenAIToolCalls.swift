@@ -29,7 +29,8 @@ struct OpenAIToolCalls: Sendable {
         let function = piece["function"]?.fields ?? [:]
         let (index, id) = (piece["index"]?.integer, piece["id"]?.nonEmptyString)
         let (name, arguments) = (function["name"]?.nonEmptyString, function["arguments"] ?? "")
-        let place = continuedCallIndex(index: index, id: id, name: name, hasArguments: arguments != "") ?? calls.count
+        let place =
+            continuedCallIndex(index: index, id: id, name: name, hasArguments: arguments != "") ?? calls.count
         if place == calls.count {
             try ResponseLimits.check(parts: calls.count + 1)
             var unique = id ?? "\(idPrefix)_\(place)"

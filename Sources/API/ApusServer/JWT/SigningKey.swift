@@ -43,7 +43,8 @@ extension SigningKey {
             let material = members.joined(separator: " ") + (certificate(of: entry) ?? "")
             let count = keys.count
             defer { if keys.count == count { skipped(entry.nonEmptyString("kid") ?? "(no ID)") } }
-            for algorithm in algorithms where canonical(entry.nonEmptyString("alg") ?? algorithm) == algorithm {
+            for algorithm in algorithms where canonical(entry.nonEmptyString("alg") ?? algorithm) == algorithm
+            {
                 guard var key = SigningKey(.webKey(entry), algorithm: algorithm) else { continue }
                 key.id = entry.nonEmptyString("kid")
                 key.fingerprint = XXH64.hash(Array((algorithm + material).utf8)) | 1
@@ -55,7 +56,8 @@ extension SigningKey {
 
     /// Returns the Base64 certificate of a key set entry, or nil if the entry contains its key directly.
     private static func certificate(of entry: JSONObject) -> String? {
-        entry.nonEmptyString("n") == nil && entry.nonEmptyString("x") == nil ? entry.strings("x5c")?.first : nil
+        entry.nonEmptyString("n") == nil && entry.nonEmptyString("x") == nil
+            ? entry.strings("x5c")?.first : nil
     }
 
     enum Source {

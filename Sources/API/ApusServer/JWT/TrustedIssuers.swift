@@ -25,7 +25,9 @@ package struct TrustedIssuers: JWTVerifier {
         var remoteKeySet: RemoteKeySet?
 
         func keys(for token: SignedToken) -> [SigningKey] {
-            (remoteKeySet?.keys ?? staticKeys).filter { $0.matches(algorithm: token.algorithm, keyID: token.keyID) }
+            (remoteKeySet?.keys ?? staticKeys).filter {
+                $0.matches(algorithm: token.algorithm, keyID: token.keyID)
+            }
         }
     }
 

@@ -42,7 +42,8 @@ struct KindSchema {
             table.add(shape(type), at: key, renames: state.map { StateCoding($0).renames } ?? [])
         }
         for (noun, members, stored) in [
-            ("action", declared.actions, kind.storedNames.actions), ("queue", declared.queues, kind.storedNames.queues),
+            ("action", declared.actions, kind.storedNames.actions),
+            ("queue", declared.queues, kind.storedNames.queues),
         ] {
             for member in members {
                 let key = "\(noun) \(Table.escaped(stored[member.name] ?? member.name))"

@@ -31,7 +31,10 @@ package struct ConnectionCursor: Sendable {
         ordinal = record.ordinal
         pendingValues = [ConnectionValue.connected(record)]
         lastEventNumber = position.flatMap { UInt64($0.prefix { $0 != "." }) } ?? record.startEventNumber
-        if let position, lastEventNumber < record.startEventNumber || !table.containsPosition(position, after: lastEventNumber, of: ordinal) {
+        if let position,
+            lastEventNumber < record.startEventNumber
+                || !table.containsPosition(position, after: lastEventNumber, of: ordinal)
+        {
             // The position is not in this log, for example because a backup was restored.
             lastEventNumber = table.lastEvent
             pendingValues.append(ConnectionValue.gap)

@@ -62,7 +62,8 @@ package struct ConnectionDraft: Sendable {
         }
         switch audience {
         case .all: return records(Set(table.openRecords.keys).union(editedRecords.keys)) { _ in true }
-        case .others: return records(Set(table.openRecords.keys).union(editedRecords.keys)) { $0.id != senderID }
+        case .others:
+            return records(Set(table.openRecords.keys).union(editedRecords.keys)) { $0.id != senderID }
         case .sender: return sender.map { [$0] } ?? []
         case .connection(let id): return self[id].map { [$0] } ?? []
         case .user(let user): return records(table.idsByUser[user.exact]) { $0.user.exact == user.exact }

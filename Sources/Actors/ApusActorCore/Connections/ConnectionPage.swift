@@ -17,10 +17,13 @@ package struct ConnectionPage: Sendable {
     }
 
     package func document(of table: ConnectionTable, isOnline: (ConnectionRecord) -> Bool) -> Payload {
-        let records = table.openRecords.values.filter { $0.ordinal > afterOrdinal }.sorted { $0.ordinal < $1.ordinal }
+        let records = table.openRecords.values.filter { $0.ordinal > afterOrdinal }.sorted {
+            $0.ordinal < $1.ordinal
+        }
         let page = records.prefix(Int(limit)).map { record -> JSONMembers in
             [
-                "id": record.id.description, "user": record.user, "since": record.connectedAt.rawValue.instant,
+                "id": record.id.description, "user": record.user,
+                "since": record.connectedAt.rawValue.instant,
                 "online": isOnline(record), "tags": record.tags.sorted(),
                 "state": JSONValue.encoded(record.state.nonEmpty ?? Payload.null.bytes),
                 "presence": JSONValue.encoded(record.presence ?? Payload.null.bytes),
@@ -28,7 +31,8 @@ package struct ConnectionPage: Sendable {
         }.prefix(encodedWithin: Self.bytesMax)
         let next = page.count < records.count ? String(records[page.count - 1].ordinal) : nil
         return .object([
-            "count": table.openRecords.count, "users": table.idsByUser.count, "connections": page, "next": next,
+            "count": table.openRecords.count, "users": table.idsByUser.count, "connections": page,
+            "next": next,
         ])
     }
 }

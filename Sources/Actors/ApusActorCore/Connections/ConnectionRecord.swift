@@ -103,7 +103,8 @@ package struct ConnectionRecord: Hashable, Sendable {
         record.state = try reader.blob()
         record.presence = try reader.optional { reader throws(WireError) in try reader.blob() }
         record.presenceRevision = try reader.varint().validatedCounter("a presence revision")
-        record.disconnectReason = try reader.optional { reader throws(WireError) in try DisconnectReason(from: &reader)
+        record.disconnectReason = try reader.optional { reader throws(WireError) in
+            try DisconnectReason(from: &reader)
         }
         try reader.finish()
         return record

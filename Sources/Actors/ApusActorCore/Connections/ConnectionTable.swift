@@ -128,7 +128,9 @@ package struct ConnectionTable: Sendable {
         switch change {
         case .put(let record): put(record)
         case .remove(let ordinal):
-            if let index = endedRecords.firstIndex(where: { $0.ordinal == ordinal }) { endedRecords.remove(at: index) }
+            if let index = endedRecords.firstIndex(where: { $0.ordinal == ordinal }) {
+                endedRecords.remove(at: index)
+            }
         case .append(let event):
             events.append(event)
             eventBytes += event.byteCount

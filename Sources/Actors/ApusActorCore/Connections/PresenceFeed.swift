@@ -28,7 +28,9 @@ package struct PresenceFeed: Sendable {
 
     /// Marks the users whose presence may change when `record` is applied.
     package mutating func markChanged(_ record: ConnectionRecord, replacing old: ConnectionRecord?) {
-        if record.disconnectReason == nil, record.user.exact == old?.user.exact, record.presence == old?.presence {
+        if record.disconnectReason == nil, record.user.exact == old?.user.exact,
+            record.presence == old?.presence
+        {
             return
         }
         if record.presence != nil { changedUsers.insert(record.user.exact) }

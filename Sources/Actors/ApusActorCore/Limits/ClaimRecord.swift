@@ -32,7 +32,9 @@ package struct ClaimRecord: Hashable, Sendable {
     package var remainingLimits: [LimitRequest] = []
 
     /// The keys of all limits in the order of acquisition; empty if the step waits only for node capacity.
-    package var keys: [String] { limitKey.map { heldSlots.map(\.key) + [$0] + remainingLimits.map(\.key) } ?? [] }
+    package var keys: [String] {
+        limitKey.map { heldSlots.map(\.key) + [$0] + remainingLimits.map(\.key) } ?? []
+    }
 
     package init(
         _ stage: Stage, actor: ActorID, address: ActorAddress, step: String, limit: String?,

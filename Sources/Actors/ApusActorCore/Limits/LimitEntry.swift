@@ -64,7 +64,9 @@ package struct LimitEntry: Hashable, Sendable {
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> LimitEntry {
         var reader = ByteReader(bytes)
         let version = try reader.expect(version: 2, of: "limit entry")
-        let (isHolder, sequence) = (try reader.bool(), try reader.varint().validatedCounter("a limit's sequence"))
+        let (isHolder, sequence) = (
+            try reader.bool(), try reader.varint().validatedCounter("a limit's sequence")
+        )
         let source = PartitionID(try reader.count("a partition", limit: Int(UInt32.max)))
         var entry = LimitEntry(
             ID(source: source, number: try reader.varint()), actor: ActorID(rawValue: try reader.varint()),

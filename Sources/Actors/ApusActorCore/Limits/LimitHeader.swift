@@ -100,7 +100,9 @@ package struct LimitHeader: Hashable, Sendable {
         for _ in header.rule.rates { header.windows.append(try RateWindow(from: &reader)) }
         for _ in 0..<(version > 1 ? try reader.count("limit commands", limit: receiptsMax) : 0) {
             header.receipts.append(
-                Receipt(keyHash: try reader.fixed(), bodyHash: try reader.fixed(), expiresAt: try reader.varint()))
+                Receipt(
+                    keyHash: try reader.fixed(), bodyHash: try reader.fixed(), expiresAt: try reader.varint())
+            )
         }
         try reader.finish()
         return header

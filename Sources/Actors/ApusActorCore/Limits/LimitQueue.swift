@@ -140,7 +140,8 @@ package struct LimitQueue: Sendable {
         (entry.demand, entry.cost) = (demand, demand.costs.first ?? 1)
         adjustDeclarationCounts(entry, 1)
         if changesGroup { enqueue(entry) } else { store(waiter: entry) }
-        header.set(declared: demand.rule.fallingBack(to: header.declaredRule), override: header.override, at: now)
+        header.set(
+            declared: demand.rule.fallingBack(to: header.declaredRule), override: header.override, at: now)
     }
 
     /// Counts the reserved costs of a holder toward the rates, because its attempt has started.
@@ -199,7 +200,8 @@ package struct LimitQueue: Sendable {
         while UInt64(holders.count) < concurrency ?? .max, let id = order.first, var entry = waiter(id) {
             let costs = entry.costs(for: header.countedRates)
             let times = rates.compactMap {
-                header.windows[$0].earliestGrantTime(for: costs[$0], reserved: reservedCosts.totals[$0], under: $1)
+                header.windows[$0].earliestGrantTime(
+                    for: costs[$0], reserved: reservedCosts.totals[$0], under: $1)
             }
             let start: UInt64? = times.count == rates.count ? times.max() ?? 0 : nil
             progress.deadline = start.map { max($0, header.pausedUntil, now) }
@@ -237,7 +239,8 @@ package struct LimitQueue: Sendable {
         let old = holders.values.filter { $0.enteredAt + Self.auditMicros <= now }.sorted {
             $0.sequence < $1.sequence
         }
-        nextAuditTime = now + min(old.first.map { now - $0.enteredAt } ?? Self.auditMicros, Self.auditMicrosMax)
+        nextAuditTime =
+            now + min(old.first.map { now - $0.enteredAt } ?? Self.auditMicros, Self.auditMicrosMax)
         return Array(old.prefix(Self.grantsMax))
     }
 

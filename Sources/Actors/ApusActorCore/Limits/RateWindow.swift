@@ -63,7 +63,8 @@ struct RateWindow: Hashable, Sendable {
         // An excessive cost stays in the window proportionally longer, which preserves the average rate.
         let owed = min(max(0, Double(cost) / Double(max(1, rate.count)) - 1), Self.extraPeriodsMax)
         let time = now + UInt64(owed * Double(rate.periodMicros))
-        let isClose = buckets.last.map { time <= $0.firstGrantTime + rate.periodMicros / Self.resolution } == true
+        let isClose =
+            buckets.last.map { time <= $0.firstGrantTime + rate.periodMicros / Self.resolution } == true
         buckets.append(Bucket(firstGrantTime: now, lastGrantTime: time, cost: cost))
         if isClose { return merge(buckets.count - 1) }
         guard buckets.count > Self.bucketsMax else { return }
@@ -96,7 +97,8 @@ struct RateWindow: Hashable, Sendable {
         for _ in 0..<(try reader.count("rate buckets", limit: Self.bucketsMax)) {
             let first = try reader.varint().validatedCounter("a time")
             let last = first + (try reader.varint().validatedCounter("a time"))
-            buckets.append(Bucket(firstGrantTime: first, lastGrantTime: last, cost: try LimitRule.readCount(&reader)))
+            buckets.append(
+                Bucket(firstGrantTime: first, lastGrantTime: last, cost: try LimitRule.readCount(&reader)))
         }
     }
 }

@@ -41,7 +41,9 @@ package struct DeduplicationCore: Sendable {
         package var fingerprint: RequestFingerprint?
 
         /// Returns whether the entry is older than the retention period.
-        package func isExpired(at now: UInt64) -> Bool { now > recordedAt && now - recordedAt > retentionMicros }
+        package func isExpired(at now: UInt64) -> Bool {
+            now > recordedAt && now - recordedAt > retentionMicros
+        }
     }
 
     /// Version 2 adds the fingerprint. An entry without one is still written as version 1.
@@ -153,9 +155,12 @@ package struct DeduplicationCore: Sendable {
 
     /// Returns whether a key must be kept beyond the usual retention period, because a run awaits it or it
     /// identifies a recent webhook event.
-    private static func outlivesRetention(_ identity: RequestIdentityID, _ entry: Entry, at time: UInt64) -> Bool {
+    private static func outlivesRetention(
+        _ identity: RequestIdentityID, _ entry: Entry, at time: UInt64
+    ) -> Bool {
         guard case .message(_, let key, _) = identity else { return isAwaitedByRun(identity, entry.outcome) }
-        return key.hasPrefix(WebhookEventKey.prefix) && time - entry.recordedAt <= WebhookEventKey.retentionMicros
+        return key.hasPrefix(WebhookEventKey.prefix)
+            && time - entry.recordedAt <= WebhookEventKey.retentionMicros
     }
 
     /// Deletes keys and sessions that have been unused for the retention period. It scans at most once an
@@ -168,8 +173,10 @@ package struct DeduplicationCore: Sendable {
         let cutoff = time > Self.retentionMicros ? time - Self.retentionMicros : 0
         if pendingSweep.isEmpty {
             nextSweep = time + Self.retentionMicros / 24
-            let old = keys.filter { $0.value.recordedAt < cutoff && !Self.outlivesRetention($0.key, $0.value, at: time) }
-                .keys.map { (key: $0, id: $0.encoded) }
+            let old = keys.filter {
+                $0.value.recordedAt < cutoff && !Self.outlivesRetention($0.key, $0.value, at: time)
+            }
+            .keys.map { (key: $0, id: $0.encoded) }
             let idleSessions = sessions.filter { $0.value.lastUsed < cutoff }.keys.sorted(by: >)
             pendingSweep = idleSessions.map { .session($0, sequence: 0) }
             pendingSweep += old.sorted { $1.id.lexicographicallyPrecedes($0.id) }.map(\.key)
@@ -274,7 +281,8 @@ package struct DeduplicationCore: Sendable {
         switch identity {
         // An entry in memory is newer than the stored one.
         case .key, .message: if keys[identity] == nil { keys[identity] = entry }
-        case .session(let id, let sequence): restore(id, entry.recordedAt) { $0.outcomes[sequence] = entry.outcome }
+        case .session(let id, let sequence):
+            restore(id, entry.recordedAt) { $0.outcomes[sequence] = entry.outcome }
         }
     }
 
@@ -312,7 +320,8 @@ package struct DeduplicationCore: Sendable {
             throw .invalid("only an idempotency key has a fingerprint")
         }
         insertEntry(
-            try RequestIdentityID.decode(id), Entry(outcome: outcome, recordedAt: time, fingerprint: fingerprint))
+            try RequestIdentityID.decode(id),
+            Entry(outcome: outcome, recordedAt: time, fingerprint: fingerprint))
     }
 
     private mutating func restore(_ id: SessionID, _ time: UInt64, _ change: (inout Session) -> Void) {

@@ -47,7 +47,9 @@ package struct MailboxCore: Sendable {
     }
 
     /// Returns a queue's available messages in delivery order.
-    package func readyMessages(in name: String) -> some Collection<QueuedMessage> { queues[name]?.ready ?? [] }
+    package func readyMessages(in name: String) -> some Collection<QueuedMessage> {
+        queues[name]?.ready ?? []
+    }
 
     /// The ready and the delayed messages of a queue, in the order of their numbers.
     package func messages(in name: String) -> [QueuedMessage] {
@@ -62,7 +64,9 @@ package struct MailboxCore: Sendable {
     }
 
     /// Makes a queue's delayed messages available if they are due.
-    package mutating func promoteDue(in name: String, at time: UInt64) { queues[name]?.promoteDueMessages(at: time) }
+    package mutating func promoteDue(in name: String, at time: UInt64) {
+        queues[name]?.promoteDueMessages(at: time)
+    }
 
     /// Returns when the next delayed message in these queues becomes available.
     package func nextVisibleTime(in names: [String]) -> UInt64? {
@@ -123,7 +127,9 @@ package struct MailboxCore: Sendable {
     /// Dequeues messages across the given queues, by descending priority and then in arrival order (W31,
     /// W32).
     package mutating func take(from names: [String], upTo limit: Int, at time: UInt64) -> [QueuedMessage] {
-        for name in names where !(queues[name]?.delayed.isEmpty ?? true) { queues[name]?.promoteDueMessages(at: time) }
+        for name in names where !(queues[name]?.delayed.isEmpty ?? true) {
+            queues[name]?.promoteDueMessages(at: time)
+        }
         var taken: [QueuedMessage] = []
         var bytes = 0
         while taken.count < limit, bytes < Self.takenBytesMax {

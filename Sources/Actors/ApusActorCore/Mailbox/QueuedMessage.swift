@@ -79,16 +79,21 @@ package struct QueuedMessage: Hashable, Sendable {
     /// Returns whether this message is delivered before `other`, if both are available.
     func isBefore(_ other: QueuedMessage) -> Bool {
         guard priority == other.priority else { return priority > other.priority }
-        guard deliveryPosition != nil else { return other.deliveryPosition.map { number <= $0 } ?? (number < other.number) }
+        guard deliveryPosition != nil else {
+            return other.deliveryPosition.map { number <= $0 } ?? (number < other.number)
+        }
         guard other.deliveryPosition != nil else { return !other.isBefore(self) }
         return (originalVisibleAt, number) < (other.originalVisibleAt, other.number)
     }
 
-    private var hasDefaultDelivery: Bool { visibleAt == 0 && originalVisibleAt == 0 && priority == 0 && deliveryCount == 1 }
+    private var hasDefaultDelivery: Bool {
+        visibleAt == 0 && originalVisibleAt == 0 && priority == 0 && deliveryCount == 1
+    }
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: body.count + 48)
-        let version: UInt8 = originalNumber != nil ? 5 : sender != nil ? 4 : keyHash != 0 ? 3 : hasDefaultDelivery ? 1 : 2
+        let version: UInt8 =
+            originalNumber != nil ? 5 : sender != nil ? 4 : keyHash != 0 ? 3 : hasDefaultDelivery ? 1 : 2
         writer.byte(version)
         writer.varint(number)
         writer.string(queue)

@@ -21,7 +21,8 @@ package struct RequestFingerprint: Hashable, Sendable {
 
     /// Whether the other request is a retry of this one. An unknown caller matches every caller.
     package func matches(_ other: RequestFingerprint) -> Bool {
-        requestHash == other.requestHash && (callerHash == nil || other.callerHash == nil || callerHash == other.callerHash)
+        requestHash == other.requestHash
+            && (callerHash == nil || other.callerHash == nil || callerHash == other.callerHash)
     }
 
     init(from reader: inout ByteReader) throws(WireError) {
@@ -58,7 +59,9 @@ extension RequestFingerprint {
                 parents.append(open)
                 open = Container(isObject: json[index] == UInt8(ascii: "{"))
             case ",":
-                if open.isObject { (open.memberHashSum, open.runningHash) = (open.memberHashSum &+ open.runningHash, 0) }
+                if open.isObject {
+                    (open.memberHashSum, open.runningHash) = (open.memberHashSum &+ open.runningHash, 0)
+                }
             case "}", "]":
                 let value = combine(open.isObject ? 1 : 2, open.memberHashSum &+ open.runningHash)
                 open = parents.popLast() ?? Container()

@@ -27,7 +27,9 @@ extension CronExpression {
                 return start
             }
             let from = max(start, earliest) + offset
-            if let found = firstMatch(from: isHourly ? from : max(from, latestLocalTime), before: end + offset) {
+            if let found = firstMatch(
+                from: isHourly ? from : max(from, latestLocalTime), before: end + offset)
+            {
                 return found - offset
             }
             latestLocalTime = max(latestLocalTime, end + offset)

@@ -77,7 +77,9 @@ enum CronField {
     }
 
     private func relativeWeekdays(_ part: Substring) throws(FieldError) -> [RelativeDay]? {
-        if part == "L" { throw fieldError("\"L\" needs a day, such as FRIL for the last Friday of the month") }
+        if part == "L" {
+            throw fieldError("\"L\" needs a day, such as FRIL for the last Friday of the month")
+        }
         let days: Substring
         var ordinal: Int?
         if let mark = part.firstIndex(of: "#") {
@@ -104,8 +106,11 @@ enum CronField {
         if sides.count == 2 {
             guard let number = Int(sides[1]), 1...distinctValueCount ~= number else {
                 // Reject oversized steps. Other implementations silently run `*/90` every 60 minutes.
-                let advice = Int(sides[1]) ?? 0 > distinctValueCount ? "; use schedule(every:) for a longer interval" : ""
-                throw fieldError("step \"\(sides[1].prefix(20))\" must be from 1 to \(distinctValueCount)\(advice)")
+                let advice =
+                    Int(sides[1]) ?? 0 > distinctValueCount
+                    ? "; use schedule(every:) for a longer interval" : ""
+                throw fieldError(
+                    "step \"\(sides[1].prefix(20))\" must be from 1 to \(distinctValueCount)\(advice)")
             }
             step = number
             if step > range.upperBound { values.isExtended = true }
@@ -146,5 +151,7 @@ enum CronField {
         return number
     }
 
-    private func fieldError(_ reason: String) -> FieldError { FieldError(reason: "in the \(name) field, \(reason)") }
+    private func fieldError(_ reason: String) -> FieldError {
+        FieldError(reason: "in the \(name) field, \(reason)")
+    }
 }

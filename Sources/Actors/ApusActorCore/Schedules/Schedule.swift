@@ -51,7 +51,8 @@ package struct Schedule: Hashable, Sendable {
 
     /// Returns whether both schedules have the same definition, ignoring their next due times.
     func hasSameDefinition(as other: Schedule) -> Bool {
-        hasSameRule(as: other) && action == other.action && input == other.input && missedPolicy == other.missedPolicy
+        hasSameRule(as: other) && action == other.action && input == other.input
+            && missedPolicy == other.missedPolicy
             && overlap == other.overlap
     }
 

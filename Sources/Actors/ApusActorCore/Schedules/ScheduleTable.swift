@@ -120,7 +120,8 @@ package struct ScheduleTable: Sendable {
     /// The wake time to store, for use after hibernation or a restart.
     package var wakeTime: Timestamp? {
         let open = firings.first(where: isRunnable)?.dueTime
-        let next = schedules.values.filter { blockedInvocations[$0.invocation] == nil }.map(\.nextDueTime).min()
+        let next = schedules.values.filter { blockedInvocations[$0.invocation] == nil }.map(\.nextDueTime)
+            .min()
         return [open, next].compactMap { $0 }.min()
     }
 
@@ -129,7 +130,9 @@ package struct ScheduleTable: Sendable {
     }
 
     /// The first firing that must be repeated, because its outcome was not recorded.
-    private var firstInterruptedFiring: Firing? { firings.first { isRunnable($0) && !activeFirings.contains($0.number) } }
+    private var firstInterruptedFiring: Firing? {
+        firings.first { isRunnable($0) && !activeFirings.contains($0.number) }
+    }
 
     private func firstDue(at now: Timestamp) -> Schedule? {
         schedules.values.filter { $0.nextDueTime <= now && mayFire($0) }.min { $0.isDue(before: $1) }
@@ -137,7 +140,8 @@ package struct ScheduleTable: Sendable {
 
     /// Returns false if a schedule is blocked, or if its next firing is queued behind a running one.
     private func mayFire(_ schedule: Schedule) -> Bool {
-        blockedInvocations[schedule.invocation] == nil && !(schedule.overlap == .queue && isRunning(schedule.name))
+        blockedInvocations[schedule.invocation] == nil
+            && !(schedule.overlap == .queue && isRunning(schedule.name))
     }
 
     private func isRunning(_ schedule: String) -> Bool {
@@ -287,6 +291,7 @@ extension Schedule {
 
     /// Orders schedules by their next time, then by name.
     fileprivate func isDue(before other: Schedule) -> Bool {
-        nextDueTime == other.nextDueTime ? name.utf8.lexicographicallyPrecedes(other.name.utf8) : nextDueTime < other.nextDueTime
+        nextDueTime == other.nextDueTime
+            ? name.utf8.lexicographicallyPrecedes(other.name.utf8) : nextDueTime < other.nextDueTime
     }
 }

@@ -48,7 +48,8 @@ extension StreamEntry {
             throw .version(what: "a stream event", found: UInt64(found), newest: UInt64(version))
         }
         let kind = try readKind(from: &reader)
-        let offset = StreamOffset(index: try index.validatedCounter("an offset"), checksum: try reader.fixed())
+        let offset = StreamOffset(
+            index: try index.validatedCounter("an offset"), checksum: try reader.fixed())
         try reader.finish()
         return StreamEntry(offset: offset, kind: kind)
     }
@@ -75,7 +76,9 @@ extension StreamEntry {
 }
 
 extension ByteReader {
-    mutating func int() throws(WireError) -> Int { Int(try varint().validatedCounter("a number in a stream")) }
+    mutating func int() throws(WireError) -> Int {
+        Int(try varint().validatedCounter("a number in a stream"))
+    }
 }
 
 /// The JSON form that readers receive.

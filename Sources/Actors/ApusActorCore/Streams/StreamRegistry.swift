@@ -161,7 +161,9 @@ package struct StreamRegistry: Sendable {
         let name = settings.name
         if let attempt = writers[writer]?[name] {
             // The stream ended while the attempt ran, and may have been opened again for another writer.
-            guard streams[name]?.header.runningAttempts.contains(attempt) == true else { throw .streamEnded(name) }
+            guard streams[name]?.header.runningAttempts.contains(attempt) == true else {
+                throw .streamEnded(name)
+            }
             if value.count > Self.valueBytesMax { try check([.append(settings, value)]) }
             return append(.value(value, attempt: attempt), to: name)
         }

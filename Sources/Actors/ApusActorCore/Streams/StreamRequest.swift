@@ -31,5 +31,7 @@ package struct StreamRequest: Hashable, Sendable {
         self.init(name: name, position: position, waits: try arguments.flag("wait") ?? true)
     }
 
-    package var document: Payload { .object(["name": name, "from": position.description, "wait": waitsForCreation]) }
+    package var document: Payload {
+        .object(["name": name, "from": position.description, "wait": waitsForCreation])
+    }
 }

@@ -84,5 +84,7 @@ extension ActorRequest.Operation {
 }
 
 extension MessageOptions {
-    fileprivate var fingerprintFields: [String] { [String(delayMillis), String(priority), deduplicationKey ?? ""] }
+    fileprivate var fingerprintFields: [String] {
+        [String(delayMillis), String(priority), deduplicationKey ?? ""]
+    }
 }

@@ -30,7 +30,9 @@ struct RecordAdmission {
     var storedFeature: Feature?
 
     /// Whether the feature may be written.
-    func allows(_ feature: Feature) -> Bool { version >= .v2 || storedFeature == .storage || storedFeature == feature }
+    func allows(_ feature: Feature) -> Bool {
+        version >= .v2 || storedFeature == .storage || storedFeature == feature
+    }
 
     /// Throws `cluster.upgrade_pending` unless the feature may be written.
     func require(_ feature: Feature, for subject: String) throws(ActorError) {
@@ -77,7 +79,8 @@ struct RecordAdmission {
     /// Whether the operation deletes from an item space that the actor cannot have used.
     private func isRedundant(_ operation: TurnOperation) -> Bool {
         switch operation {
-        case .deleteRange(let space, _, _) where space.firstFormatVersion >= .v3: version < space.firstFormatVersion
+        case .deleteRange(let space, _, _) where space.firstFormatVersion >= .v3:
+            version < space.firstFormatVersion
         case .delete(let space, _) where space.firstFormatVersion >= .v4: version < space.firstFormatVersion
         case .delete(let space, _), .deleteRange(let space, _, _):
             [.page, .stateEdit, .schedule].contains(space) && !allows(.storage)

@@ -91,7 +91,8 @@ extension Shard {
 extension LiveActor {
     /// Defers work of this actor until the cluster reaches the format version that `error` requires. Does
     /// nothing for errors other than `cluster.upgrade_pending`.
-    func deferUntilUpgrade(after error: any Error, _ update: (inout UpgradeWaitlist.Entry) -> Void = { _ in }) {
+    func deferUntilUpgrade(after error: any Error, _ update: (inout UpgradeWaitlist.Entry) -> Void = { _ in })
+    {
         guard let version = (error as? ActorError)?.awaitedVersion else { return }
         shard.upgradeWaitlist.add(timerKey, address, until: version, update)
     }

@@ -58,7 +58,9 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         host.record(pendingRecords { $0.expiresAt ?? .max <= time.rawValue }.flatMap { delete($0, host) }) {}
     }
 
-    func stop(with error: ActorError, _ host: any PartHost) { if error.is(.actorDestroyed) { pendingBlobs = [:] } }
+    func stop(with error: ActorError, _ host: any PartHost) {
+        if error.is(.actorDestroyed) { pendingBlobs = [:] }
+    }
 
     // MARK: Lookups
 
@@ -76,7 +78,9 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         scheduleTrim(host)
         return sharedState.withLock { shared in
             guard let id else { return !shared.unappliedItems.isEmpty }
-            return [BlobRecord.Prefix.published, .pending].contains { shared.unappliedItems[$0.itemID(id)] != nil }
+            return [BlobRecord.Prefix.published, .pending].contains {
+                shared.unappliedItems[$0.itemID(id)] != nil
+            }
         }
     }
 

@@ -64,7 +64,9 @@ final class ConnectionGroup: @unchecked Sendable {
     ) {
         (self.table, self.address, self.actor, self.rules) = (table, address, actor, rules)
         (self.partition, feed, lastDeliveredEvent) = (partition, PresenceFeed(table), table.lastEvent)
-        for record in table.openRecords.values.sorted(by: { $0.ordinal < $1.ordinal }) { startGrace(record.id) }
+        for record in table.openRecords.values.sorted(by: { $0.ordinal < $1.ordinal }) {
+            startGrace(record.id)
+        }
     }
 
     private var now: Timestamp { partition?.shard.reading.wall ?? Timestamp(rawValue: 0) }
@@ -110,7 +112,9 @@ final class ConnectionGroup: @unchecked Sendable {
         return readers.removeValue(forKey: ordinal)
     }
 
-    private func startGrace(_ id: ConnectionID) { gracePeriods.start(id, until: now + rules.options.gracePeriod) }
+    private func startGrace(_ id: ConnectionID) {
+        gracePeriods.start(id, until: now + rules.options.gracePeriod)
+    }
 
     /// Sends pending values to the reader until it runs out of flow-control credit.
     private func advance(_ reader: Reader) {
@@ -140,7 +144,11 @@ final class ConnectionGroup: @unchecked Sendable {
             case .put(let record):
                 let old = table.openRecords[record.id]
                 feed.markChanged(record, replacing: old)
-                if record.disconnectReason != nil { ended.append(record) } else if old == nil { startGrace(record.id) }
+                if record.disconnectReason != nil {
+                    ended.append(record)
+                } else if old == nil {
+                    startGrace(record.id)
+                }
                 table.apply(change)
             case .append(let event): deliver(event)
             case .signal(let value, let recipients): send(signal: value, to: recipients)

@@ -136,7 +136,9 @@ final class ConnectionHub {
             if group.actor == id { return group }
             remove(group, DisconnectReason.actorDestroyed.error)
         }
-        guard !partition.hasEnded, let rules = shard.kinds[address.kind.name]?.connectionRules else { return nil }
+        guard !partition.hasEnded, let rules = shard.kinds[address.kind.name]?.connectionRules else {
+            return nil
+        }
         let group = ConnectionGroup(table, of: address, id, rules, in: partition)
         groups[address] = group
         group.scheduleTimer()
@@ -207,7 +209,8 @@ final class ConnectionHub {
     }
 
     private func armTimer() {
-        let next = [timers.nextDeadline(), unloadedActors?.isEmpty == true ? nil : loadTime].compactMap { $0 }.min()
+        let next = [timers.nextDeadline(), unloadedActors?.isEmpty == true ? nil : loadTime].compactMap { $0 }
+            .min()
         guard let next, timerDeadline.map({ next < $0 }) ?? true else { return }
         timerDeadline = next
         partition.timers.schedule(ComponentTimer.connections.id, at: next)

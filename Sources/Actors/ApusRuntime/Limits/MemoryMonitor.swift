@@ -17,7 +17,9 @@ enum MemoryMonitor {
         return Task {
             var (wasShort, limit, round) = (false, initialLimit, 0)
             while let resident = settings.memory.residentBytes {
-                if settings.followsMemoryLimit, round % intervalsPerLimitRead == 0 { limit = settings.memory.limitBytes }
+                if settings.followsMemoryLimit, round % intervalsPerLimitRead == 0 {
+                    limit = settings.memory.limitBytes
+                }
                 round += 1
                 // The gap between the two thresholds prevents flapping.
                 let isShort = resident > limit / 100 * (wasShort ? 85 : 90)

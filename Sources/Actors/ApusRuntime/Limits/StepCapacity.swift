@@ -108,7 +108,9 @@ final class StepCapacity {
     /// Called at the end of each round, before the shard sends its records to the journal.
     func endRound(of shard: Shard) {
         if entryCount > 0, !shard.gracefulStop.defersSteps { offerFreeCapacity() }
-        if deferredStarts.count > 0 { deferredStarts.release(upTo: min(roomForChildren, Self.offersPerRoundMax), on: shard) }
+        if deferredStarts.count > 0 {
+            deferredStarts.release(upTo: min(roomForChildren, Self.offersPerRoundMax), on: shard)
+        }
         while let partition = dirtyPartitions.popLast() { partition.claims.recordChanges() }
     }
 

@@ -77,7 +77,9 @@ extension LiveActor: StreamHost {
     var appliedPosition: LogPosition { shard.store.appliedPosition(of: partition.id) }
 
     func streamsAdvanced() { partition.streamReaders.advance(address) }
-    func streamsDestroyed(_ registry: StreamRegistry) { partition.streamReaders.didDestroy(address, registry) }
+    func streamsDestroyed(_ registry: StreamRegistry) {
+        partition.streamReaders.didDestroy(address, registry)
+    }
 }
 
 extension LiveActor: QueueHost {
@@ -86,7 +88,9 @@ extension LiveActor: QueueHost {
     var waiterCount: Int { slot.queue.senderCount }
 
     func isRunWaiting(on queue: String) -> Bool { run.isWaiting(on: queue) }
-    func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) { run.deliverDirectly(message, then) }
+    func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {
+        run.deliverDirectly(message, then)
+    }
 
     func offerLateEvent(_ message: QueuedMessage) {
         guard lifecycle.isActive, let turn = run.leftovers.offer([message]), !turn.isEmpty else { return }

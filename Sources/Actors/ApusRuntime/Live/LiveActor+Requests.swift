@@ -123,7 +123,8 @@ extension LiveActor {
                     action, input, outputBytesMax: ActorMessage.payloadBytesMax, self)
             }
             let operations =
-                [partition.inbox.markApplied(place)] + partition.outbox.postResponse(message, at: place, .success(reply))
+                [partition.inbox.markApplied(place)]
+                + partition.outbox.postResponse(message, at: place, .success(reply))
             guard !turn.isQuery else { return partition.record(operations) }
             run.add(caller: message.sender)
             record(turn, also: operations) {}

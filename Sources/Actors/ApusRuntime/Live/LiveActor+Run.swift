@@ -12,7 +12,9 @@ extension LiveActor: RunHost {
     var isAwake: Bool { lifecycle.isActive }
     var isInTurn: Bool { turnSite != nil }
     var defersSteps: Bool { partition.defersSteps || shard.gracefulStop.defersSteps }
-    var durability: (wake: WakeTime, isCommitted: Bool) { (commit.wake, partition.committedPosition >= lastPosition) }
+    var durability: (wake: WakeTime, isCommitted: Bool) {
+        (commit.wake, partition.committedPosition >= lastPosition)
+    }
 
     var isCodeUnchanged: Bool {
         // An actor's ID is the position of its first record. A restore command replaces the history.
@@ -44,7 +46,9 @@ extension LiveActor: RunHost {
         )
     }
 
-    func sendRequest(_ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) {
+    func sendRequest(
+        _ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
+    ) {
         shard.sendRequest(request, done)
     }
 }

@@ -43,7 +43,8 @@ extension LiveActor {
         parts.timerFired(at: time, self)
         run.timeOutSteps(at: time)
         if shard.reading.wall.rawValue >= run.progressDeadline { recordProgress() }
-        if let horizon = run.endDueWaits(at: time), lifecycle.isActive, nextScheduleTime ?? horizon <= horizon {
+        if let horizon = run.endDueWaits(at: time), lifecycle.isActive, nextScheduleTime ?? horizon <= horizon
+        {
             // `ScheduleTable` needs the actual time to detect missed firings.
             let due = max(horizon, now)
             if nextScheduleTime != nil { compatibility.reviewPendingWork(at: due) }
@@ -52,7 +53,8 @@ extension LiveActor {
         // The scheduled action may have destroyed the actor.
         guard lifecycle.isActive else { return }
         let isIdle = shard.reading.wall.rawValue >= lastActivity &+ idleMicros
-        if isIdle, canHibernate, run.isStopped || !shard.liveActors.nonHibernatingKinds.contains(address.kind.name)
+        if isIdle, canHibernate,
+            run.isStopped || !shard.liveActors.nonHibernatingKinds.contains(address.kind.name)
         {
             deactivation.hibernate()
         } else {

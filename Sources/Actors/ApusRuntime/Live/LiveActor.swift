@@ -124,7 +124,8 @@ final class LiveActor: @unchecked Sendable {
 
     /// Whether the actor is idle and can hibernate.
     var canHibernate: Bool {
-        lifecycle.isActive && turnSite == nil && slot.queue.senderCount == 0 && (run.isStopped || run.isWaiting)
+        lifecycle.isActive && turnSite == nil && slot.queue.senderCount == 0
+            && (run.isStopped || run.isWaiting)
             && partition.committedPosition >= max(lastPosition, awaitedPosition) && !parts.isBusy(at: now)
     }
 

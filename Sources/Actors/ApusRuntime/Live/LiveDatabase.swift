@@ -159,7 +159,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     // MARK: Export and import
 
     func byteCount() throws(DatabaseError) -> Int {
-        try withDatabase(.read, in: turnNumber) { (database) throws(DatabaseError) in try database.byteCount() }
+        try withDatabase(.read, in: turnNumber) { (database) throws(DatabaseError) in try database.byteCount()
+        }
     }
 
     /// Returns one chunk of the database file for an export.
@@ -199,7 +200,9 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     }
 
     func readIsolated(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
-        try withDatabase(.read, in: turnNumber) { (database) throws(DatabaseError) in try database.readIsolated(sql) }
+        try withDatabase(.read, in: turnNumber) { (database) throws(DatabaseError) in
+            try database.readIsolated(sql)
+        }
     }
 
     /// Runs the turn's transaction as a bulk transaction. Unless it is staged, `endTransaction` returns its change.

@@ -52,7 +52,8 @@ final class StoredPages: PageSource {
 
     func pageCount() throws -> UInt32 {
         guard id != .partition else { return 0 }
-        return try PageItems.decodePageCount(store.item(PageItems.countID, of: id, in: partition, space: .page))
+        return try PageItems.decodePageCount(
+            store.item(PageItems.countID, of: id, in: partition, space: .page))
     }
 
     func readPage(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) throws -> Bool {

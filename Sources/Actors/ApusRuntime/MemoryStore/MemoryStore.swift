@@ -94,7 +94,9 @@ package final class MemoryStore: HostStore {
     }
 
     /// Whether the store crashed at its `crashAfter` limit.
-    package var hasReachedCrashPoint: Bool { mutableState.withLock { $0.isCrashed && $0.recordCount == $0.crashAfter } }
+    package var hasReachedCrashPoint: Bool {
+        mutableState.withLock { $0.isCrashed && $0.recordCount == $0.crashAfter }
+    }
 
     package var isCrashed: Bool { mutableState.withLock { $0.isCrashed } }
     /// The number of turn records stored since the store was opened.
@@ -102,7 +104,9 @@ package final class MemoryStore: HostStore {
     /// The bytes of all records stored since the store was opened.
     package var recordBytes: Int { mutableState.withLock { $0.recordBytes } }
     /// Returns the records since the previous call. The first call starts the capture.
-    package func captureRecords() -> [[UInt8]] { mutableState.withLock { exchange(&$0.capturedRecords, with: []) ?? [] } }
+    package func captureRecords() -> [[UInt8]] {
+        mutableState.withLock { exchange(&$0.capturedRecords, with: []) ?? [] }
+    }
 
     /// The item spaces of actors that any record has written to or deleted from.
     package var usedSpaces: Set<ItemSpace> { mutableState.withLock { $0.tables.usedSpaces } }
@@ -214,7 +218,9 @@ package final class MemoryStore: HostStore {
     package func requestApply(_ partitions: [PartitionID]) {}
 
     package func actor(at address: ActorAddress, in partition: PartitionID) -> StoredActor? {
-        mutableState.withLock { $0.tables.rows[partition]?.values.first { $0.stored.address == address }?.materializedActor }
+        mutableState.withLock {
+            $0.tables.rows[partition]?.values.first { $0.stored.address == address }?.materializedActor
+        }
     }
 
     package func actor(_ id: ActorID, in partition: PartitionID) -> StoredActor? {

@@ -59,7 +59,9 @@ package final class NodeStore: HostStore {
     private func commit(_ live: inout MutableState) {
         guard !live.uncommittedRecords.isEmpty else { return }
         base.append(live.uncommittedRecords)
-        let marks = live.uncommittedRecords.map { DurableMark(partition: $0.partition, position: $0.position) }
+        let marks = live.uncommittedRecords.map {
+            DurableMark(partition: $0.partition, position: $0.position)
+        }
         live.uncommittedRecords = []
         live.onEvents?(marks.map { .committed($0.partition, $0.position) })
         live.onApplied?(marks)

@@ -28,12 +28,16 @@ final class Courier {
         guard !duePartitions.isEmpty else { return }
         let partitions = duePartitions.sorted()
         duePartitions.removeAll(keepingCapacity: true)
-        for partition in partitions where !shard.isStopping { shard.partitions[partition]?.outbox.sendPending() }
+        for partition in partitions where !shard.isStopping {
+            shard.partitions[partition]?.outbox.sendPending()
+        }
     }
 
     /// Resends the messages for a destination without further delay.
     func retry(to destination: PartitionID, on shard: Shard) {
-        busyPartitions = busyPartitions.filter { shard.partitions[$0]?.outbox.retry(to: destination) ?? false }
+        busyPartitions = busyPartitions.filter {
+            shard.partitions[$0]?.outbox.retry(to: destination) ?? false
+        }
         duePartitions.formUnion(busyPartitions)
     }
 }

@@ -107,7 +107,8 @@ final class Inbox {
             return .performed
         }
         do {
-            return message.isResponse ? try receiveResponse(message, place) : try receiveRequest(message, place)
+            return message.isResponse
+                ? try receiveResponse(message, place) : try receiveRequest(message, place)
         } catch let error as ActorError {
             if error == .storeUnavailable { return .failed }
             // If `onCreate` found the outbox full, hold the message, because a one-way call has no caller
@@ -142,7 +143,9 @@ final class Inbox {
     }
 
     /// Reverts `markApplied` after the message's record was rejected.
-    func revertApplied(_ place: InboxPosition) { _ = core.markApplied(place.number - 1, from: place.source, place.flow) }
+    func revertApplied(_ place: InboxPosition) {
+        _ = core.markApplied(place.number - 1, from: place.source, place.flow)
+    }
 
     // MARK: Requests
 
@@ -190,7 +193,8 @@ final class Inbox {
             actor.run.add(caller: message.sender)
             if missing != nil { actor.commit.awaitsDeploy = true }
             return try actor.parts.queues.receive(
-                body, to: kind.storedNames.queue(queue), delivery, in: message.trace, position: { markApplied(place) },
+                body, to: kind.storedNames.queue(queue), delivery, in: message.trace,
+                position: { markApplied(place) },
                 actor)
                 ? .performed : blockStream(message, place)
         case .call where message.createsTarget: partition.record([markApplied(place)])
@@ -244,7 +248,9 @@ final class Inbox {
     }
 
     /// Blocks the stream because the target queue is full. Throws once `fullQueueTimeout` has passed.
-    private func blockStream(_ message: ActorMessage, _ place: InboxPosition) throws(ActorError) -> DeliveryOutcome {
+    private func blockStream(
+        _ message: ActorMessage, _ place: InboxPosition
+    ) throws(ActorError) -> DeliveryOutcome {
         if mayBlock(place) { return .held }
         guard case .send(let queue, _, _) = message.content else { return .failed }
         throw ActorError(
@@ -253,7 +259,8 @@ final class Inbox {
 
     /// Sends an error response for a message that can never be processed, and advances its stream.
     func reject(_ message: ActorMessage, _ place: InboxPosition, _ error: ActorError) {
-        partition.record([markApplied(place)] + partition.outbox.postResponse(message, at: place, .failure(error)))
+        partition.record(
+            [markApplied(place)] + partition.outbox.postResponse(message, at: place, .failure(error)))
     }
 
     // MARK: Responses
@@ -284,7 +291,8 @@ final class Inbox {
                 let answer = core.record(
                     .call(sent, deadline: deadline, .answered(reply)), at: call.node,
                     time: partition.now(shard.reading).rawValue)
-                _ = shard.append(ActorCommit.record(of: stored.id, answer, [markApplied(place)]), to: partition)
+                _ = shard.append(
+                    ActorCommit.record(of: stored.id, answer, [markApplied(place)]), to: partition)
             case .returned(let queue, let body, let error):
                 let returned = UndeliveredMessage(
                     time: partition.now(shard.reading).rawValue, target: message.sender, queue: queue,
@@ -300,7 +308,9 @@ final class Inbox {
         }
     }
 
-    private func storeUndelivered(_ message: UndeliveredMessage, with sender: ActorID, _ place: InboxPosition) throws {
+    private func storeUndelivered(
+        _ message: UndeliveredMessage, with sender: ActorID, _ place: InboxPosition
+    ) throws {
         let applied = shard.store.appliedPosition(of: partition.id)
         undeliveredCache = undeliveredCache.filter { $0.value.position > applied }
         var messages =
@@ -316,7 +326,8 @@ final class Inbox {
             guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
             switch message.content {
             case .answer(let number, let reply):
-                if try actor.run.calls.receiveResponse(to: number, from: place.source, reply, { markApplied(place) })
+                if try actor.run.calls.receiveResponse(
+                    to: number, from: place.source, reply, { markApplied(place) })
                 {
                     return .performed
                 }

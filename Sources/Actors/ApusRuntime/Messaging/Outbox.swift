@@ -124,7 +124,8 @@ final class Outbox {
         guard partition.isServing, !partition.isMessagingDamaged else { return }
         let now = shard.reading.monotonic
         let committed =
-            shard.settings.rules.contains(.outboxAfterCommit) ? partition.committedPosition : partition.position
+            shard.settings.rules.contains(.outboxAfterCommit)
+            ? partition.committedPosition : partition.position
         for shipment in core.takeBatches(from: partition.id, committed: committed, now: now) {
             shard.courier.sendBatch(shipment.batch) { [partition] result in
                 partition.shard.executor.post { partition.outbox.handleResult(result, of: shipment) }

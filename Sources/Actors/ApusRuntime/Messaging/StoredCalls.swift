@@ -49,7 +49,8 @@ final class StoredCalls {
 
     /// Stores a call or a message that failed because the sender runs a different version of the program.
     /// - Returns: false if nothing was stored, and the sender must receive the error.
-    func storeIfIncompatible(_ message: ActorMessage, _ place: InboxPosition, after error: ActorError) -> Bool {
+    func storeIfIncompatible(_ message: ActorMessage, _ place: InboxPosition, after error: ActorError) -> Bool
+    {
         // Earlier releases neither deliver stored messages nor mark unregistered targets.
         guard shard.store.formatVersion >= .v4,
             deferIfUndeclared(message, place, because: incompatibility(of: message, after: error))
@@ -190,7 +191,9 @@ final class StoredCalls {
         (work.parent, work.sender) = (child?.parent, message.sender)
         work.workID = message.workHash.map { TurnOperation.itemID($0) + (message.isOneWay ? place.id : []) }
         shard.handle(work)
-        if case .getOrCreate = operation { shard.liveActors.capacity.deferredStarts.trackCreation(in: partition) }
+        if case .getOrCreate = operation {
+            shard.liveActors.capacity.deferredStarts.trackCreation(in: partition)
+        }
     }
 
     /// Describes the incompatibility if an unknown kind or a type mismatch caused the error, so that a
@@ -211,7 +214,8 @@ final class StoredCalls {
     private func deferIfUndeclared(
         _ message: ActorMessage, _ place: InboxPosition, because reason: String?
     ) -> Bool {
-        guard let reason, undeliverableIDs.count < shard.settings.waitersMax || undeliverableIDs.contains(place.id)
+        guard let reason,
+            undeliverableIDs.count < shard.settings.waitersMax || undeliverableIDs.contains(place.id)
         else { return false }
         if undeliverableIDs.insert(place.id).inserted {
             let noun = message.isSend ? "message" : "call"
@@ -285,7 +289,8 @@ final class StoredCalls {
             result = .failure(.tooLarge("the action's output", limit: ActorMessage.payloadBytesMax))
         }
         partition.record(
-            [.ofPartition(.delete(.call, id: place.id))] + partition.outbox.postResponse(message, at: place, result)
+            [.ofPartition(.delete(.call, id: place.id))]
+                + partition.outbox.postResponse(message, at: place, result)
         )
     }
 }

@@ -103,6 +103,7 @@ struct ChangeReport {
 
     private func encode(_ entry: HistoryEntry) -> Payload.Verbatim {
         let name = view.lineage.stepKeySeed(view.runName, entry.sequence)
-        return Payload(encoding: EntryDocument(entry, run: name, cancelled: cancelledBranches), depth: 2).verbatim
+        return Payload(encoding: EntryDocument(entry, run: name, cancelled: cancelledBranches), depth: 2)
+            .verbatim
     }
 }

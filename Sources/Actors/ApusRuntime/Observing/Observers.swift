@@ -43,7 +43,9 @@ final class Observers {
     }
 
     func stopTracking(_ address: ActorAddress) {
-        if let old = observedActors.removeValue(forKey: address) { addresses[ActorID(rawValue: old.actorID)] = nil }
+        if let old = observedActors.removeValue(forKey: address) {
+            addresses[ActorID(rawValue: old.actorID)] = nil
+        }
     }
 
     private func track(_ view: ActorView, _ history: [HistoryEntry], at address: ActorAddress) {
@@ -59,7 +61,9 @@ final class Observers {
     private func cache(_ history: [HistoryEntry], of id: ActorID) {
         cachedHistory = (id, history)
         cacheVersion += 1
-        runAfter(.seconds(5)) { [cacheVersion] in if $0.cacheVersion == cacheVersion { $0.cachedHistory = nil } }
+        runAfter(.seconds(5)) { [cacheVersion] in
+            if $0.cacheVersion == cacheVersion { $0.cachedHistory = nil }
+        }
     }
 
     private func runAfter(_ delay: Duration, _ body: @escaping @Sendable (Observers) -> Void) {
@@ -96,7 +100,8 @@ final class Observers {
             // Check in a separate job, so that the run has already moved on to its next operation.
             shard.whenCommitted(
                 partition,
-                .call { [partition] in partition.shard.post { partition.observers.checkForChanges(address) } })
+                .call { [partition] in partition.shard.post { partition.observers.checkForChanges(address) } }
+            )
         case .due: break
         case .throttled: actor.phase = .throttled(hasChanged: true)
         }
@@ -104,7 +109,8 @@ final class Observers {
 
     /// Collects the changes of a record, if its actor is observed.
     func collectChanges(in record: SealedRecord) {
-        guard !observedActors.isEmpty || cachedHistory != nil, let id = TurnBody.actor(ofRecord: record.bytes) else {
+        guard !observedActors.isEmpty || cachedHistory != nil, let id = TurnBody.actor(ofRecord: record.bytes)
+        else {
             return
         }
         if cachedHistory?.id == id { cachedHistory = nil }
@@ -154,14 +160,16 @@ final class Observers {
     private func sendChanges(of actor: ObservedActor, at address: ActorAddress) throws -> Bool {
         let view = try view(of: address)
         var report: ChangeReport
-        if view.actorID != actor.actorID || view.lastCommandTime != actor.lastCommandTime || actor.needsReload {
+        if view.actorID != actor.actorID || view.lastCommandTime != actor.lastCommandTime || actor.needsReload
+        {
             let history = try view.history()
             report = ChangeReport(view, history: history, after: nil)
             track(view, history, at: address)
         } else {
             guard view.document != actor.document || actor.hasChanged else { return false }
             report = ChangeReport(
-                view, actor.takeChanges(), cancelled: actor.cancelledBranches, retained: actor.retainedSequences,
+                view, actor.takeChanges(), cancelled: actor.cancelledBranches,
+                retained: actor.retainedSequences,
                 newest: actor.newestEntryTime)
             report.removeHiddenEntries()
             actor.document = view.document

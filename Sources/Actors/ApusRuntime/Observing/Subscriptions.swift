@@ -56,7 +56,8 @@ final class Subscriptions {
         guard count > 0 else { return add(subscriber) }
         let (actorID, retained) = retainedEvents(subscriber.event, count, of: subscriber.address)
         let known =
-            subscriber.resumePosition.flatMap(EventCursor.init).map { $0.actorID == actorID ? $0.number : 0 } ?? 0
+            subscriber.resumePosition.flatMap(EventCursor.init).map { $0.actorID == actorID ? $0.number : 0 }
+            ?? 0
         // The retained events may be uncommitted. Wait until they are committed and published, so that the
         // subscriber receives each event exactly once (A12).
         pendingIDs.insert(subscriber.id)

@@ -81,7 +81,9 @@ final class OwnedPartition: @unchecked Sendable {
     init(id: PartitionID, end: LogEnd, epoch: Epoch, shard: Shard) {
         (self.id, self.epoch, self.shard) = (id, epoch, shard)
         // Nothing runs before `serve`, and by then the whole log is committed.
-        (startPosition, position, committedPosition, hash) = (end.position, end.position, end.position, end.hash)
+        (startPosition, position, committedPosition, hash) = (
+            end.position, end.position, end.position, end.hash
+        )
         waitingSince = shard.reading.monotonic
         clock = PartitionClock(last: Timestamp(rawValue: end.time), reading: shard.reading)
         guard end.position > .zero || shard.store.startsEmptyLogs else { return }
@@ -277,7 +279,9 @@ final class OwnedPartition: @unchecked Sendable {
     }
 
     func markWoken(_ actor: ActorID) {
-        if overdueActors.remove(actor) != nil { shard.partitions.pendingStartCount.subtract(1, ordering: .relaxed) }
+        if overdueActors.remove(actor) != nil {
+            shard.partitions.pendingStartCount.subtract(1, ordering: .relaxed)
+        }
     }
 
     /// Reschedules a timer for one second later, after a transient failure to read the state store.

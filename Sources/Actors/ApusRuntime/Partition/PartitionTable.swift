@@ -84,6 +84,8 @@ final class PartitionTable {
     }
 
     func continueHandovers() {
-        for id in pendingHandovers.sorted() where self[id]?.handover.advance() != true { pendingHandovers.remove(id) }
+        for id in pendingHandovers.sorted() where self[id]?.handover.advance() != true {
+            pendingHandovers.remove(id)
+        }
     }
 }

@@ -80,7 +80,9 @@ final class ActionPart: ActorPart, ActionOwner {
         if let identity, let action = runningActions.first(where: { $0.identity == identity }) {
             return action.requests.append(request)
         }
-        guard runningActions.count < host.settings.waitersMax else { return request.reply(.failure(.overloaded)) }
+        guard runningActions.count < host.settings.waitersMax else {
+            return request.reply(.failure(.overloaded))
+        }
         let action = RunningAction(name, for: request, number: takeNumber(), host)
         guard admit(action, input, host) else { return }
         runningActions.append(action)
@@ -123,7 +125,8 @@ final class ActionPart: ActorPart, ActionOwner {
         case .success(let output) where output.count <= RecordedValue.bytesMax:
             let reply = ActorReply.output(Payload(output))
             remove(action, cancelling: false, host)
-            let memory = deduplication.storeOutcome(action.requests[0].request, .result(.success(reply)), host)
+            let memory = deduplication.storeOutcome(
+                action.requests[0].request, .result(.success(reply)), host)
             host.record(memory + deleteTurnResults(of: action.identity)) { action.reply(.success(reply)) }
         case .success: fail(action, .tooLarge("the action's output", limit: RecordedValue.bytesMax), host)
         case .failure(let error):
@@ -143,7 +146,9 @@ final class ActionPart: ActorPart, ActionOwner {
     }
 
     private func remove(_ action: RunningAction, cancelling: Bool, _ host: any PartHost) {
-        if let index = runningActions.firstIndex(where: { $0 === action }) { runningActions.remove(at: index) }
+        if let index = runningActions.firstIndex(where: { $0 === action }) {
+            runningActions.remove(at: index)
+        }
         action.close(cancelling: cancelling)
         host.touch()
         host.deadlinesChanged()

@@ -38,7 +38,9 @@ final class AttributePart: ActorPart {
         else {
             return false
         }
-        storedRecord = host.runUserCode(.state) { try? host.kind.attributes(ofState: host.instance.encodedState) }
+        storedRecord = host.runUserCode(.state) {
+            try? host.kind.attributes(ofState: host.instance.encodedState)
+        }
         host.addToCommit([Self.operation(storedRecord)])
         return true
     }
@@ -50,8 +52,8 @@ final class AttributePart: ActorPart {
     /// Stores changed attributes. Before format version 3 they are skipped, and the backfill adds them later.
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost) {
         if let reasons = effects.attention, host.admission.version >= .v4 {
-            for reason in AttentionReason.storedReasons where reasons.contains(reason) != attention?.contains(reason)
-            {
+            for reason in AttentionReason.storedReasons
+            where reasons.contains(reason) != attention?.contains(reason) {
                 turn.operations.append(
                     reasons.contains(reason)
                         ? .put(.attention, id: reason.itemID, AttentionReason.itemValue)

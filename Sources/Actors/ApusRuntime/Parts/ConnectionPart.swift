@@ -116,7 +116,8 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
             )
         }
         host.record(turn, also: []) {
-            turn.destroysActor ? call.request.reply(.failure(DisconnectReason.actorDestroyed.error)) : attach()
+            turn.destroysActor
+                ? call.request.reply(.failure(DisconnectReason.actorDestroyed.error)) : attach()
         }
     }
 

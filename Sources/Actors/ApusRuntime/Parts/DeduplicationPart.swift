@@ -199,7 +199,9 @@ final class DeduplicationPart: ActorPart {
         to request: ShardRequest, with result: Result<ActorReply, ActorError>,
         recording turn: RecordableTurn = RecordableTurn(), _ host: any TurnHost
     ) {
-        host.record(turn, also: storeOutcome(request.request, .result(result), host)) { request.reply(result) }
+        host.record(turn, also: storeOutcome(request.request, .result(result), host)) {
+            request.reply(result)
+        }
     }
 
     /// Binds the request's idempotency key without storing a response under it.

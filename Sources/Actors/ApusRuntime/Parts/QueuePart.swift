@@ -402,7 +402,9 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             operations += expired.flatMap { delete($0, with: expiry, host) }
             failures += expired.map { ($0.number, expiry) }
         }
-        operations += messages.flatMap { deadLetter($0, host) + storeReply($0.requester, .failure(error), host) }
+        operations += messages.flatMap {
+            deadLetter($0, host) + storeReply($0.requester, .failure(error), host)
+        }
         return (
             operations,
             { for (number, error) in failures { host.notifyWaiters(of: number, .failure(error)) } }

@@ -47,7 +47,8 @@ final class RetentionPart: ActorPart {
     // MARK: Exemption
 
     func isExempt(_ host: any PartHost) throws -> Bool {
-        let isKept = try cachedIsExempt ?? (host.storage.item(RetentionItem.exemptionID, in: .retention) != nil)
+        let isKept =
+            try cachedIsExempt ?? (host.storage.item(RetentionItem.exemptionID, in: .retention) != nil)
         cachedIsExempt = isKept
         return isKept
     }
@@ -63,7 +64,9 @@ final class RetentionPart: ActorPart {
         guard host.admission.version >= .v3 else { throw .upgradePending("keeping an actor", needs: .v3) }
     }
 
-    func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int { effects.isRetentionExempt == nil ? 0 : 32 }
+    func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
+        effects.isRetentionExempt == nil ? 0 : 32
+    }
 
     func check(_ effects: TurnEffects, _ host: any TurnHost) throws(ActorError) {
         if effects.isRetentionExempt != nil { try requireFormat(host) }

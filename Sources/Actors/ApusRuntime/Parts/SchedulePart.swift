@@ -120,7 +120,8 @@ final class SchedulePart: ActorPart {
 
     /// When the next schedule fires while the actor is in memory.
     func nextFiringTime(_ host: any ScheduleHost) -> Timestamp? {
-        table.isEmpty || !host.mayFireSchedules ? nil : table.timerDeadline.map { max($0, postponedUntil ?? $0) }
+        table.isEmpty || !host.mayFireSchedules
+            ? nil : table.timerDeadline.map { max($0, postponedUntil ?? $0) }
     }
 
     /// Prevents hibernation while a firing is postponed, because the overdue firing would wake the actor
@@ -135,7 +136,9 @@ final class SchedulePart: ActorPart {
         while !exchange(&isSettled, with: true) {
             for call in table.candidates(at: time) {
                 let work = PendingWork.action(call.action, input: call.input)
-                guard let problem = host.runUserCode(.value, { work.problem(in: host.kind) }) else { continue }
+                guard let problem = host.runUserCode(.value, { work.problem(in: host.kind) }) else {
+                    continue
+                }
                 table.block(call, because: "a schedule cannot fire: \(problem)")
                 isSettled = false
             }
@@ -150,7 +153,9 @@ final class SchedulePart: ActorPart {
             postponedUntil = host.now + .seconds(1)
             return
         }
-        guard let due = table.processNextDue(at: time, includingWorkID: host.admission.version >= .v3) else { return }
+        guard let due = table.processNextDue(at: time, includingWorkID: host.admission.version >= .v3) else {
+            return
+        }
         host.touch()
         switch due {
         case .pass(let changes): host.record(changes.operations) {}
@@ -170,7 +175,8 @@ final class SchedulePart: ActorPart {
         do {
             var (output, turn) = try host.turns.perform(.action(firing.action), mayExceedOutboxLimit: true) {
                 let (output, effects) = try host.instance.perform(
-                    firing.action, input: firing.input, now: host.now, scheduledAt: firing.dueTime, caller: nil)
+                    firing.action, input: firing.input, now: host.now, scheduledAt: firing.dueTime,
+                    caller: nil)
                 return (output, effects ?? TurnEffects())
             }
             turn.operations = advance + turn.operations
@@ -202,7 +208,9 @@ final class SchedulePart: ActorPart {
         host.record(advance + table.markStarted(firing).operations, perform)
     }
 
-    private func handleResult(_ firing: Firing, _ result: Result<ActorReply, ActorError>, _ host: any PartHost) {
+    private func handleResult(
+        _ firing: Firing, _ result: Result<ActorReply, ActorError>, _ host: any PartHost
+    ) {
         guard host.isActive else { return table.interrupt(firing) }
         switch result {
         case .success(.output(let output)):

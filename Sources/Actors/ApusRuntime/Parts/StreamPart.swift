@@ -117,7 +117,8 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     }
 
     /// Runs the commit turn of an attempt, which sees the attempt as completed.
-    func withCommitTurn<Value>(_ writer: StreamRegistry.Writer?, _ turn: () throws -> Value) rethrows -> Value {
+    func withCommitTurn<Value>(_ writer: StreamRegistry.Writer?, _ turn: () throws -> Value) rethrows -> Value
+    {
         guard let writer else { return try turn() }
         sharedState.withLock { $0.committingWriter = writer }
         defer { sharedState.withLock { $0.committingWriter = nil } }

@@ -54,7 +54,9 @@ final class StreamingPart: ActorPart, ActionOwner {
         let start = reply.attach(host.onShard { self.handle($0, for: number, host) })
         let action = RunningAction(name, for: request, number: number, stream: start, host)
         guard actions.admit(action, input, host) else { return }
-        if let identity = action.identity, let earlier = actionsByIdentity.updateValue(action, forKey: identity) {
+        if let identity = action.identity,
+            let earlier = actionsByIdentity.updateValue(action, forKey: identity)
+        {
             // A retry cannot join the earlier attempt, because it would miss the parts sent so far.
             fail(earlier, .streamInterrupted, host)
         }
@@ -144,7 +146,9 @@ final class StreamingPart: ActorPart, ActionOwner {
 
     private func remove(_ action: RunningAction, cancelling: Bool) -> Bool {
         guard let stream = streams.removeValue(forKey: action.number) else { return false }
-        if let identity = action.identity, actionsByIdentity[identity] === action { actionsByIdentity[identity] = nil }
+        if let identity = action.identity, actionsByIdentity[identity] === action {
+            actionsByIdentity[identity] = nil
+        }
         action.close(cancelling: cancelling)
         trimUnstarted()
         for blocked in stream.blockedParts { blocked.resume(.failure(CancellationError())) }
@@ -152,7 +156,9 @@ final class StreamingPart: ActorPart, ActionOwner {
     }
 
     private func trimUnstarted() {
-        while let first = unstartedStreams.first, first.hasStarted || first.action.hasEnded { unstartedStreams.removeFirst() }
+        while let first = unstartedStreams.first, first.hasStarted || first.action.hasEnded {
+            unstartedStreams.removeFirst()
+        }
     }
 
     var runningActions: [RunningAction] { streams.values.map(\.action).sorted { $0.number < $1.number } }

@@ -56,7 +56,8 @@ struct Activation: ActorProcedure {
             operations += woken.operations + actor.addToOutbox(posts)
             // A client that lost the response must learn from its retry that it created the actor (A13).
             if let request {
-                operations += parts.deduplication.storeOutcome(request, .reply(ReplyRecord.creationReply), actor)
+                operations += parts.deduplication.storeOutcome(
+                    request, .reply(ReplyRecord.creationReply), actor)
             }
             return operations
         }
@@ -134,7 +135,9 @@ struct Activation: ActorProcedure {
         if let parking = actor.explicitParking {
             return installParkedInstance(.parked(address, parking), state: stored.state)
         }
-        if let rejection = actor.lifecycle.rejection { return installParkedInstance(rejection, state: stored.state) }
+        if let rejection = actor.lifecycle.rejection {
+            return installParkedInstance(rejection, state: stored.state)
+        }
         do { try requireFormatOfMigrations() } catch {
             actor.deferUntilUpgrade(after: error)
             return installParkedInstance(error, state: stored.state)
@@ -209,7 +212,9 @@ struct Activation: ActorProcedure {
     }
 
     private func performWakeHook() {
-        let failed = { (error: any Error) in actor.deferUntilUpgrade(after: error) { $0.repeatsWakeHook = true } }
+        let failed = { (error: any Error) in
+            actor.deferUntilUpgrade(after: error) { $0.repeatsWakeHook = true }
+        }
         let turn = parts.schedules.keepingDueTimes(actor) {
             actor.turns.performHook("onWake", failed: failed) { try actor.instance.wake(now: actor.now) }
         }

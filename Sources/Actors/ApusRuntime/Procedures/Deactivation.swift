@@ -205,7 +205,8 @@ struct Deactivation: ActorProcedure {
         if let turn, turn.destroysActor { return actor.record(turn) { shard.counters.expirations += 1 } }
         // The hook has failed or an approval is pending, so the next attempt follows after another period.
         if let end = policy.fixedExpiry(of: run.record) {
-            partition.sweeper.expirySweep.postpone(actor.id, by: end.since(Timestamp(rawValue: run.record.statusChangedAt)))
+            partition.sweeper.expirySweep.postpone(
+                actor.id, by: end.since(Timestamp(rawValue: run.record.statusChangedAt)))
         }
         parts.retention.markUsed(actor)
     }

@@ -11,7 +11,8 @@ struct ImageRestore: ActorProcedure {
     let actor: LiveActor
 
     private func parking(restoring source: String) -> Parking {
-        Parking(cause: .byHand, reason: Steering.restoringPrefix + source.prefix(100), since: actor.now.rawValue)
+        Parking(
+            cause: .byHand, reason: Steering.restoringPrefix + source.prefix(100), since: actor.now.rawValue)
     }
 
     func rejectIfPartlyRestored() throws(ActorError) {
@@ -139,7 +140,9 @@ extension ActorImage.Item {
         case .page where id == PageItems.countID: fits = try PageItems.decodePageCount(body) < .max
         case .page: fits = try TurnOperation.itemNumber(id) < UInt32.max && body.count == PageDelta.pageBytes
         case .attention:
-            fits = body == AttentionReason.itemValue && AttentionReason.storedReasons.contains { $0.itemID == id }
+            fits =
+                body == AttentionReason.itemValue
+                && AttentionReason.storedReasons.contains { $0.itemID == id }
         case .retention: fits = id == ActorImage.retentionExemptionID
         case .actionTurn:
             _ = try ActionTurn.decode(body)

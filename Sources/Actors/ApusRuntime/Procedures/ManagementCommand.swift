@@ -61,7 +61,8 @@ struct ManagementCommand {
         let commands = actor.run.commands(
             RunCommands.Request(
                 steering: steering, parent: request.parent, isFromRun: request.isStoredCall,
-                hasCode: !actor.lifecycle.isCommandOnly, claimActor: claimActor, recordCommand: recordCommand))
+                hasCode: !actor.lifecycle.isCommandOnly, claimActor: claimActor, recordCommand: recordCommand)
+        )
         switch steering.command {
         case .pause: return try commands.pause()
         case .resume: return try commands.resume()
@@ -92,7 +93,8 @@ struct ManagementCommand {
         case .unschedule(let name):
             let operations = actor.parts.schedules.cancel(name)
             guard !operations.isEmpty else { return "schedule \"\(name)\" does not exist" }
-            actor.record(RunChange(operations: operations) + recordCommand("schedule \"\(name)\" was cancelled"))
+            actor.record(
+                RunChange(operations: operations) + recordCommand("schedule \"\(name)\" was cancelled"))
             actor.armTimer()
         }
         return nil

@@ -25,7 +25,8 @@ struct MessageCommands {
         }
         let error = ActorError(.messageCancelled, "an operator cancelled the message in queue \"\(queue)\"")
         queues.remove(message)
-        let operations = [.deleteMessage(number)] + queues.storeReply(message.requester, .failure(error), actor)
+        let operations =
+            [.deleteMessage(number)] + queues.storeReply(message.requester, .failure(error), actor)
         let change = RunChange(operations: operations) { actor.notifyWaiters(of: number, .failure(error)) }
         actor.record(change + recordCommand("message \(number) in queue \"\(queue)\" was cancelled"))
         return nil

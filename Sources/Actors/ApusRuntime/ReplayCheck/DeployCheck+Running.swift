@@ -15,7 +15,8 @@ extension DeployCheck {
         guard let cluster = ClusterID(cluster) else {
             throw StoreError.damaged(what: "the deploy check", detail: "its cluster ID is invalid")
         }
-        let selected = Set(kinds.map { name in definitions.first { $0.storedNames.label == name }?.name ?? name })
+        let selected = Set(
+            kinds.map { name in definitions.first { $0.storedNames.label == name }?.name ?? name })
         ignoredDeclarations = NearMisses.warnings(in: registry, kinds: definitions)
         let checker = try ReplayChecker(definitions, cluster: cluster)
         for path in files {

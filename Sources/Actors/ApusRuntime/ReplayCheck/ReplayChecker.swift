@@ -58,9 +58,13 @@ package final class ReplayChecker {
         }
     }
 
-    func problems(of stored: StoredActor, items: @escaping ReplayCheckStore.ItemReader) async throws -> [String] {
+    func problems(
+        of stored: StoredActor, items: @escaping ReplayCheckStore.ItemReader
+    ) async throws -> [String] {
         let name = stored.address.kind.name
-        guard let kind = kinds.first(where: { $0.name == name }) else { return [Self.missingKindMessage(kind: name)] }
+        guard let kind = kinds.first(where: { $0.name == name }) else {
+            return [Self.missingKindMessage(kind: name)]
+        }
         let actor = try stored.wakeableCopy
         let timeout = kind.migrations.isEmpty ? Self.timeout : Self.migrationTimeout
         return await withCheckedContinuation { continuation in

@@ -85,7 +85,8 @@ extension RetentionPolicy {
     /// Returns the expiry time of an ended run if the policy counts from the end of the run, and nil
     /// otherwise.
     func fixedExpiry(of run: RunRecord) -> Timestamp? {
-        start == .endOfRun ? period(after: run.status).map { Timestamp(rawValue: run.statusChangedAt) + $0 } : nil
+        start == .endOfRun
+            ? period(after: run.status).map { Timestamp(rawValue: run.statusChangedAt) + $0 } : nil
     }
 }
 

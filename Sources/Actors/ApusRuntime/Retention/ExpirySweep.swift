@@ -37,7 +37,9 @@ final class ExpirySweep {
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
 
     /// When `step` next has work, in microseconds since 1970.
-    var nextDueTime: UInt64? { kindsToScan.isEmpty ? [nextScan, upcomingExpiries.nextDeadline()].compactMap { $0 }.min() : 0 }
+    var nextDueTime: UInt64? {
+        kindsToScan.isEmpty ? [nextScan, upcomingExpiries.nextDeadline()].compactMap { $0 }.min() : 0
+    }
 
     private var now: Timestamp { partition.now(shard.reading) }
 
@@ -139,7 +141,9 @@ final class ExpirySweep {
     /// - Returns: the actors to pass to `expire`.
     func step() -> [ActorID] {
         var due: [ActorID] = []
-        while due.count < Self.actorsPerStep, let id = upcomingExpiries.popDue(now.rawValue) { due.append(id) }
+        while due.count < Self.actorsPerStep, let id = upcomingExpiries.popDue(now.rawValue) {
+            due.append(id)
+        }
         guard due.isEmpty else { return due }
         if kindsToScan.isEmpty {
             guard let time = nextScan, time <= now.rawValue else { return [] }

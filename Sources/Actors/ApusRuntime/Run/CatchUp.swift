@@ -29,21 +29,24 @@ struct CatchUp {
     let run: RunContext
 
     func begin() {
-        run.state.catchUp = State(startedAt: run.now.rawValue, deadline: run.now.rawValue + Self.timeoutMicros)
+        run.state.catchUp = State(
+            startedAt: run.now.rawValue, deadline: run.now.rawValue + Self.timeoutMicros)
     }
 
     /// Begins a catch-up if the actor wakes later than its stored wake time.
     func beginIfLate() {
         switch run.host.durability.wake {
         case .never: break
-        case .at(let time): if time < run.now.rawValue - min(run.now.rawValue, Self.thresholdMicros) { begin() }
+        case .at(let time):
+            if time < run.now.rawValue - min(run.now.rawValue, Self.thresholdMicros) { begin() }
         case .interrupted, .atOnce, .nextStart: begin()
         }
     }
 
     /// Whether a sleep or a `next` may end without checking for earlier events.
     var isAheadOfOtherEvents: Bool {
-        run.state.catchUp == nil || run.forks.isEmpty && run.host.nextScheduleTime.map { $0 > run.now } ?? true
+        run.state.catchUp == nil
+            || run.forks.isEmpty && run.host.nextScheduleTime.map { $0 > run.now } ?? true
     }
 
     /// Whether the replay has yet to reach, and record, a step that a crash may have interrupted.

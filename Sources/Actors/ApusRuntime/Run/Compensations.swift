@@ -50,8 +50,9 @@ struct Compensations {
             return
         }
         guard result == nil, !request.rollsBackFailure,
-            case .step(.failed(let failure, _), let attempts, _, _)? = run.state.core.history.recordedOperation(
-                at: step),
+            case .step(.failed(let failure, _), let attempts, _, _)? = run.state.core.history
+                .recordedOperation(
+                    at: step),
             failure.type == FailureRecord.unstorableResult
         else {
             run.state.compensations.handlers[node] = (request.name, request.limit, { try await body(result) })
@@ -121,7 +122,8 @@ struct Compensations {
     @concurrent func compensate(
         _ scope: WorkflowCore.Node, among selection: Set<UInt64>? = nil, inCode: Bool
     ) async throws {
-        while try await run.performImmediately({ try hasNext(under: scope, among: selection, inCode: inCode) }) {
+        while try await run.performImmediately({ try hasNext(under: scope, among: selection, inCode: inCode) }
+        ) {
             do {
                 _ = try await withUnsafeThrowingContinuation { continuation in
                     run.host.onShard {

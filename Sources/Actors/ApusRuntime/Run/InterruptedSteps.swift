@@ -19,7 +19,9 @@ struct InterruptedSteps {
     }
 
     /// Keeps only the steps with these sequence numbers.
-    mutating func keepOnly(_ sequences: Set<UInt64>) { entries.removeAll { !sequences.contains($0.sequence) } }
+    mutating func keepOnly(_ sequences: Set<UInt64>) {
+        entries.removeAll { !sequences.contains($0.sequence) }
+    }
 
     /// Returns text that lists the steps in a command's response, or an empty string if there are none.
     /// - Parameter run: The run's name before the command, from which the idempotency keys are derived.
@@ -29,7 +31,8 @@ struct InterruptedSteps {
             let key = entry.idempotencyKey(run: lineage.stepKeySeed(run, entry.sequence))
             return "\"\(entry.path)\" (idempotency key \(key))"
         }
-        let more = entries.count > Self.listedStepsMax ? " and \(entries.count - Self.listedStepsMax) more" : ""
+        let more =
+            entries.count > Self.listedStepsMax ? " and \(entries.count - Self.listedStepsMax) more" : ""
         return "; interrupted steps, outcome unknown: " + steps.joined(separator: ", ") + more
     }
 

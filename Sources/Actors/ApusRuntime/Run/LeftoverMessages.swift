@@ -59,7 +59,8 @@ struct LeftoverMessages {
         if !taken.isEmpty { queues.remove(numbers: taken) }
         for message in messages where taken.contains(message.number) {
             turn?.operations +=
-                [.deleteMessage(message.number)] + queues.storeReply(message.requester, .failure(.runEnded), host)
+                [.deleteMessage(message.number)]
+                + queues.storeReply(message.requester, .failure(.runEnded), host)
         }
         return turn
     }

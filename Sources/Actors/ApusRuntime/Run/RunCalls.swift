@@ -24,7 +24,9 @@ struct RunCalls {
     @concurrent func call(
         _ name: String, in scope: Node, _ outgoing: OutgoingCall, within: Duration?
     ) async throws -> [UInt8]? {
-        let reply = try await run.performUnlessStopped(name, in: scope) { try start(name, in: scope, outgoing, within, $0) }
+        let reply = try await run.performUnlessStopped(name, in: scope) {
+            try start(name, in: scope, outgoing, within, $0)
+        }
         guard let reply else { return nil }
         guard case .output(let output) = try ReplyRecord.decode(reply).get() else {
             throw ActorError.internalError
@@ -66,7 +68,9 @@ struct RunCalls {
             }
             post(message, at: node, call) { sent, operation in
                 let deadline = within.map { (run.now + $0).rawValue }
-                run.host.record([operation, run.addEntry(.call(sent, deadline: deadline, .waiting), at: node)])
+                run.host.record([
+                    operation, run.addEntry(.call(sent, deadline: deadline, .waiting), at: node),
+                ])
                 awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
             }
         }

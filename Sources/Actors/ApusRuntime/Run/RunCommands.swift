@@ -291,7 +291,8 @@ struct RunReset {
         var history = run.state.core.record.emptyHistory
         history.restore(all: entries)
         do throws(RewindRejection) {
-            return try history.planRewind(to: step, at: run.now.rawValue, isQueued: run.host.queues.mailbox.containsMessage)
+            return try history.planRewind(
+                to: step, at: run.now.rawValue, isQueued: run.host.queues.mailbox.containsMessage)
         } catch { throw ActorError.notRecoverable(error.description) }
     }
 

@@ -125,7 +125,8 @@ struct RunContext: Sendable {
         _ name: String, _ kind: OperationKind, in scope: Node
     ) throws(RunClosed) -> (node: Node, recorded: HistoryOperation?) {
         try requireOpen(scope)
-        if state.core.history.entryCount >= host.options.historyMax, state.core.history.unvisitedEntryCount == 0
+        if state.core.history.entryCount >= host.options.historyMax,
+            state.core.history.unvisitedEntryCount == 0
         {
             try ScopeRunner(run: self).trimFullHistory(in: scope)
         }

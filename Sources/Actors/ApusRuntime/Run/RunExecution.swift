@@ -88,14 +88,17 @@ struct RunExecution {
     /// Whether the node was started with `--pause` for this kind, and no command has overridden that since.
     private var isPausedByNode: Bool {
         guard let since = host.pausedSince else { return false }
-        return run.state.core.record.recentCommands.last.map { $0.command == "pause" || $0.time < since.rawValue }
+        return run.state.core.record.recentCommands.last.map {
+            $0.command == "pause" || $0.time < since.rawValue
+        }
             ?? true
     }
 
     private func pauseAtStart() {
         let reason = "the node was started with --pause"
         run.state.core.pause(reason, at: run.now)
-        run.state.core.addCommand(CommandRecord(time: run.now.rawValue, by: "", command: "pause", outcome: reason))
+        run.state.core.addCommand(
+            CommandRecord(time: run.now.rawValue, by: "", command: "pause", outcome: reason))
         host.record([])
         close()
         host.armTimer()
@@ -198,7 +201,9 @@ struct RunExecution {
         run.state.core.beginRollback(because: failure)
         let selection = run.state.core.record.pendingCommand?.rollbacks
         run.state.execution.task = Task(executorPreference: host) {
-            do { try await run.compensations.compensate(.root, among: selection, inCode: false) } catch { return }
+            do { try await run.compensations.compensate(.root, among: selection, inCode: false) } catch {
+                return
+            }
             host.onShard {
                 guard !run.state.core.isClosed else { return }
                 if let command = run.state.core.record.pendingCommand {
@@ -214,7 +219,8 @@ struct RunExecution {
     func recordEnd(_ change: RunChange = RunChange()) {
         let failure = run.state.core.record.status == .failed ? run.state.core.record.failure : nil
         var hook =
-            run.state.core.record.status == .cancelled ? runCancelHook() : failure.map { runFailureHook(.run, $0) }
+            run.state.core.record.status == .cancelled
+            ? runCancelHook() : failure.map { runFailureHook(.run, $0) }
         let ended = run.state.core.record
         // A kind without a workflow completes at once, and its streams stay open.
         if ended.status != .completed || run.state.core.history.entryCount > 0 {
@@ -245,7 +251,8 @@ struct RunExecution {
     private func runCancelHook() -> RecordableTurn? {
         guard host.kind.handlesCancellation else { return nil }
         let cancellation = RunCancellation(
-            requestedBy: run.state.core.record.recentCommands.last { $0.command == "cancel" }?.requester ?? "",
+            requestedBy: run.state.core.record.recentCommands.last { $0.command == "cancel" }?.requester
+                ?? "",
             isRolledBack: run.state.core.record.failure != nil,
             interruptedSteps: InterruptedSteps(in: run.state.core.history.entries).entries.map {
                 "\($0.path)"

@@ -46,7 +46,8 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     /// Adds a message to the partition's outbox. The operation belongs in the next record.
     func post(_ message: ActorMessage) -> (message: SentMessage, operation: TurnOperation)
     /// Sends a request that is not recorded.
-    func sendRequest(_ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void)
+    func sendRequest(
+        _ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void)
 }
 
 /// An event that a run reports to its host.

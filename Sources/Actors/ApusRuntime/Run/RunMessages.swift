@@ -15,7 +15,9 @@ struct RunMessages {
 
     // MARK: Taking
 
-    func next(_ request: MessageWaitRequest, _ call: OpenOperation<(node: Node, taken: [TakenMessage])>) throws {
+    func next(
+        _ request: MessageWaitRequest, _ call: OpenOperation<(node: Node, taken: [TakenMessage])>
+    ) throws {
         let (node, recorded) = try run.visit(request.name, .next, in: request.scope)
         var deadline = request.timeout.map { (run.now + $0).rawValue }
         if case .next(let recordedDeadline, let taken) = recorded {
@@ -66,7 +68,8 @@ struct RunMessages {
         }
         run.waits.add(
             .message(queues: request.queues, limit: request.limit), at: node, until: deadline,
-            RunWaits.Wait(call: call, onDeadline: timeOut, onMessages: didTake, selector: selector, batch: batch))
+            RunWaits.Wait(
+                call: call, onDeadline: timeOut, onMessages: didTake, selector: selector, batch: batch))
         stoppable.map(run.stopGate.unblock)
         run.host.report(.waitBegan)
     }
@@ -126,7 +129,8 @@ struct RunMessages {
             run.host.whenOutsideTurn {
                 first.isScheduled = false
                 offer(
-                    to: waits.filter { run.state.catchUp == nil || $0.selector?.awaitsStopMessage == true }, horizon: nil
+                    to: waits.filter { run.state.catchUp == nil || $0.selector?.awaitsStopMessage == true },
+                    horizon: nil
                 )
                 if run.host.isAwake { run.host.armTimer() }
             }
@@ -188,7 +192,9 @@ struct RunMessages {
 
     // MARK: Completing
 
-    func complete(_ taken: TakenEntry, with reply: [UInt8], in branch: Node, _ call: OpenOperation<Void>) throws {
+    func complete(
+        _ taken: TakenEntry, with reply: [UInt8], in branch: Node, _ call: OpenOperation<Void>
+    ) throws {
         try run.requireOpen(taken.node)
         try requireTaken(taken.message, at: taken.node, by: branch)
         let change = try markCompleted(of: taken, reply)
@@ -210,7 +216,9 @@ struct RunMessages {
         if place.recorded != nil { return RunChange() }
         let (message, result) = (taken.message, ActorReply.completed(Payload(reply)))
         let entry = run.addEntry(.completion(message: message.number), at: place.node)
-        return RunChange(operations: [entry] + queues.storeReply(message.requester, .success(result), run.host)) {
+        return RunChange(
+            operations: [entry] + queues.storeReply(message.requester, .success(result), run.host)
+        ) {
             run.host.notifyWaiters(of: message.number, .success(result))
         }
     }
@@ -265,7 +273,8 @@ struct RunMessages {
         var operations: [TurnOperation] = []
         var lost: [TakenMessage] = []
         for (node, index, message) in run.state.core.history.takenMessages(in: scope) {
-            guard queues.requiresCompletion(message, run.host), let settled = markReleased(message, node, index)
+            guard queues.requiresCompletion(message, run.host),
+                let settled = markReleased(message, node, index)
             else {
                 continue
             }
@@ -274,7 +283,9 @@ struct RunMessages {
                 message.deliveryCount < UInt64(rules.attemptsMax)
             {
                 operations.append(
-                    queues.reinsert(message, after: rules.visibilityTimeout, delivery: message.deliveryCount + 1, run.host)
+                    queues.reinsert(
+                        message, after: rules.visibilityTimeout, delivery: message.deliveryCount + 1, run.host
+                    )
                 )
             } else {
                 lost.append(message)

@@ -11,7 +11,9 @@ struct RunTurns {
         let (node, recorded) = try run.visit(request.name, .turn, in: request.scope)
         switch recorded {
         case .turn(.completed(let value)):
-            if let (_, next, index) = request.messageToComplete { _ = run.messages.visitCompletion(next, index) }
+            if let (_, next, index) = request.messageToComplete {
+                _ = run.messages.visitCompletion(next, index)
+            }
             return call.resume(.success(.recorded(value)))
         case .turn(.failed(let failure)): throw run.steps.error(at: node, failure)
         default: break
@@ -41,7 +43,8 @@ struct RunTurns {
         }
         let entry = run.addEntry(.turn(.completed(value: value.bytes)), at: node)
         let reply =
-            try request.messageToComplete.map { try run.messages.markCompleted(of: $0, value.bytes) } ?? RunChange()
+            try request.messageToComplete.map { try run.messages.markCompleted(of: $0, value.bytes) }
+            ?? RunChange()
         run.host.record(turn, also: [entry] + reply.operations, reply.onCommit)
         if !turn.posts.isEmpty { run.outbox.refresh() }
         run.waits.afterRecord { call.resume(.success(.fresh(value.value))) }

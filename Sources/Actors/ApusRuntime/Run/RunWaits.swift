@@ -55,7 +55,9 @@ struct RunWaits {
         return ticket
     }
 
-    func selector(of ticket: RunCore.Ticket) -> MessageSelector? { run.state.waits.activeWaits[ticket]?.selector }
+    func selector(of ticket: RunCore.Ticket) -> MessageSelector? {
+        run.state.waits.activeWaits[ticket]?.selector
+    }
 
     /// Removes a wait; nil if it has ended already.
     func end(_ ticket: RunCore.Ticket) -> Wait? {
@@ -106,7 +108,8 @@ struct RunWaits {
     func nextDeadline() -> UInt64 {
         run.catchUp.continueIfReady()
         let due =
-            run.state.catchUp?.deadline ?? min(nextEventTime ?? .max, run.host.nextScheduleTime?.rawValue ?? .max)
+            run.state.catchUp?.deadline
+            ?? min(nextEventTime ?? .max, run.host.nextScheduleTime?.rawValue ?? .max)
         return min(due, run.state.core.nextTimeout ?? .max, run.attempts.deadline)
     }
 

@@ -132,7 +132,9 @@ struct ScopeRunner {
 
     func endAttempt(_ scope: Node, _ failure: (any Error)?) throws {
         try run.leave(scope)
-        guard run.state.core.history.recordedOperation(at: scope) == nil else { return run.leaveRecordedScope(scope) }
+        guard run.state.core.history.recordedOperation(at: scope) == nil else {
+            return run.leaveRecordedScope(scope)
+        }
         stage(.attempt(failure.map(FailureRecord.init(describing:))), at: scope)
     }
 

@@ -52,7 +52,9 @@ struct StepPermits {
 
     /// Starts the step's attempt, or makes the step wait.
     func request(for step: StepExecution) {
-        let (limit, path) = (step.request.limit, Self.truncatedPath(run.state.core.history.path(of: step.node)))
+        let (limit, path) = (
+            step.request.limit, Self.truncatedPath(run.state.core.history.path(of: step.node))
+        )
         if let fault = limit?.validationError {
             return run.steps.perform(
                 .fail(FailureRecord(type: "InvalidLimit", message: fault), timedOut: false), of: step)
@@ -82,7 +84,8 @@ struct StepPermits {
         guard limit?.validationError == nil, !run.state.core.history.isReplayOnly(scope),
             run.state.core.history.node(named: earlier, in: scope) == nil
         else { return call.succeed() }
-        let path = Self.truncatedPath(HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
+        let path = Self.truncatedPath(
+            HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
         let access = try access(for: path, limit, ticket: nil)
         if case .granted = access { return call.succeed() }
         let wait = RunWaits.Wait(call: call) {
@@ -150,10 +153,14 @@ struct StepPermits {
 
     func resumeDeferred() {
         for key in run.state.permits.deferredSteps.keys.sorted() {
-            while !deferBehindOwnClaim(for: key), let ticket = run.state.permits.deferredSteps[key]?.popFirst() {
+            while !deferBehindOwnClaim(for: key),
+                let ticket = run.state.permits.deferredSteps[key]?.popFirst()
+            {
                 if case .permit? = run.state.core.waits[ticket]?.goal { resume(ticket) }
             }
-            if run.state.permits.deferredSteps[key]?.isEmpty == true { run.state.permits.deferredSteps[key] = nil }
+            if run.state.permits.deferredSteps[key]?.isEmpty == true {
+                run.state.permits.deferredSteps[key] = nil
+            }
         }
     }
 
@@ -168,7 +175,9 @@ struct StepPermits {
 
     private func didBeginWait(_ ticket: RunCore.Ticket, _ access: Access) {
         if case .queued(let claim) = access { claim.ticket = ticket }
-        if case .deferred(let key) = access { run.state.permits.deferredSteps[key, default: []].append(ticket) }
+        if case .deferred(let key) = access {
+            run.state.permits.deferredSteps[key, default: []].append(ticket)
+        }
         // Store the wake time, so that a crash during the wait does not count as an interrupted attempt.
         run.host.recordWake(isLeaving: false) {}
         run.host.report(.waitBegan)

@@ -337,7 +337,9 @@ struct StepRunner {
         run.state.core.endAttempt(step.ticket)
         let failure = host.turns.failureRecord(of: error)
         step.unstoredResult = (error as? UnstorableResult).map { .fresh($0.value) }
-        let advice = (error as? any RetryAdvising).map { error in host.runUserCode(.value) { error.retryAdvice } }
+        let advice = (error as? any RetryAdvising).map { error in
+            host.runUserCode(.value) { error.retryAdvice }
+        }
         let isFinal =
             advice == .never
             || step.request.retryIf.map { retryIf in host.runUserCode(.value) { !retryIf(error) } } == true

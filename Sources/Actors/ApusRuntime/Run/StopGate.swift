@@ -33,7 +33,9 @@ struct StopGate {
         remove(fork)
         // Each operation checks the gate again, because forks can be nested.
         run.steps.beginHeld()
-        for ticket in exchange(&run.state.stopGate.waitingTickets, with: []) { run.waits.end(ticket)?.onDeadline() }
+        for ticket in exchange(&run.state.stopGate.waitingTickets, with: []) {
+            run.waits.end(ticket)?.onDeadline()
+        }
     }
 
     /// Calls `start` now or when the scope is unblocked. If the scope is cancelled first, the call throws.

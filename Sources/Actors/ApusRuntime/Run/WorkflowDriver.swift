@@ -85,7 +85,9 @@ final class WorkflowDriver: RunDriver {
         try await run.performOperation { try self.run.waits.sleep(name, in: scope, until: goal, $0) }
     }
 
-    @concurrent func nextMessages(_ request: MessageWaitRequest) async throws -> (node: Node, taken: [TakenMessage]) {
+    @concurrent func nextMessages(
+        _ request: MessageWaitRequest
+    ) async throws -> (node: Node, taken: [TakenMessage]) {
         try await audit?.check(request.name, in: request.scope)
         return try await run.performOperation { try self.run.messages.next(request, $0) }
     }
@@ -179,7 +181,9 @@ final class WorkflowDriver: RunDriver {
 
     @concurrent func endIfQueuesAreEmpty(_ name: String, in scope: Node, output: [UInt8]) async throws {
         try await audit?.check(name, in: scope) { [output] }
-        try await run.performOperation { try self.run.leftovers.endRunIfEmpty(name, in: scope, output: output, $0) }
+        try await run.performOperation {
+            try self.run.leftovers.endRunIfEmpty(name, in: scope, output: output, $0)
+        }
     }
 
     @concurrent func fork(_ request: ForkRequest) async throws -> [BranchResult] {
@@ -195,7 +199,9 @@ final class WorkflowDriver: RunDriver {
     @concurrent func send(_ name: String, in scope: Node, _ post: OutgoingPost) async throws {
         try OutboxPart.checkSize(post.body, "the message")
         try await audit?.check(name, in: scope) { [Array("\"\(post.target)\"".utf8), post.body] }
-        try await run.performUnlessStopped(name, in: scope) { try RunCalls(run: self.run).send(name, in: scope, post, $0) }
+        try await run.performUnlessStopped(name, in: scope) {
+            try RunCalls(run: self.run).send(name, in: scope, post, $0)
+        }
     }
 
     @concurrent func call(

@@ -68,7 +68,8 @@ extension OwnedPartition {
         var entries: [IndexEntry] = []
         for slot in actors.allSlots {
             guard let actor = slot.actor, !actor.run.status.hasEnded, actor.id != .partition,
-                actors.statusOverride(of: actor.id) == nil, kinds.isEmpty || kinds.contains(actor.address.kind.name)
+                actors.statusOverride(of: actor.id) == nil,
+                kinds.isEmpty || kinds.contains(actor.address.kind.name)
             else { continue }
             if actor.lifecycle.isActive, !actor.isParked { actor.run.updateStatus() }
             let current = RunFacts(actor.run.record, parking: actor.parking)

@@ -34,7 +34,9 @@ struct IndexSearch {
         testedActors.removeAll(keepingCapacity: true)
         for entry in live where attention == nil {
             testedActors.insert(entry.id)
-            if let filter = compiled.filter(for: entry.address.kind.name) { try collectIfMatching(entry, filter) }
+            if let filter = compiled.filter(for: entry.address.kind.name) {
+                try collectIfMatching(entry, filter)
+            }
         }
         for (kind, byStatus) in counts.byStatus.sorted(by: { $0.key < $1.key }) {
             guard let filter = compiled.filter(for: kind) else { continue }
@@ -142,8 +144,9 @@ struct IndexSearch {
         }
     }
 
-    private mutating func collectMatches(_ actors: [ActorID], _ index: any PartitionIndex, _ filter: KindFilter) throws
-    {
+    private mutating func collectMatches(
+        _ actors: [ActorID], _ index: any PartitionIndex, _ filter: KindFilter
+    ) throws {
         // Sort by ID, so that each page of the table is read only once.
         let new = actors.filter { testedActors.insert($0).inserted }.sorted()
         for start in stride(from: 0, to: new.count, by: Self.entriesPerRead) {

@@ -78,7 +78,8 @@ struct KindFilter {
         }
         if !run.step.isEmpty, filter.missing.contains("step") { return false }
         if run.error?.type.isEmpty == false, filter.missing.contains("errorType") { return false }
-        return includes(status: run.status) && run.statusChangedAt >= statusChangeTimes.from && run.statusChangedAt < statusChangeTimes.to
+        return includes(status: run.status) && run.statusChangedAt >= statusChangeTimes.from
+            && run.statusChangedAt < statusChangeTimes.to
             && isMet(filter.step, by: run.step) && isMet(filter.errorType, by: run.error?.type)
             && isMet(filter.parent, by: run.parent)
             && filter.isFailing.map { $0 == (run.error != nil) } != false
@@ -146,7 +147,9 @@ struct KindFilter {
     }
 
     private func sinceRanges(_ statuses: [String]) -> [IndexRange] {
-        statuses.filter(includes).map { IndexRange.statusTimes($0, of: kind).clippedToTimes(statusChangeTimes) }
+        statuses.filter(includes).map {
+            IndexRange.statusTimes($0, of: kind).clippedToTimes(statusChangeTimes)
+        }
     }
 }
 

@@ -56,7 +56,9 @@ struct ScannedIndex: PartitionIndex {
         }
     }
 
-    func entries(of actors: [ActorID], withAttributes: Bool) -> [IndexEntry] { actors.compactMap { entriesByActor[$0] } }
+    func entries(of actors: [ActorID], withAttributes: Bool) -> [IndexEntry] {
+        actors.compactMap { entriesByActor[$0] }
+    }
 
     func forEachMessage(of kind: String, _ visit: (ActorID, [UInt8]) -> Void) throws(StoreError) {
         for entry in entriesByActor.values where entry.address.kind.name == kind {

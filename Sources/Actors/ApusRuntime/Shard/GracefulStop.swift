@@ -25,8 +25,8 @@ final class GracefulStop {
     /// Records the status of every run, so that the next start does not treat the stop as a crash.
     func recordRunStatuses(of shard: Shard) {
         isStopping = true
-        for actor in shard.liveActors.values.sorted(by: { $0.address < $1.address }) where actor.lifecycle.isActive
-        {
+        for actor in shard.liveActors.values.sorted(by: { $0.address < $1.address })
+        where actor.lifecycle.isActive {
             actor.deactivation.recordWaits()
             // A turn in progress is still recorded if it finishes before the store closes.
             actor.whenOutsideTurn { actor.run.close() }

@@ -12,7 +12,8 @@ extension Shard {
         try DiskAdmission(shard: self).check(request, to: kind(address))
         // `handle` has already queued the request if the actor is being unloaded.
         if let actor = partition.actors[address] {
-            return performCommand(actor, steering, request, try steering.condition.violation(by: .live(actor)))
+            return performCommand(
+                actor, steering, request, try steering.condition.violation(by: .live(actor)))
         }
         let kind = try kind(address)
         let found = try store.actor(at: address, in: request.partition)

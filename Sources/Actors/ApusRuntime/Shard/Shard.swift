@@ -62,7 +62,8 @@ final class Shard: @unchecked Sendable {
 
     func start(index: Int) {
         let roundHooks = ShardExecutor.RoundHooks(
-            begin: { [self] in beginRound() }, flush: { [self] in flush() }, idleTimeoutMicros: { [self] in idleTimeoutMicros() })
+            begin: { [self] in beginRound() }, flush: { [self] in flush() },
+            idleTimeoutMicros: { [self] in idleTimeoutMicros() })
         var reports = WatchdogHooks(
             blockedWarningMicros: UInt64(clamping: settings.blockedThreadThreshold.wholeMicroseconds),
             warn: { [logger] in logger.warning("\($0)") },
@@ -124,7 +125,8 @@ final class Shard: @unchecked Sendable {
 
     /// How long the thread may wait for work, in microseconds.
     private func idleTimeoutMicros() -> UInt64? {
-        let next = min(upgradeWaitlist.wakeTime(timers.nextDeadline(), reading) ?? .max, partitions.sweeps.nextDueTime)
+        let next = min(
+            upgradeWaitlist.wakeTime(timers.nextDeadline(), reading) ?? .max, partitions.sweeps.nextDueTime)
         guard time.clock.isRealTime, next < .max else { return nil }
         return next > reading.wall.rawValue ? next - reading.wall.rawValue : 0
     }

@@ -57,9 +57,13 @@ extension ShardExecutor {
         checkDetachedThreads(now)
         let number = ownerCounter.load(ordering: .acquiring)
         // The first poll has no baseline.
-        let isUnchanged = number == watchdogState.ownerCounter && progress == watchdogState.progress && watchdogState.unchangedSince != 0
+        let isUnchanged =
+            number == watchdogState.ownerCounter && progress == watchdogState.progress
+            && watchdogState.unchangedSince != 0
         if !isUnchanged || isWaiting {
-            (watchdogState.ownerCounter, watchdogState.progress, watchdogState.unchangedSince) = (number, progress, now)
+            (watchdogState.ownerCounter, watchdogState.progress, watchdogState.unchangedSince) = (
+                number, progress, now
+            )
             watchdogState.deadlockCheck = SuspectedDeadlock()
             blockedSince.store(0, ordering: .relaxed)
         }
@@ -67,7 +71,9 @@ extension ShardExecutor {
             let hasTrapped = owningThread.map { $0.pointee.signal != 0 } ?? false
             if isUnchanged || hasTrapped, !detach(number, hasTrapped: hasTrapped, now) {
                 reportBlocked(now)
-                if now - watchdogState.unchangedSince > Self.blockedMicrosMax { apus_guest_end_process(SIGABRT) }
+                if now - watchdogState.unchangedSince > Self.blockedMicrosMax {
+                    apus_guest_end_process(SIGABRT)
+                }
             }
             return true
         }
@@ -85,7 +91,8 @@ extension ShardExecutor {
 
     /// Marks the node as unhealthy once the shard has been blocked too long with no thread to take over.
     private func reportBlocked(_ now: UInt64) {
-        guard now - watchdogState.unchangedSince >= watchdogHooks?.blockedWarningMicros ?? .max, blockedSince.load(ordering: .relaxed) == 0
+        guard now - watchdogState.unchangedSince >= watchdogHooks?.blockedWarningMicros ?? .max,
+            blockedSince.load(ordering: .relaxed) == 0
         else { return }
         blockedSince.store(watchdogState.unchangedSince, ordering: .relaxed)
         watchdogHooks?.warn("\(name) is blocked; its actors cannot run")
@@ -94,7 +101,9 @@ extension ShardExecutor {
     /// Transfers the executor to a spare thread, if the user code call `number` is still running.
     /// - Returns: false if the shard stays blocked because too many threads are detached.
     private func detach(_ number: UInt64, hasTrapped: Bool, _ now: UInt64) -> Bool {
-        guard hasTrapped || detachedThreads.withLock({ $0.count }) < Self.detachedThreadsMax else { return false }
+        guard hasTrapped || detachedThreads.withLock({ $0.count }) < Self.detachedThreadsMax else {
+            return false
+        }
         guard let spare = spareThreads.withLock({ $0.popLast() }) else {
             // The new spare thread will be ready at the next poll.
             Thread.start(name: name) { [self] in runThread(SpareThread(hasOwnership: false)) }
@@ -151,7 +160,9 @@ extension ShardExecutor {
                     if !detached.isTurn, held > Self.normalPriorityMicrosMax {
                         detachedThreads[number]?.lowerPriority()
                     }
-                    if held > watchdogHooks?.blockedWarningMicros ?? .max, watchdogState.reportedCalls.insert(number).inserted {
+                    if held > watchdogHooks?.blockedWarningMicros ?? .max,
+                        watchdogState.reportedCalls.insert(number).inserted
+                    {
                         slow.append(detached)
                     }
                 }
@@ -184,7 +195,9 @@ extension ShardExecutor {
         ownerCounter.store(number &+ 1, ordering: .releasing)
         var trap = trap
         trap.isFatal = trapHooks.isFatal(currentCall.userCode.describe(isTurn: currentCall.isTurn))
-        reportThreadLoss(in: currentCall.userCode, isTurn: currentCall.isTurn, .trapped(trap), traps: watchdogState.trapCount)
+        reportThreadLoss(
+            in: currentCall.userCode, isTurn: currentCall.isTurn, .trapped(trap),
+            traps: watchdogState.trapCount)
     }
 
     /// Reports a lost thread to its actor on the shard, and exits if the process cannot continue.

@@ -222,7 +222,9 @@ final class ActorDirectory {
         partition.observersIfUsed?.markChanged(of: actor.address)
         partition.sweeper.scheduleExpiry(actor)
         shard.counters.hibernations += 1
-        if shard.settings.steppedSeed == nil { shard.liveActors.trimAllocator(after: shard.counters.hibernations) }
+        if shard.settings.steppedSeed == nil {
+            shard.liveActors.trimAllocator(after: shard.counters.hibernations)
+        }
     }
 
     /// Discards an actor whose code trapped before its first record.

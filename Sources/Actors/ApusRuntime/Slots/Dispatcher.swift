@@ -18,7 +18,9 @@ final class Dispatcher {
     /// Queues an entry if it cannot start now, or rejects it if too many wait for the partition.
     /// - Returns: false if the caller must start the entry itself.
     func enqueueIfBlocked(_ entry: @autoclosure () -> WaitQueue.Entry, at address: ActorAddress) -> Bool {
-        guard !partition.isServing || jobCount > 0 && partition.actors.slot(at: address)?.queue.isDraining == true
+        guard
+            !partition.isServing
+                || jobCount > 0 && partition.actors.slot(at: address)?.queue.isDraining == true
         else {
             return false
         }

@@ -84,7 +84,8 @@ final class WaitQueue {
     }
 
     func failUnstarted(_ error: ActorError) {
-        let entries = exchange(&blockedRequests, with: []).map(Entry.request) + exchange(&readyEntries, with: [])
+        let entries =
+            exchange(&blockedRequests, with: []).map(Entry.request) + exchange(&readyEntries, with: [])
         for entry in entries { entry.fail(error) }
     }
 
@@ -151,7 +152,9 @@ final class WaitQueue {
     }
 
     func cancel(_ id: SubscriptionID) {
-        readyEntries.removeAll { if case .subscription(let subscriber) = $0 { subscriber.id == id } else { false } }
+        readyEntries.removeAll {
+            if case .subscription(let subscriber) = $0 { subscriber.id == id } else { false }
+        }
     }
 
     /// Moves the requests of the address's previous slot into this new queue.

@@ -60,8 +60,10 @@ final class Canceller: Sendable {
     /// Returns the traps in cancellation handlers since the last call. Their threads never resume.
     func takeTraps() -> [Trap] {
         queue.withLock { queue in
-            let trapped = queue.busyThreads.compactMap { UnsafeMutablePointer<apus_guest_thread>(bitPattern: $0) }
-                .filter { $0.pointee.signal != 0 }
+            let trapped = queue.busyThreads.compactMap {
+                UnsafeMutablePointer<apus_guest_thread>(bitPattern: $0)
+            }
+            .filter { $0.pointee.signal != 0 }
             for thread in trapped { queue.busyThreads.remove(UInt(bitPattern: thread)) }
             return trapped.map { Trap(of: $0) }
         }

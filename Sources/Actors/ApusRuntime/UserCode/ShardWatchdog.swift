@@ -69,7 +69,8 @@ final class ShardWatchdog: Sendable {
             for executor in executors where executor.pollForBlockedThreads(now) { isBusy = true }
             for trap in Canceller.shared.takeTraps() {
                 trap.symbolize {
-                    executors.first?.watchdogHooks?.warn("a task cancellation handler trapped: \($0.description)")
+                    executors.first?.watchdogHooks?.warn(
+                        "a task cancellation handler trapped: \($0.description)")
                 }
             }
             if !isExiting, apus_guests_are_deadlocked(), !Trap.isSymbolizing {

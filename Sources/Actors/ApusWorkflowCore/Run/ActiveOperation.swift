@@ -72,7 +72,9 @@ extension RunCore {
     var openOperations: [ActiveOperation] {
         guard !forks.isEmpty, forks.count <= ActiveOperation.countMax else { return [] }
         // Exclude finished forks, which a replay reenters only to register compensations.
-        let open = forks.filter { history.recordedOperation(at: $0.key) == nil }.sorted { $0.key.index < $1.key.index }
+        let open = forks.filter { history.recordedOperation(at: $0.key) == nil }.sorted {
+            $0.key.index < $1.key.index
+        }
         guard !open.isEmpty else { return [] }
         var operations = open.map { node, fork in
             ActiveOperation(

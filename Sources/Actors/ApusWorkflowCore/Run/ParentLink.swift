@@ -20,7 +20,8 @@ package struct ParentLink: Hashable, Sendable {
 
     /// Whether this is the same operation as `earlier`, executed again after a rewind or a restart.
     package func repeats(_ earlier: ParentLink) -> Bool {
-        actorHash == earlier.actorHash && operationHash == earlier.operationHash && executionHash != earlier.executionHash
+        actorHash == earlier.actorHash && operationHash == earlier.operationHash
+            && executionHash != earlier.executionHash
     }
 
     func write(to writer: inout ByteWriter) {

@@ -16,9 +16,13 @@ extension RunCore {
     package mutating func recordAttempts(
         olderThan age: Duration, at time: Timestamp
     ) -> (entries: [HistoryEntry], hasMore: Bool) {
-        let unrecorded = steps.filter { $1.phase == .running && history.recordedOperation(at: $1.node) == nil }
+        let unrecorded = steps.filter {
+            $1.phase == .running && history.recordedOperation(at: $1.node) == nil
+        }
         let due = unrecorded.filter { Timestamp(rawValue: $1.attemptStartedAt) + age <= time }
-        let entries = due.sorted { $0.key < $1.key }.map { recordOperation($1.operation(.started), at: $1.node, time) }
+        let entries = due.sorted { $0.key < $1.key }.map {
+            recordOperation($1.operation(.started), at: $1.node, time)
+        }
         return (entries, due.count < unrecorded.count)
     }
 }

@@ -331,7 +331,9 @@ extension RunCore {
             step.interruptions += 1
         case .held, .committing:
             // The history records a started attempt, but the effect did not run.
-            guard case .step(.started, _, _, _)? = history.recordedOperation(at: step.node) else { return nil }
+            guard case .step(.started, _, _, _)? = history.recordedOperation(at: step.node) else {
+                return nil
+            }
             step.startedAt = 0
         default: return nil
         }

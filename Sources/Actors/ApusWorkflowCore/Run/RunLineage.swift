@@ -67,7 +67,8 @@ package struct RunLineage: Hashable, Sendable {
     /// Records a restart. `sequence` is the sequence number of the new run's first entry.
     package mutating func restart(after run: RunRecord, at time: UInt64, from sequence: UInt64) {
         previous = PreviousRun(
-            status: run.status, startedAt: run.startedAt, endedAt: run.status.hasEnded ? run.statusChangedAt : time,
+            status: run.status, startedAt: run.startedAt,
+            endedAt: run.status.hasEnded ? run.statusChangedAt : time,
             failure: run.failure, firstSequence: firstSequence, rewinds: rewinds)
         restartCount += 1
         firstSequence = sequence

@@ -25,7 +25,8 @@ package enum CRC32C {
     /// Returns the checksum of `bytes`, continuing from `start`, the checksum of any preceding data.
     package static func checksum(_ bytes: UnsafeRawBufferPointer, continuing start: UInt32 = 0) -> UInt32 {
         hasInstruction
-            ? ~apus_crc32c(~start, bytes.baseAddress, bytes.count) : portableChecksum(bytes, continuing: start)
+            ? ~apus_crc32c(~start, bytes.baseAddress, bytes.count)
+            : portableChecksum(bytes, continuing: start)
     }
 
     /// The table-based fallback for CPUs without a CRC instruction.

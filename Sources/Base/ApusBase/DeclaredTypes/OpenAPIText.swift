@@ -12,13 +12,16 @@ package enum OpenAPIText {
             let actor = "/actors/\(kind.name)/{key}"
             paths[actor] = actorPathItem(kind)
             for action in kind.actions {
-                paths["\(actor)/actions/\(ActorKey.percentEncoded(action.name))"] = actionPathItem(action, of: kind)
+                paths["\(actor)/actions/\(ActorKey.percentEncoded(action.name))"] = actionPathItem(
+                    action, of: kind)
             }
             for queue in kind.queues {
-                paths["\(actor)/queues/\(ActorKey.percentEncoded(queue.name))"] = queuePathItem(queue, of: kind)
+                paths["\(actor)/queues/\(ActorKey.percentEncoded(queue.name))"] = queuePathItem(
+                    queue, of: kind)
             }
             for event in kind.events {
-                paths["\(actor)/events/\(ActorKey.percentEncoded(event.name))"] = eventPathItem(event, of: kind)
+                paths["\(actor)/events/\(ActorKey.percentEncoded(event.name))"] = eventPathItem(
+                    event, of: kind)
             }
         }
         let document: JSONValue = [

@@ -22,7 +22,10 @@ package enum TypeScriptText {
             lines.append("parameters: \(connections.parameters.map { render($0, 4) } ?? "undefined")")
             lines.append("presence: \(render(connections.presence, 4))")
             groups.append(
-                ("signals", connections.signals.map { "\(quotedIfNeeded($0.name)): \(render($0.payload, 6))" }))
+                (
+                    "signals",
+                    connections.signals.map { "\(quotedIfNeeded($0.name)): \(render($0.payload, 6))" }
+                ))
         }
         for (name, members) in groups where name != "streams" || !members.isEmpty {
             lines.append(
@@ -34,7 +37,8 @@ package enum TypeScriptText {
 
     private static func method(_ member: DeclaredKind.Member, _ parameter: String) -> String {
         let input = member.input.map { "\(parameter): \(render($0, 6))" } ?? ""
-        return "\(quotedIfNeeded(member.name)): (\(input)) => \(member.output.map { render($0, 6) } ?? "void")"
+        return
+            "\(quotedIfNeeded(member.name)): (\(input)) => \(member.output.map { render($0, 6) } ?? "void")"
     }
 
     /// Renders a type that starts on a line indented by `indent` spaces.
@@ -44,7 +48,8 @@ package enum TypeScriptText {
         case .boolean: return "boolean"
         case .integer, .number: return "number"
         case .string, .formatted: return "string"
-        case .literals(let texts): return texts.isEmpty ? "never" : texts.map(stringLiteral).joined(separator: " | ")
+        case .literals(let texts):
+            return texts.isEmpty ? "never" : texts.map(stringLiteral).joined(separator: " | ")
         case .array(let element): return "Array<\(render(element, indent))>"
         case .map(let value): return "Record<string, \(render(value, indent))>"
         case .optional(let wrapped): return "\(render(wrapped, indent)) | null"

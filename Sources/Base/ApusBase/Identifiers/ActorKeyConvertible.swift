@@ -36,7 +36,9 @@ extension ActorKey: ActorKeyConvertible, Codable {
     public init(from decoder: any Decoder) throws {
         let container = try decoder.singleValueContainer()
         self.init(unchecked: try container.decode([String].self))
-        if let validationError { throw DecodingError.dataCorruptedError(in: container, debugDescription: "\(validationError)") }
+        if let validationError {
+            throw DecodingError.dataCorruptedError(in: container, debugDescription: "\(validationError)")
+        }
     }
 
     /// Encodes the key as an array of strings.

@@ -89,7 +89,8 @@ package enum SQLDate {
         let isWest = skip("-", &rest) || skip("\u{2212}", &rest)
         guard isWest || skip("+", &rest), let hours = readNumber(&rest, 2) else { return nil }
         let hasMinutes = skip(":", &rest) || rest.first?.isNumber == true
-        guard let minutes = hasMinutes ? readNumber(&rest, 2) : 0, minutes < 60, hours * 60 + minutes <= 14 * 60
+        guard let minutes = hasMinutes ? readNumber(&rest, 2) : 0, minutes < 60,
+            hours * 60 + minutes <= 14 * 60
         else { return nil }
         // Go appends the zone's abbreviation, as in `+0200 CEST`. The numeric offset is authoritative.
         let isNamed =

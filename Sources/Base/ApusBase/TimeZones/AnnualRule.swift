@@ -48,7 +48,8 @@ struct AnnualRule: ZoneRules, Hashable {
         try scanner.skipAbbreviation()
         var offset = standardOffset + 3600
         if scanner.rest.first != UInt8(ascii: ",") { offset = -(try scanner.readSeconds(hoursMax: 24)) }
-        daylight = Daylight(offset: offset, start: try scanner.readTransition(), end: try scanner.readTransition())
+        daylight = Daylight(
+            offset: offset, start: try scanner.readTransition(), end: try scanner.readTransition())
         guard scanner.rest.isEmpty else { throw Scanner.malformed }
     }
 

@@ -96,7 +96,8 @@ private struct Header {
     }
 
     func blockBytes(timeBytes: Int) -> Int {
-        transitionCount * (timeBytes + 1) + typeCount * 6 + abbreviationBytes + leapSecondCount * (timeBytes + 4)
+        transitionCount * (timeBytes + 1) + typeCount * 6 + abbreviationBytes + leapSecondCount
+            * (timeBytes + 4)
             + indicatorCount
     }
 }

@@ -41,7 +41,9 @@ struct Persistence: Sendable {
         removeFrom = min(removeFrom ?? index, index)
         if let from = unwrittenFrom, from >= index { unwrittenFrom = nil }
         durableIndex = min(durableIndex, index - 1)
-        for place in inFlight.indices { inFlight[place].lastIndex = min(inFlight[place].lastIndex, index - 1) }
+        for place in inFlight.indices {
+            inFlight[place].lastIndex = min(inFlight[place].lastIndex, index - 1)
+        }
     }
 
     mutating func compact(through base: Raft.Index) {
@@ -90,7 +92,8 @@ struct Persistence: Sendable {
     /// Returns the held messages whose writes are durable. While a write is pending, new messages beyond
     /// `heldMax` are dropped.
     mutating func releaseMessages(heldMax: Int) -> [Raft.Message] {
-        for message in newlyHeldMessages where heldMessages.count < heldMax || lastCompletedWrite == lastIssuedWrite {
+        for message in newlyHeldMessages
+        where heldMessages.count < heldMax || lastCompletedWrite == lastIssuedWrite {
             heldMessages.append(HeldMessage(requiredWrite: lastIssuedWrite, message: message))
         }
         newlyHeldMessages = []

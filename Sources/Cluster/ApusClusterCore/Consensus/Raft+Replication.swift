@@ -59,7 +59,8 @@ extension Raft {
         let previous = Position(term: log.term(at: follower.next - 1) ?? 0, index: follower.next - 1)
         let append = Append(
             previous: previous, entries: entries, commit: commitIndex, round: leadership.reads.round)
-        leadership.followers[followerIndex].commitSent = min(commitIndex, previous.index + Index(entries.count))
+        leadership.followers[followerIndex].commitSent = min(
+            commitIndex, previous.index + Index(entries.count))
         send(.append(append), to: follower.member, afterSync: false)
     }
 

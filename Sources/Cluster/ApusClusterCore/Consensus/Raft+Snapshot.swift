@@ -40,7 +40,8 @@ extension Raft {
             sendAppendResponse(leader, .accepted(match: chunk.position.index), chunk.round)
         } else {
             let response = SnapshotResponse(
-                position: chunk.position, receivedBytes: incomingSnapshot?.state.count ?? 0, round: chunk.round)
+                position: chunk.position, receivedBytes: incomingSnapshot?.state.count ?? 0,
+                round: chunk.round)
             send(.snapshotResponse(response), to: leader, afterSync: true)
         }
     }

@@ -13,7 +13,8 @@ extension ControlClient {
     ///   - seemsDown: Returns whether the failure detector suspects a process. This detects a stalled
     ///     process, whose connections stay open.
     package mutating func observe(
-        silences: [Heartbeat.OverdueNode], isLinked: (NodeID) -> Bool, seemsDown: (NodeID, Incarnation) -> Bool
+        silences: [Heartbeat.OverdueNode], isLinked: (NodeID) -> Bool,
+        seemsDown: (NodeID, Incarnation) -> Bool
     ) {
         self.overdueNodes = silences
         unreachableNodes = []

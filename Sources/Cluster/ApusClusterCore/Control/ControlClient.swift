@@ -210,7 +210,8 @@ package struct ControlClient: Sendable {
         var condition = condition
         condition.isDelayingHandover = isDelayingHandover
         let heartbeat = Heartbeat(
-            instance: instance, condition: condition, complaints: unreachableNodes.sorted { $0.node < $1.node },
+            instance: instance, condition: condition,
+            complaints: unreachableNodes.sorted { $0.node < $1.node },
             silences: overdueNodes)
         let request = ControlRequest(id: 0, body: .heartbeat(heartbeat))
         for voter in voterSelector.voters { effects.append(.send(request, to: voter)) }
@@ -231,7 +232,9 @@ package struct ControlClient: Sendable {
         }
     }
 
-    private func isWaiting(for purpose: Purpose) -> Bool { pendingRequests.values.contains { $0.purpose == purpose } }
+    private func isWaiting(for purpose: Purpose) -> Bool {
+        pendingRequests.values.contains { $0.purpose == purpose }
+    }
 
     mutating func sendRequest(
         _ purpose: Purpose, _ body: ControlRequest.Body, _ effects: inout [Effect]
@@ -275,7 +278,9 @@ package struct ControlClient: Sendable {
     }
 
     private mutating func abandonRequests(at peer: ControlPeer, _ effects: inout [Effect]) {
-        for id in pendingRequests.keys.sorted() where pendingRequests[id]?.peer == peer { abandonRequest(id, &effects) }
+        for id in pendingRequests.keys.sorted() where pendingRequests[id]?.peer == peer {
+            abandonRequest(id, &effects)
+        }
     }
 
     /// The voters that the map shows as down, except for the leader, which still responds after it is

@@ -66,7 +66,8 @@ package struct FailoverTracker: Sendable {
         for (index, (before, state)) in zip(owners, map.partitions).enumerated() where before != state.owner {
             let partition = PartitionID(index)
             if let before, ownerFailures[partition] == nil {
-                ownerFailures[partition] = ownerFailure(of: before, in: map, isLinked: isLinked(before.node), at: now)
+                ownerFailures[partition] = ownerFailure(
+                    of: before, in: map, isLinked: isLinked(before.node), at: now)
             }
             if let owner = state.owner, owner.node != localNode { ownerFailures[partition] = nil }
         }

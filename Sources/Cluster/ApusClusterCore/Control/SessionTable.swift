@@ -86,7 +86,8 @@ struct SessionTable: Sendable {
                 guard let lastHeartbeat = session.lastHeartbeat,
                     now - session.lastContactAt <= reportLifetimeTicks
                 else { continue }
-                let complaint = Heartbeat.UnreachableNode(node: silence.node, incarnation: silence.incarnation)
+                let complaint = Heartbeat.UnreachableNode(
+                    node: silence.node, incarnation: silence.incarnation)
                 if lastHeartbeat.unreachableNodes.contains(complaint) { found.reporters.append(node) }
                 guard node != me, voters.contains(node),
                     let reported = lastHeartbeat.overdueNodes.first(where: { $0.node == silence.node }),

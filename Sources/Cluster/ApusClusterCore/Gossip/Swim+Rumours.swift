@@ -90,8 +90,8 @@ extension Swim {
 
     mutating func expireUnlisted() {
         guard !unlistedNodes.isEmpty else { return }
-        for node in unlistedNodes where members[node].map({ now - $0.changedAt >= settings.unlistedAgeMax }) ?? true
-        {
+        for node in unlistedNodes
+        where members[node].map({ now - $0.changedAt >= settings.unlistedAgeMax }) ?? true {
             removeMember(node)
         }
     }

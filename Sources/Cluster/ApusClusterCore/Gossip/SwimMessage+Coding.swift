@@ -43,7 +43,8 @@ extension SwimMessage {
         }
         let sender = Presence(
             node: try reader.node(), incarnation: try reader.incarnation(),
-            swimIncarnation: try reader.varint().validatedCounter("a SWIM incarnation"), meta: try reader.meta())
+            swimIncarnation: try reader.varint().validatedCounter("a SWIM incarnation"),
+            meta: try reader.meta())
         let body: Body =
             switch kind {
             case .ping: .ping(try reader.varint())

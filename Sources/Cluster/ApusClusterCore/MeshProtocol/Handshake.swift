@@ -144,7 +144,8 @@ package struct Handshake: Sendable {
 
     /// Returns the first reason to reject the peer, if any. The cluster is checked first, because other
     /// fields are not comparable across clusters.
-    private func rejectionReason(for theirs: NodeIdentity, _ directory: PeerDirectory) -> HandshakeRejection? {
+    private func rejectionReason(for theirs: NodeIdentity, _ directory: PeerDirectory) -> HandshakeRejection?
+    {
         guard theirs.cluster == local.cluster || !comparesClusters else {
             return .wrongCluster(local.cluster, peer: theirs.cluster)
         }

@@ -41,7 +41,8 @@ package struct HandshakeRejection: Error, Hashable, Sendable, CustomStringConver
     /// Whether the failure persists until an operator intervenes, so that retries can be infrequent.
     package var needsOperator: Bool {
         switch code {
-        case .wrongCluster, .versionMismatch, .constantsMismatch, .storeMismatch, .oldIncarnation, .selfConnection,
+        case .wrongCluster, .versionMismatch, .constantsMismatch, .storeMismatch, .oldIncarnation,
+            .selfConnection,
             .copiedIdentity, .certificateMismatch, .unexpectedNode, .runsElsewhere, .removed:
             true
         default: false
@@ -168,7 +169,8 @@ extension HandshakeRejection {
             """)
     }
 
-    static func certificateMismatch(_ certificate: CertificateIdentity, claimed: NodeID) -> HandshakeRejection {
+    static func certificateMismatch(_ certificate: CertificateIdentity, claimed: NodeID) -> HandshakeRejection
+    {
         HandshakeRejection(
             .certificateMismatch,
             """

@@ -63,7 +63,9 @@ extension MeshCore {
         guard var handshake = links[id]?.handshake else { return }
         var outcome = handshake.receive(frame, directory: directory) { isDuplicateLink(id, as: $0) }
         links[id]?.handshake = handshake
-        if outcome.isAccepted, let peer = handshake.peer, let refusal = rejectionReason(forDuplicate: peer, now) {
+        if outcome.isAccepted, let peer = handshake.peer,
+            let refusal = rejectionReason(forDuplicate: peer, now)
+        {
             outcome = .refuse(refusal)
         }
         switch outcome {
@@ -107,7 +109,9 @@ extension MeshCore {
 
     private mutating func establish(_ id: LinkID, _ peer: MeshPeer, _ now: Duration) {
         let key = LinkKey(node: peer.node, lane: peer.lane)
-        if let old = establishedLinks[key] { closeLink(old, .refused(.superseded), sending: .superseded, now) }
+        if let old = establishedLinks[key] {
+            closeLink(old, .refused(.superseded), sending: .superseded, now)
+        }
         let index = Int(peer.lane.rawValue)
         if let dial = targets[peer.node]?.lanes[index]?.link, dial != id { cancelDial(dial) }
         if targets[peer.node]?.lanes[index] != nil { targets[peer.node]?.lanes[index]?.link = id }
@@ -137,11 +141,13 @@ extension MeshCore {
     mutating func closeOutdated(_ node: NodeID, _ now: Duration) {
         guard let known = directory[node] else { return }
         for lane in MeshLane.allCases {
-            guard let id = establishedLinks[LinkKey(node: node, lane: lane)], let peer = links[id]?.peer else {
+            guard let id = establishedLinks[LinkKey(node: node, lane: lane)], let peer = links[id]?.peer
+            else {
                 continue
             }
             if peer.store != known.store {
-                let refusal = HandshakeRejection.storeMismatch(node, registered: known.store, peer: peer.store)
+                let refusal = HandshakeRejection.storeMismatch(
+                    node, registered: known.store, peer: peer.store)
                 closeLink(id, .refused(refusal), sending: refusal, now)
             } else if peer.incarnation < known.incarnation {
                 let refusal = HandshakeRejection.oldIncarnation(

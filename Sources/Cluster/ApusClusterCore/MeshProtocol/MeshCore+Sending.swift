@@ -14,7 +14,8 @@ extension MeshCore {
             let limit = "the limit is \(Frame.payloadBytesMax)"
             return (.invalid("a frame has a payload of \(frame.payload.count) bytes, \(limit)"), [])
         }
-        guard let id = establishedLinks[LinkKey(node: node, lane: lane)], case .open(let peer) = links.phase(of: id)
+        guard let id = establishedLinks[LinkKey(node: node, lane: lane)],
+            case .open(let peer) = links.phase(of: id)
         else {
             return (.notConnected, [])
         }

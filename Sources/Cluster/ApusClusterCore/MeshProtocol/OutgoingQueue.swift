@@ -68,7 +68,8 @@ package struct OutgoingQueue: Sendable {
         // Accept an oversized frame once the queue is at or below its low watermark. Waiting for an empty
         // queue could starve the frame on a busy connection.
         let fits =
-            bytes > Frame.bytesMax ? pendingBytes <= limits.lowWatermark : pendingBytes + bytes <= limits.bytesMax
+            bytes > Frame.bytesMax
+            ? pendingBytes <= limits.lowWatermark : pendingBytes + bytes <= limits.bytesMax
         guard isEmpty || fits && pendingFrameCount < limits.framesMax else { return .full }
         push(frame)
         guard !isAboveHighMark, pendingBytes >= limits.highWatermark else { return .taken }

@@ -37,7 +37,8 @@ package struct ClusterState: Hashable, Sendable {
         var outcomes: [Outcome] = []
         var isNew = false
         while map == nil, let command = commands.popFirst() {
-            outcomes.append(Self.outcome { () throws(CommandRejection) in try initialize(command, entry, at: index) })
+            outcomes.append(
+                Self.outcome { () throws(CommandRejection) in try initialize(command, entry, at: index) })
             isNew = map != nil
         }
         guard let current = map else { return ApplyResult(outcomes: outcomes, update: nil) }

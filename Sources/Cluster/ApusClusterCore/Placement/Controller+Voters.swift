@@ -39,7 +39,8 @@ extension Controller {
     private func nextChange(_ map: ClusterMap, _ group: Group) -> Decision? {
         // A replaced disk has lost its votes, so remove it from the group (R12).
         func isLost(_ member: ReplicaID) -> Bool { map[member.node]?.store != member.store }
-        if let lost = group.members.first(where: { isLost($0) && $0 != localReplica }), group.voters != [lost] {
+        if let lost = group.members.first(where: { isLost($0) && $0 != localReplica }), group.voters != [lost]
+        {
             return .changeVoters(.remove(lost))
         }
         func mayStay(_ member: ReplicaID) -> Bool {
@@ -76,7 +77,8 @@ extension Controller {
             return nil
         }
         if let learner = learners.first(where: isInUnusedZone) { return .changeVoters(.promote(learner)) }
-        guard group.learners.isEmpty, let candidate = voterCandidate(map, group), isInUnusedZone(candidate) else {
+        guard group.learners.isEmpty, let candidate = voterCandidate(map, group), isInUnusedZone(candidate)
+        else {
             return nil
         }
         return .changeVoters(.addLearner(candidate))

@@ -37,7 +37,9 @@ package struct FormatStatus: Hashable, Sendable {
         var writer = ByteWriter(capacity: 32)
         writer.byte(Self.version)
         writer.string(release)
-        for version in [supportedVersion, automaticVersion, markedVersion, requestedVersion] { version.encode(into: &writer) }
+        for version in [supportedVersion, automaticVersion, markedVersion, requestedVersion] {
+            version.encode(into: &writer)
+        }
         if isLowOnDisk { writer.byte(1) }
         return writer.bytes
     }

@@ -124,11 +124,15 @@ package struct FormatUpgrade: Sendable {
         var effects: [Effect] = []
         let target = target(in: map, isLeader: isLeader)
         localStatus.requestedVersion = target ?? .v1
-        let requested = peers.values.reduce(localStatus.requestedVersion) { max($0, $1.status?.requestedVersion ?? .v1) }
+        let requested = peers.values.reduce(localStatus.requestedVersion) {
+            max($0, $1.status?.requestedVersion ?? .v1)
+        }
         if requested > localStatus.markedVersion, requested <= localStatus.supportedVersion {
             effects.append(.mark(requested))
         }
-        if let target, now >= nextProposal, statuses(in: map)?.allSatisfy({ $0.markedVersion >= target }) == true {
+        if let target, now >= nextProposal,
+            statuses(in: map)?.allSatisfy({ $0.markedVersion >= target }) == true
+        {
             nextProposal = now + Self.repeatTicks
             effects.append(.propose(.raiseFormatVersion(target, members: map.nodes.map(\.replica))))
         }
@@ -151,7 +155,8 @@ package struct FormatUpgrade: Sendable {
         else { return nil }
         // A marked node can no longer be rolled back, so the leader completes an interrupted upgrade.
         let limits = statuses.map {
-            isRequested ? $0.supportedVersion : min($0.supportedVersion, max($0.automaticVersion, $0.markedVersion))
+            isRequested
+                ? $0.supportedVersion : min($0.supportedVersion, max($0.automaticVersion, $0.markedVersion))
         }
         // Release 0.2 cannot read the command, so version 2 is never a target.
         guard let target = limits.min(), target >= .v3, target > map.formatVersion else { return nil }

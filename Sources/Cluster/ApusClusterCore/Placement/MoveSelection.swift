@@ -75,7 +75,8 @@ struct MoveSelection {
     }
 
     private func hasTransferCapacity(to target: NodeID, from source: NodeID) -> Bool {
-        transferCount < limits.transfersMax && transfersByTarget[target, default: 0] < limits.transfersPerNodeMax
+        transferCount < limits.transfersMax
+            && transfersByTarget[target, default: 0] < limits.transfersPerNodeMax
             && transfersBySource[source, default: 0] < limits.transfersPerNodeMax
     }
 

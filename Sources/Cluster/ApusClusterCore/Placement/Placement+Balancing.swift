@@ -7,7 +7,9 @@ extension Placement {
     mutating func balanceReplicas() {
         var held = replicasByNode()
         for node in load.indices where acceptsReplicas[node] {
-            let (share, low) = (shares.replicasPerNode[node], balancedRange(shares.replicasPerNode[node]).lowerBound)
+            let (share, low) = (
+                shares.replicasPerNode[node], balancedRange(shares.replicasPerNode[node]).lowerBound
+            )
             guard load[node] < low else { continue }
             while Double(load[node] + 1) <= share, pullReplica(to: node, widening: false, &held) {}
             // Exceed the scatter width if the node would otherwise stay below its lower bound.

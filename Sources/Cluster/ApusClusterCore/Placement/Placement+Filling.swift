@@ -47,7 +47,9 @@ extension Placement {
             return a.relativeLoad < b.relativeLoad
         }
 
-        var isZero: Bool { zoneExcess == 0 && !isOverloaded && !lacksReplica && scatterExcess == 0 && !hasFairShare }
+        var isZero: Bool {
+            zoneExcess == 0 && !isOverloaded && !lacksReplica && scatterExcess == 0 && !hasFairShare
+        }
     }
 
     /// Returns the node with the lowest cost. Ties go to the first node clockwise on the ring.

@@ -35,7 +35,8 @@ struct Placement {
         self.limits = limits
         let nodes = map.nodes
         let mayKeepReplicas = nodes.map {
-            !$0.isDraining && $0.profile.weight > 0 && ($0.liveness != .down || hints.awaitedNodes.contains($0.id))
+            !$0.isDraining && $0.profile.weight > 0
+                && ($0.liveness != .down || hints.awaitedNodes.contains($0.id))
         }
         self.mayKeepReplicas = mayKeepReplicas
         acceptsReplicas = nodes.indices.map { mayKeepReplicas[$0] && nodes[$0].isUp }
@@ -52,7 +53,8 @@ struct Placement {
         let mayOwn = nodes.indices.map { !hints.ineligibleOwners.contains(nodes[$0].id) }
         ownerShares = FairShares.distribute(
             Double(map.partitions.count),
-            weights: nodes.indices.map { mayOwn[$0] ? shares.replicasPerNode[$0] : 0 }, limits: shares.replicasPerNode)
+            weights: nodes.indices.map { mayOwn[$0] ? shares.replicasPerNode[$0] : 0 },
+            limits: shares.replicasPerNode)
 
         load = Array(repeating: 0, count: nodes.count)
         ownedCounts = load
@@ -151,7 +153,8 @@ struct Placement {
     /// Returns whether `from` would still be at least as loaded as `to`, relative to their shares, after
     /// moving one replica.
     func improvesBalance(from: Int, to: Int) -> Bool {
-        Double(load[from] - 1) * shares.replicasPerNode[to] >= Double(load[to] + 1) * shares.replicasPerNode[from]
+        Double(load[from] - 1) * shares.replicasPerNode[to] >= Double(load[to] + 1)
+            * shares.replicasPerNode[from]
     }
 
     /// Returns by how many replicas the partition would exceed its zone limit if `node` replaced `old`.

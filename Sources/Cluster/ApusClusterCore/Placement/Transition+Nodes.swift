@@ -151,7 +151,8 @@ extension Transition {
             })
     }
 
-    mutating func drain(_ id: NodeID, _ incarnation: Incarnation, _ isDraining: Bool) throws(CommandRejection) {
+    mutating func drain(_ id: NodeID, _ incarnation: Incarnation, _ isDraining: Bool) throws(CommandRejection)
+    {
         let index = try validatedIndex(id, incarnation)
         guard map.nodes[index].isDraining != isDraining else { return }
         let now = time
@@ -211,7 +212,8 @@ extension Transition {
         record(.voters(change))
     }
 
-    mutating func changeSettings(to settings: ClusterSettings, _ revision: Revision) throws(CommandRejection) {
+    mutating func changeSettings(to settings: ClusterSettings, _ revision: Revision) throws(CommandRejection)
+    {
         guard map.settingsRevision == revision else { throw .staleRevision(map.settingsRevision) }
         guard settings.isValid else { throw .invalid }
         changeSettings(to: settings)

@@ -91,7 +91,9 @@ extension Transition {
         pruneFormerDisks()
     }
 
-    mutating func addLearner(_ id: PartitionID, _ revision: Revision, _ replica: ReplicaID) throws(CommandRejection) {
+    mutating func addLearner(
+        _ id: PartitionID, _ revision: Revision, _ replica: ReplicaID
+    ) throws(CommandRejection) {
         let number = try validatedIndex(id, revision)
         let partition = map.partitions[number]
         guard let node = map[replica.node] else { throw .unknownNode }
@@ -112,7 +114,9 @@ extension Transition {
         changePartition(number) { $0.learners.removeAll { $0 == replica } }
     }
 
-    mutating func setTargets(_ assignments: [TargetAssignment], _ version: MapVersion) throws(CommandRejection) {
+    mutating func setTargets(
+        _ assignments: [TargetAssignment], _ version: MapVersion
+    ) throws(CommandRejection) {
         guard map.version == version else { throw .staleVersion(map.version) }
         for assignment in assignments {
             guard map[assignment.partition] != nil else { throw .unknownPartition }

@@ -66,7 +66,8 @@ struct Transition {
         haveVotersChanged = true
     }
 
-    mutating func raiseFormatVersion(to version: FormatVersion, members: [ReplicaID]) throws(CommandRejection) {
+    mutating func raiseFormatVersion(to version: FormatVersion, members: [ReplicaID]) throws(CommandRejection)
+    {
         guard version > map.formatVersion else { return }
         guard members == map.nodes.map(\.replica) else { throw .staleVersion(map.version) }
         map.constants.formats = FormatVersions(version)

@@ -81,7 +81,8 @@ package struct ProcessReplicas: Sendable {
 
     /// Reports the results of proposed in-sync set changes. `outcomes` has one element per request, or is nil
     /// if the results are unknown.
-    package mutating func handleOutcomes(_ requests: [MembershipRequest], _ outcomes: [Outcome]?, now: UInt64) {
+    package mutating func handleOutcomes(_ requests: [MembershipRequest], _ outcomes: [Outcome]?, now: UInt64)
+    {
         guard let outcomes else {
             for request in requests {
                 replication.handle(.changeLost(request), of: request.partition, now: now)

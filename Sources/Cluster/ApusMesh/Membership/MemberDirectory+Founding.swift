@@ -45,7 +45,8 @@ extension MemberDirectory {
             let files = MemberFiles(path)
             let store = try files.beginDraft()
             let constants = ClusterConstants(
-                cluster: restored?.cluster ?? .random(using: &generator), ring: ring, formats: .newestSupported)
+                cluster: restored?.cluster ?? .random(using: &generator), ring: ring,
+                formats: .newestSupported)
             let first = try Self.initialRaftState(
                 constants, founding.settings, store, profile, grants: try restoredGrants(), at: now)
             let record = MembershipRecord(

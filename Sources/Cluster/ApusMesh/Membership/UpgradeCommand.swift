@@ -53,7 +53,9 @@ extension ClusterDocument.NodeRelease {
         case .known(let status):
             release = status.release
             supportedFormatVersion = Int(status.supportedVersion.rawValue)
-            if status.automaticVersion < status.supportedVersion { keptFormatVersion = Int(status.automaticVersion.rawValue) }
+            if status.automaticVersion < status.supportedVersion {
+                keptFormatVersion = Int(status.automaticVersion.rawValue)
+            }
         }
     }
 }

@@ -21,7 +21,9 @@ extension MeshTransport {
         assumeIsolated { $0.tlsFailed(id, message) }
     }
 
-    nonisolated func linkEnded(_ id: LinkID, _ failure: String?) { assumeIsolated { $0.handleDisconnect(id, failure) } }
+    nonisolated func linkEnded(_ id: LinkID, _ failure: String?) {
+        assumeIsolated { $0.handleDisconnect(id, failure) }
+    }
 
     nonisolated func handleClosed() { assumeIsolated { $0.handleReleased() } }
 }

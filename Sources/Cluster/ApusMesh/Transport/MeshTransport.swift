@@ -57,7 +57,8 @@ package actor MeshTransport {
         }
         switch configuration.security {
         case .plainTCP: context = nil
-        case .mutualTLS(let credentials): context = try Self.makeTLSContext(credentials, of: configuration.identity)
+        case .mutualTLS(let credentials):
+            context = try Self.makeTLSContext(credentials, of: configuration.identity)
         }
     }
 

@@ -44,7 +44,10 @@ extension AccessGate {
         case .create:
             let token = AccessToken.make()
             let grant = try Self.makeGrant(for: token, body, at: now)
-            guard (registry.table?.findGrants(matching: grant.name) ?? []).allSatisfy({ !$0.isUnexpired(at: now) })
+            guard
+                (registry.table?.findGrants(matching: grant.name) ?? []).allSatisfy({
+                    !$0.isUnexpired(at: now)
+                })
             else {
                 throw .validation("token \"\(grant.name)\" already exists; revoke it first", field: "name")
             }
@@ -118,7 +121,9 @@ extension AccessGate {
             }
             keys += patterns
         }
-        let end = try arguments.integer("expiresInSeconds", in: 1...lifetimeSecondsMax).map { now + .seconds($0) }
+        let end = try arguments.integer("expiresInSeconds", in: 1...lifetimeSecondsMax).map {
+            now + .seconds($0)
+        }
         let rate = try arguments.integer("requestsPerSecond", in: 1...UInt64(AccessGrant.rateMax)).map {
             Int($0)
         }

@@ -54,7 +54,9 @@ final class AccessGate: Sendable {
 
     /// Whether the token is known to be invalid. Returns `false` if the node cannot check it right now.
     func rejects(_ credentials: ClientAuth) -> Bool {
-        do throws(ActorError) { _ = try authenticate(credentials) } catch { return error.is(.unauthenticated) }
+        do throws(ActorError) { _ = try authenticate(credentials) } catch {
+            return error.is(.unauthenticated)
+        }
         return false
     }
 
@@ -125,13 +127,17 @@ final class AccessGate: Sendable {
     private func countRequest(_ caller: Caller, _ credentials: ClientAuth) throws(ActorError) {
         guard let (key, rate) = rateLimit(of: caller, credentials) else { return }
         let now = NIODeadline.now().uptimeNanoseconds
-        guard callerRates.withLock({ $0.tryAcquire(key, rate: rate, now: now) }) else { throw .callerRateLimited }
+        guard callerRates.withLock({ $0.tryAcquire(key, rate: rate, now: now) }) else {
+            throw .callerRateLimited
+        }
     }
 
     private func countRequest(_ caller: Caller, at actor: ActorAddress) throws(ActorError) {
         guard let rate = policy.actorRate, !caller.isOperator else { return }
         let now = NIODeadline.now().uptimeNanoseconds
-        guard actorRates.withLock({ $0.tryAcquire(actor, rate: rate, now: now) }) else { throw .actorRateLimited }
+        guard actorRates.withLock({ $0.tryAcquire(actor, rate: rate, now: now) }) else {
+            throw .actorRateLimited
+        }
     }
 }
 

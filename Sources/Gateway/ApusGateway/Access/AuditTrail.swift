@@ -52,7 +52,8 @@ package final class AuditTrail: Sendable {
     func add(_ entry: Entry) {
         if entry.error?.group == "access" {
             let now = Self.now * 1_000
-            guard rejectionLogLimiter.withLock({ $0.tryAcquire(entry.clientAddress, rate: 1, now: now) }) else { return }
+            guard rejectionLogLimiter.withLock({ $0.tryAcquire(entry.clientAddress, rate: 1, now: now) })
+            else { return }
         }
         let document = AuditDocument {
             ($0.at, $0.by, $0.from) = (Self.now.instant, entry.caller, entry.clientAddress)

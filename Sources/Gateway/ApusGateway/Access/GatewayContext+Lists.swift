@@ -14,7 +14,8 @@ extension GatewayContext {
             let kinds =
                 search.filter.kinds.isEmpty ? "*" : search.filter.kinds.sorted().joined(separator: ",")
             var entry = AuditTrail.Entry(
-                caller: try access.authenticate(credentials).name ?? "", clientAddress: address, command: steering.name,
+                caller: try access.authenticate(credentials).name ?? "", clientAddress: address,
+                command: steering.name,
                 actor: "\(kinds)/*")
             entry.error = error
             configuration.audit?.add(entry)

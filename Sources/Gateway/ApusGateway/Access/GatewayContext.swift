@@ -56,7 +56,8 @@ final class GatewayContext: Sendable {
                 caller.may(.read, at: request.target)
                 && !access.needsKindAuthorization(of: caller, for: .read, at: request.target)
             if case .describe = request.operation, mayReadActor, caller.may(.read, at: nil) {
-                return requestMonitor.submit(request, reply: LimitHolders.addingHolders(from: service, to: reply))
+                return requestMonitor.submit(
+                    request, reply: LimitHolders.addingHolders(from: service, to: reply))
             }
             return requestMonitor.submit(request, reply: mayReadActor ? reply : Self.hidingDescription(reply))
         }

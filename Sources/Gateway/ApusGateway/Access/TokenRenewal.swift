@@ -9,7 +9,9 @@ extension AccessGate {
     /// - Returns: the reply, which has `expiresInMs` if the connection's token now expires.
     func renew(_ credentials: inout ClientAuth, as renewed: ClientAuth, id: UInt64) -> ServerFrame {
         let (old, new): (Caller, Caller)
-        do throws(ActorError) { (old, new) = (try authenticate(credentials), try authenticate(renewed)) } catch {
+        do throws(ActorError) {
+            (old, new) = (try authenticate(credentials), try authenticate(renewed))
+        } catch {
             return .error(id: id, error)
         }
         guard old.permissions == new.permissions else {

@@ -80,9 +80,12 @@ final class BlobUpload {
         }
     }
 
-    private func finish(_ answer: GatewayResponse, _ exchange: HTTPExchange, _ handler: HTTPConnectionHandler) {
+    private func finish(_ answer: GatewayResponse, _ exchange: HTTPExchange, _ handler: HTTPConnectionHandler)
+    {
         setPaused(false, handler)
-        if handler.currentExchange === exchange { handler.respond(answer, closing: !handler.isPending(exchange)) }
+        if handler.currentExchange === exchange {
+            handler.respond(answer, closing: !handler.isPending(exchange))
+        }
     }
 
     private func setPaused(_ pauses: Bool, _ handler: HTTPConnectionHandler) {

@@ -106,8 +106,11 @@ package struct MCPServer: Sendable {
             let data: JSONMembers = ["supported": Self.versions, "requested": version ?? ""]
             return call.failure(.unsupportedVersion, "unsupported protocol version", data: data)
         }
-        guard !call.usesCurrentVersion || meta[Self.metaKeyPrefix + "clientCapabilities"] == nil else { return nil }
-        let text = "params._meta needs \(Self.metaKeyPrefix)protocolVersion and \(Self.metaKeyPrefix)clientCapabilities"
+        guard !call.usesCurrentVersion || meta[Self.metaKeyPrefix + "clientCapabilities"] == nil else {
+            return nil
+        }
+        let text =
+            "params._meta needs \(Self.metaKeyPrefix)protocolVersion and \(Self.metaKeyPrefix)clientCapabilities"
         return MCPCall(id: call.id, usesCurrentVersion: true).failure(.invalidParameters, text)
     }
 
@@ -166,7 +169,8 @@ struct MCPCall {
     func success(_ members: JSONMembers, isCacheable: Bool = false) -> GatewayResponse {
         // The cache is private, because the list of tools depends on the token.
         let caching: JSONMembers = isCacheable ? ["ttlMs": 60_000, "cacheScope": "private"] : [:]
-        return response(.ok, "result", usesCurrentVersion ? members + ["resultType": "complete"] + caching : members)
+        return response(
+            .ok, "result", usesCurrentVersion ? members + ["resultType": "complete"] + caching : members)
     }
 
     func failure(_ failure: Failure, _ message: String, data: JSONMembers? = nil) -> GatewayResponse {
@@ -180,7 +184,9 @@ struct MCPCall {
         return response(status, "error", ["code": failure.rawValue, "message": message, "data": data])
     }
 
-    private func response(_ status: HTTPResponseStatus, _ name: String, _ body: JSONMembers) -> GatewayResponse {
+    private func response(
+        _ status: HTTPResponseStatus, _ name: String, _ body: JSONMembers
+    ) -> GatewayResponse {
         GatewayResponse(
             status: status, body: Payload.object(["jsonrpc": "2.0", "id": id.verbatim, name: body]).bytes)
     }

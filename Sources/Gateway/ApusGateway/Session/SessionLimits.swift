@@ -52,8 +52,10 @@ package struct CloseReason: Hashable, Sendable, CustomStringConvertible {
         code: 1002, text: "timed out waiting for the rest of a message")
     package static let idle = CloseReason(code: 1001, text: "the connection was idle")
     package static let noPong = CloseReason(code: 1001, text: "the peer did not respond to a ping")
-    package static let unexpectedBinary = CloseReason(code: 1003, text: "this subprotocol requires text messages")
-    package static let unexpectedText = CloseReason(code: 1003, text: "this subprotocol requires binary messages")
+    package static let unexpectedBinary = CloseReason(
+        code: 1003, text: "this subprotocol requires text messages")
+    package static let unexpectedText = CloseReason(
+        code: 1003, text: "this subprotocol requires binary messages")
     package static let slowReader = CloseReason(code: 1008, text: "the client reads its events too slowly")
     package static let notReading = CloseReason(code: 1008, text: "the client is not reading its responses")
     package static func tooLarge(limit: Int) -> CloseReason {

@@ -56,10 +56,13 @@ package struct SubscriptionTable: Sendable {
     package mutating func handleEvent(
         _ event: EventDelivery, id: UInt64, pauses: Int, _ outbound: OutboundBudget
     ) -> EventDecision {
-        guard let known = subscriptions[id], let host = known.hostID, known.request.pauseCount == pauses else {
+        guard let known = subscriptions[id], let host = known.hostID, known.request.pauseCount == pauses
+        else {
             return .drop
         }
-        guard event.event == ClientWire.changesEvent else { return outbound.isFull ? .close(.slowReader) : .send }
+        guard event.event == ClientWire.changesEvent else {
+            return outbound.isFull ? .close(.slowReader) : .send
+        }
         if !outbound.isFull { subscriptions[id]?.request.lastPosition = event.position }
         guard outbound.isFull || event.isPartial else { return .send }
         subscriptions[id]?.hostID = nil

@@ -31,7 +31,9 @@ extension SignatureScheme {
             let code = Self.hmac(claimed.prefix, request.body, key: key)
             let (hex, base64) = (code.hex, Data(code).base64EncodedString())
             return !code.isEmpty
-                && claimed.signatures.contains { Self.constantTimeEquals($0.lowercased(), hex) || Self.constantTimeEquals($0, base64) }
+                && claimed.signatures.contains {
+                    Self.constantTimeEquals($0.lowercased(), hex) || Self.constantTimeEquals($0, base64)
+                }
         }
         guard key != nil || hasEd25519Signature(claimed, of: request.body) else {
             throw ActorError(

@@ -61,7 +61,9 @@ extension AccessGrant {
         name = try reader.string()
         scopes = AccessScopes(rawValue: try reader.byte())
         kinds = []
-        for _ in 0..<(try reader.count("kinds", limit: Self.restrictionsMax)) { kinds.append(try reader.string()) }
+        for _ in 0..<(try reader.count("kinds", limit: Self.restrictionsMax)) {
+            kinds.append(try reader.string())
+        }
         keys = []
         for _ in 0..<(try reader.count("keys", limit: Self.restrictionsMax)) {
             guard let pattern = KeyPattern(try reader.string()) else { throw .invalid("invalid key pattern") }

@@ -58,7 +58,9 @@ package struct AccessTable: Hashable, Sendable {
     }
 
     /// Returns the grants that have expired by `now`.
-    package func expiredGrants(at now: Timestamp) -> [AccessGrant] { grants.filter { !$0.isUnexpired(at: now) } }
+    package func expiredGrants(at now: Timestamp) -> [AccessGrant] {
+        grants.filter { !$0.isUnexpired(at: now) }
+    }
 }
 
 extension AccessTable {

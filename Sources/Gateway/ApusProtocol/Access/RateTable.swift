@@ -31,7 +31,9 @@ package struct RateTable<Key: Hashable & Sendable>: Sendable {
     }
 
     /// Returns whether `tryAcquire` would succeed, without counting a request.
-    package func allows(_ key: Key, rate: Int, now: UInt64) -> Bool { nextArrivalTime(key, rate: rate, now: now) != nil }
+    package func allows(_ key: Key, rate: Int, now: UInt64) -> Bool {
+        nextArrivalTime(key, rate: rate, now: now) != nil
+    }
 
     private func nextArrivalTime(_ key: Key, rate: Int, now: UInt64) -> UInt64? {
         let next = max(nextArrivalTimes[key] ?? 0, now) + Self.nanosPerSecond / UInt64(max(1, rate))

@@ -23,10 +23,14 @@ package struct RequestOrigin: Hashable, Sendable {
     }
 
     /// Encodes the origin. Returns `nil` if it has neither a client nor a trace.
-    package func encoded() -> [UInt8]? { client?.encoded() ?? actorTrace?.encoded(after: Self.traceOnlyMarker) }
+    package func encoded() -> [UInt8]? {
+        client?.encoded() ?? actorTrace?.encoded(after: Self.traceOnlyMarker)
+    }
 
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> RequestOrigin {
-        guard bytes.first == traceOnlyMarker else { return RequestOrigin(client: try RequestContext.decode(bytes)) }
+        guard bytes.first == traceOnlyMarker else {
+            return RequestOrigin(client: try RequestContext.decode(bytes))
+        }
         return RequestOrigin(trace: try TraceContext(afterFirstOf: bytes))
     }
 }

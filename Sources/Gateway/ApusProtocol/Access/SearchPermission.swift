@@ -30,7 +30,8 @@ public struct SearchPermission: Hashable, Sendable {
             if granted.isEmpty { patterns.formUnion(try KeyPattern.subtree(of: root)) }
             for pattern in granted { patterns.formUnion(try pattern.narrowed(to: root)) }
             guard patterns.count <= AccessGrant.restrictionsMax else {
-                throw .badRequest("`authorizeSearch` can allow at most \(AccessGrant.restrictionsMax / 2) keys")
+                throw .badRequest(
+                    "`authorizeSearch` can allow at most \(AccessGrant.restrictionsMax / 2) keys")
             }
         }
         guard !patterns.isEmpty else {

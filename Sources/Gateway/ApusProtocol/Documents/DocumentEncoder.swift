@@ -146,11 +146,15 @@ final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
         func encodeNil(forKey key: Key) { beginMember(key).encodeNil() }
         func superEncoder() -> any Encoder { encoder.beginValue() }
         func superEncoder(forKey key: Key) -> any Encoder { beginMember(key) }
-        func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer { encoder.beginValue().unkeyedContainer() }
+        func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer {
+            encoder.beginValue().unkeyedContainer()
+        }
         func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
             beginMember(key).unkeyedContainer()
         }
-        func nestedContainer<K>(keyedBy type: K.Type) -> Keyed<K> { encoder.beginValue().container(keyedBy: type) }
+        func nestedContainer<K>(keyedBy type: K.Type) -> Keyed<K> {
+            encoder.beginValue().container(keyedBy: type)
+        }
         func nestedContainer<K>(keyedBy type: K.Type, forKey key: Key) -> Keyed<K> {
             beginMember(key).container(keyedBy: type)
         }

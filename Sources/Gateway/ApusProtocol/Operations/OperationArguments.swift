@@ -16,7 +16,8 @@ package final class OperationArguments {
     }
 
     package func members() throws(ActorError) -> [String: Payload] {
-        do { if cachedMembers == nil, document != .null { cachedMembers = try document.allMembers() } } catch {
+        do { if cachedMembers == nil, document != .null { cachedMembers = try document.allMembers() } } catch
+        {
             throw .validation("the request body is \(error)", field: "body")
         }
         return cachedMembers ?? [:]

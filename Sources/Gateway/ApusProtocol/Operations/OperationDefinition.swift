@@ -105,7 +105,9 @@ package struct OperationRoute: Sendable {
         let parts = target.split { $0 == "?" || $0 == "=" }.map(String.init)
         let segments = parts.first?.split(separator: "/").map(String.init) ?? []
         literalSegments = segments.filter { !$0.hasPrefix("{") }
-        placeholder = segments.dropFirst(literalSegments.count).first.map { String($0.dropFirst().dropLast()) }
+        placeholder = segments.dropFirst(literalSegments.count).first.map {
+            String($0.dropFirst().dropLast())
+        }
         selector = parts.count == 3 ? (parts[1], parts[2]) : nil
     }
 

@@ -65,7 +65,8 @@ extension ActorFilter {
     }
 
     private static let ageFormatHint = "a duration such as 90s, 15m, 1h or 2d"
-    private static let timeFormatHint = "a time such as 2026-07-01 or 2026-07-01T09:00:00Z, or an age such as 2d"
+    private static let timeFormatHint =
+        "a time such as 2026-07-01 or 2026-07-01T09:00:00Z, or an age such as 2d"
 
     private static func set<Value: Equatable>(
         _ field: inout Value?, _ name: String, to value: Value?,

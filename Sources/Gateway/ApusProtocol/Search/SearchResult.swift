@@ -31,7 +31,9 @@ package struct SearchResult: Hashable, Sendable {
         package mutating func add(_ other: Group) {
             count += other.count
             guard let new = other.oldest else { return }
-            if oldest.map({ (new.statusChangedAt, new.address) < ($0.statusChangedAt, $0.address) }) ?? true { oldest = new }
+            if oldest.map({ (new.statusChangedAt, new.address) < ($0.statusChangedAt, $0.address) }) ?? true {
+                oldest = new
+            }
         }
     }
 
@@ -83,7 +85,9 @@ package struct SearchResult: Hashable, Sendable {
     package func page(for search: ActorSearch) -> ActorPage {
         var page = ActorPage()
         page.actors = hits.map { ($0.position.address, $0.description) }
-        (page.hasMore, page.nextCursor, page.olderSeconds) = (nextPosition != nil, nextPosition, search.filter.olderSeconds)
+        (page.hasMore, page.nextCursor, page.olderSeconds) = (
+            nextPosition != nil, nextPosition, search.filter.olderSeconds
+        )
         (page.isIndexed, page.unindexedCount) = (!search.isLegacyCompatible, unindexedCount)
         return page
     }

@@ -114,11 +114,14 @@ package struct RequestLedger {
     }
 
     private mutating func acknowledge() {
-        while firstPendingIndex < sequencedRequests.count, pending[sequencedRequests[firstPendingIndex].id]?.frame.sequence == nil {
+        while firstPendingIndex < sequencedRequests.count,
+            pending[sequencedRequests[firstPendingIndex].id]?.frame.sequence == nil
+        {
             firstPendingIndex += 1
         }
         acknowledgedSequence =
-            (firstPendingIndex < sequencedRequests.count ? sequencedRequests[firstPendingIndex].sequence : nextSequence) - 1
+            (firstPendingIndex < sequencedRequests.count
+                ? sequencedRequests[firstPendingIndex].sequence : nextSequence) - 1
         guard sequencedRequests.count > 2 * pending.count + 64 else { return }
         sequencedRequests.removeFirst(firstPendingIndex)
         sequencedRequests.removeAll { pending[$0.id]?.frame.sequence == nil }

@@ -44,7 +44,8 @@ package struct RouteTable {
     /// Merges the entry from a redirect. Unless `comparing` is false, it must be newer than the current one.
     /// - Returns: `false` if the entry is stale or out of range, in which case the client must wait instead
     ///   of following it.
-    mutating func mergeRedirect(_ entry: RoutingMap.Entry, at address: String, comparing: Bool = true) -> Bool {
+    mutating func mergeRedirect(_ entry: RoutingMap.Entry, at address: String, comparing: Bool = true) -> Bool
+    {
         guard entry.partition.rawValue < entries.count,
             entry.isNewer(than: entries[Int(entry.partition.rawValue)]) || !comparing
         else { return false }

@@ -208,7 +208,8 @@ extension RoutingCore {
     /// The time without incoming frames after which the node is pinged.
     private func pingInterval(_ link: Link) -> Duration {
         guard knowsMultipleNodes else { return settings.heartbeat }
-        return min(settings.heartbeat, link.requestCount > 0 ? settings.probeInterval : settings.probeInterval * 5)
+        return min(
+            settings.heartbeat, link.requestCount > 0 ? settings.probeInterval : settings.probeInterval * 5)
     }
 
     /// Whether the connection can be closed, because it is idle and not needed for polling the map.

@@ -15,8 +15,9 @@ extension RoutingCore {
     }
 
     /// Fails a request locally and cancels it on the node.
-    package mutating func abandon(_ id: UInt64, _ error: ClientError, now: Duration, _ effects: inout [Effect])
-    {
+    package mutating func abandon(
+        _ id: UInt64, _ error: ClientError, now: Duration, _ effects: inout [Effect]
+    ) {
         guard let request = finish(id) else { return }
         if let link = request.link { effects.append(.send(link, .cancel(id: id))) }
         effects.append(.answer(request.reply, .failure(error)))
@@ -86,7 +87,8 @@ extension RoutingCore {
                 .send(
                     link,
                     .subscribe(
-                        id: id, subscription.actor, event: subscription.event, after: subscription.lastPosition)))
+                        id: id, subscription.actor, event: subscription.event,
+                        after: subscription.lastPosition)))
         }
     }
 
@@ -120,8 +122,9 @@ extension RoutingCore {
 
     // MARK: Replies
 
-    mutating func handleReply(_ id: UInt64, _ reply: ActorReply, from link: ClientLinkID, _ effects: inout [Effect])
-    {
+    mutating func handleReply(
+        _ id: UInt64, _ reply: ActorReply, from link: ClientLinkID, _ effects: inout [Effect]
+    ) {
         // Ignore the final reply of an abandoned stream attempt, because that attempt's values were dropped.
         if let request = ledger.pending[id], request.onValue != nil, request.link != link { return }
         guard let request = finish(id) else { return }

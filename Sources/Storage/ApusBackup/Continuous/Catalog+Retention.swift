@@ -18,12 +18,15 @@ extension Catalog {
             let start = chain(of: partition, at: horizon)?.bases.last
             if let start { needed.insert(start.generation) }
             for name in all.flatMap(\.startPositions.keys)
-            where (generationEndTimes[name] ?? lastUploads[name.node] ?? 0) + Timeline.skewMax >= start?.base.time ?? 0 {
+            where (generationEndTimes[name] ?? lastUploads[name.node] ?? 0) + Timeline.skewMax >= start?.base
+                .time ?? 0
+            {
                 needed.insert(name)
             }
         }
         if needed.count < generations.count {
-            try await timeline.write(Timeline.Marker(startedAt: startedAt, earliest: max(earliestTime, horizon)))
+            try await timeline.write(
+                Timeline.Marker(startedAt: startedAt, earliest: max(earliestTime, horizon)))
             try await deleteGenerations(except: needed)
         }
         guard restorablePeriods().contains(where: { $0.lowerBound <= horizon }) else { return }

@@ -50,7 +50,9 @@ package struct Catalog: Sendable {
                     "\(timeline.name) was created by a newer release; use that release's `apus` tool")
             }
             generations.append((name, generation))
-            if let previous = latest.updateValue(name, forKey: name.node) { generationEndTimes[previous] = name.time }
+            if let previous = latest.updateValue(name, forKey: name.node) {
+                generationEndTimes[previous] = name.time
+            }
             for (partition, entry) in generation.entries where entry.epoch >= epochs[partition] ?? 0 {
                 epochs[partition] = entry.epoch
                 Self.add(entry, of: name, to: &chains[partition, default: []])
@@ -133,7 +135,8 @@ package struct Catalog: Sendable {
     func warnings(at time: UInt64) -> [String] {
         var stale: [UInt64: (count: Int, time: UInt64)] = [:]
         for chains in chains.values {
-            guard let name = chains.last?.startPositions.keys.max(), let last = generationEndTimes[name] ?? lastUploads[name.node],
+            guard let name = chains.last?.startPositions.keys.max(),
+                let last = generationEndTimes[name] ?? lastUploads[name.node],
                 last + 60_000_000 < min(time, lastUpload)
             else { continue }
             stale[name.node] = ((stale[name.node]?.count ?? 0) + 1, min(stale[name.node]?.time ?? last, last))

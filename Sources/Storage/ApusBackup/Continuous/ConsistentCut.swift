@@ -26,7 +26,9 @@ struct ConsistentCut {
         /// Records that depend on a record of another partition that has not been accepted yet.
         var blockedRecords: RecordBatch.SubSequence = []
 
-        var hasMissingRecords: Bool { !isClosed && (position < expectedPosition || !outOfOrderBatches.isEmpty) }
+        var hasMissingRecords: Bool {
+            !isClosed && (position < expectedPosition || !outOfOrderBatches.isEmpty)
+        }
     }
 
     /// Bounds the memory for records whose dependencies were never shipped.
@@ -54,7 +56,9 @@ struct ConsistentCut {
     var conflicts: [MessageCount.Key] { baseCounts.filter { !isSatisfied($0, at: .max) }.map(\.key) }
 
     mutating func expect(_ position: UInt64, of partition: Int) {
-        if position > logs[partition]?.expectedPosition ?? .max { logs[partition]?.expectedPosition = position }
+        if position > logs[partition]?.expectedPosition ?? .max {
+            logs[partition]?.expectedPosition = position
+        }
     }
 
     /// Adds a batch of consecutive records of one partition. Batches can overlap, and can arrive in any
@@ -93,7 +97,9 @@ struct ConsistentCut {
             for partition in blockedPartitions { advance(partition) }
         } while acceptedBytes > before
         while blockedBytes > Self.blockedBytesMax,
-            let (partition, log) = logs.max(by: { $0.value.blockedRecords.count < $1.value.blockedRecords.count }),
+            let (partition, log) = logs.max(by: {
+                $0.value.blockedRecords.count < $1.value.blockedRecords.count
+            }),
             log.blockedRecords.count > 1
         {
             blockedBytes -= log.blockedRecords.dropFirst().reduce(0) { $0 + $1.record.bytes.count }

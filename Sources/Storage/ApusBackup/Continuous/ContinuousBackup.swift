@@ -90,7 +90,9 @@ package final class ContinuousBackup: Sendable {
     /// - Returns: False if `limit` elapsed first, or if the task was cancelled.
     @discardableResult
     package func flush(within limit: Duration) async -> Bool {
-        let (start, served, tokens) = (ContinuousClock.now, tap.servedPartitions, state.withLock { $0.metadata }().0)
+        let (start, served, tokens) = (
+            ContinuousClock.now, tap.servedPartitions, state.withLock { $0.metadata }().0
+        )
         while !state.withLock({
             $0.shippedPartitions == served && $0.tokens.table == tokens || $0.completeAt ?? start > start
         }) {
@@ -157,7 +159,9 @@ package final class ContinuousBackup: Sendable {
     // MARK: Monitoring
 
     func didShip(_ served: [Int: RecordTap.Ownership]?, asOf time: ContinuousClock.Instant) {
-        state.withLock { ($0.shippedPartitions, $0.completeAt) = (served, max(time, $0.completeAt ?? createdAt)) }
+        state.withLock {
+            ($0.shippedPartitions, $0.completeAt) = (served, max(time, $0.completeAt ?? createdAt))
+        }
     }
 
     func didUpload(bytes: Int) {

@@ -32,7 +32,8 @@ package final class RecordTap: Sendable {
 
     package func beginEpoch(_ partition: PartitionID, _ epoch: Epoch, after end: LogPosition) {
         replace(
-            Int(partition.rawValue), with: Ownership(epoch: epoch, commitPosition: end, wasEmpty: end == .zero))
+            Int(partition.rawValue),
+            with: Ownership(epoch: epoch, commitPosition: end, wasEmpty: end == .zero))
     }
 
     package func serve(_ partition: PartitionID, _ epoch: Epoch) {
@@ -48,14 +49,17 @@ package final class RecordTap: Sendable {
     package func commit(_ partition: PartitionID, through position: LogPosition) {
         let index = Int(partition.rawValue)
         state.withLock {
-            if $0.ownerships[index]?.commitPosition ?? position < position { $0.ownerships[index]?.commitPosition = position }
+            if $0.ownerships[index]?.commitPosition ?? position < position {
+                $0.ownerships[index]?.commitPosition = position
+            }
         }
     }
 
     package func append(_ records: [SealedRecord]) {
         state.withLock { state in
             guard state.bytes < bytesMax else { return }
-            for record in records where state.ownerships[Int(record.partition.rawValue)]?.epoch == record.epoch {
+            for record in records
+            where state.ownerships[Int(record.partition.rawValue)]?.epoch == record.epoch {
                 state.records[Int(record.partition.rawValue)].append(record)
                 state.bytes += record.bytes.capacity
             }

@@ -103,13 +103,15 @@ struct Shipper {
 
     /// Queues the next segment, and before it a new generation if necessary.
     /// - Returns: Whether the segment is full.
-    private mutating func queueSegment(_ served: [Int: RecordTap.Ownership], now: UInt64) async throws -> Bool {
+    private mutating func queueSegment(_ served: [Int: RecordTap.Ownership], now: UInt64) async throws -> Bool
+    {
         var (runs, room, gaps) = ([Int: [SealedRecord]](), Self.segmentBytes, 0)
         for (partition, entry) in entries.sorted(by: { $0.value.completeAt < $1.value.completeAt }) {
             guard let own = served[partition], own.commitPosition.rawValue != entry.position, room > 0 else {
                 continue
             }
-            let run = await records(of: partition, after: entry.position, through: own.commitPosition, room: &room)
+            let run = await records(
+                of: partition, after: entry.position, through: own.commitPosition, room: &room)
             if let first = run.first, first.previousHash == entry.hash ?? first.previousHash {
                 runs[partition] = run
             } else if backup.tap.ownership(of: partition)?.epoch == own.epoch {

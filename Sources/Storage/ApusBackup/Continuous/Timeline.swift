@@ -76,7 +76,8 @@ package struct Timeline: Sendable {
             .map { Segment.Name(generation: generation, sequence: $0[0], start: $0[1], end: $0[2]) }
     }
 
-    private func fileNameNumbers(in directory: String, count: Int, suffix: String) async throws -> [[UInt64]] {
+    private func fileNameNumbers(in directory: String, count: Int, suffix: String) async throws -> [[UInt64]]
+    {
         try await store.list(directory).keys.filter { $0.hasSuffix(suffix) }
             .map { $0.dropLast(suffix.count).split(separator: "-").compactMap { UInt64($0) } }
             .filter { $0.count == count && $0.allSatisfy { $0 < 1 << 62 } }
@@ -115,7 +116,9 @@ package struct Timeline: Sendable {
                 time = max(time, segment.end)
             }
             for (partition, var entry) in newer {
-                if let end = last.logEnds[partition] { (entry.position, entry.hash) = (end.position, end.hash) }
+                if let end = last.logEnds[partition] {
+                    (entry.position, entry.hash) = (end.position, end.hash)
+                }
                 entry.completeAt = max(entry.completeAt, last.completeAt)
                 found[partition] = entry
             }

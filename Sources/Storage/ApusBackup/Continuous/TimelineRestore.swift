@@ -132,7 +132,9 @@ package struct TimelineRestore: Sendable {
                 isWanted(Int($0[0].partition.rawValue))
             }
             .map { try $0.map { ($0, try MessageCount.all(in: $0)) } }
-            return (segment.logEnds.filter { name.end <= time && isWanted($0.key) }.mapValues(\.position), runs)
+            return (
+                segment.logEnds.filter { name.end <= time && isWanted($0.key) }.mapValues(\.position), runs
+            )
         } catch { throw corruptionError(file, since: name.start) }
     }
 

@@ -273,7 +273,8 @@ package final class ActorDatabase: SQLPerformer {
     /// Runs an untrusted read-only script on the committed content. The call returns at the statement timeout
     /// even if SQLite cannot be interrupted.
     package func readIsolated(_ sql: SQL) throws(DatabaseError) -> DatabaseDocuments.Result {
-        try IsolatedRead(of: try loadedPages()).run(sql, limits: limits.forExternalRead, at: transactionContext)
+        try IsolatedRead(of: try loadedPages()).run(
+            sql, limits: limits.forExternalRead, at: transactionContext)
     }
 
     /// Runs `body` inside the open transaction.

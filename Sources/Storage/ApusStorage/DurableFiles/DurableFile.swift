@@ -85,7 +85,9 @@ package enum DurableFile<Failure: FileFailure> {
 
     /// Syncs an open file to disk. With `withMetadata: false`, syncs only the data and the length, like
     /// `fdatasync`.
-    package static func sync(_ descriptor: Int32, path: String, withMetadata isWhole: Bool = true) throws(Failure) {
+    package static func sync(
+        _ descriptor: Int32, path: String, withMetadata isWhole: Bool = true
+    ) throws(Failure) {
         guard FileCalls.current.sync(descriptor, isWhole) == 0 else { throw errnoError("syncing", path) }
     }
 
@@ -124,7 +126,9 @@ package enum DurableFile<Failure: FileFailure> {
 
     /// Deletes a file if it exists. The caller must sync the directory.
     package static func remove(_ path: String) throws(Failure) {
-        guard FileCalls.current.unlink(path) == 0 || errno == ENOENT else { throw errnoError("deleting", path) }
+        guard FileCalls.current.unlink(path) == 0 || errno == ENOENT else {
+            throw errnoError("deleting", path)
+        }
     }
 
     /// Lists a directory. Returns an empty array if it does not exist.

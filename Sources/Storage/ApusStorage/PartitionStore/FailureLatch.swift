@@ -10,7 +10,9 @@ final class FailureLatch: Sendable {
 
     var error: StoreError? { state.withLock { $0.error } }
 
-    func setOnFailure(_ notify: @escaping @Sendable (StoreError) -> Void) { state.withLock { $0.onFailure = notify } }
+    func setOnFailure(_ notify: @escaping @Sendable (StoreError) -> Void) {
+        state.withLock { $0.onFailure = notify }
+    }
 
     func fail(_ error: StoreError) {
         let notify: (@Sendable (StoreError) -> Void)? = state.withLock { state in

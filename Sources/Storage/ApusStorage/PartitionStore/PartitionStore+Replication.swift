@@ -79,6 +79,7 @@ extension PartitionStore {
         reply: @escaping @Sendable ([LogRecord]?) -> Void
     ) {
         journalWriter.read(
-            JournalWriter.ReadRequest(partition: partition, position: position, bytesMax: bytesMax, reply: reply))
+            JournalWriter.ReadRequest(
+                partition: partition, position: position, bytesMax: bytesMax, reply: reply))
     }
 }

@@ -139,7 +139,9 @@ package final class PartitionStore: Sendable {
     package var openTablesCount: Int { applier.storeSet.openCount }
 
     /// Returns the position of the last record applied to a partition's state store.
-    package func appliedPosition(of partition: PartitionID) -> LogPosition { applier.appliedPosition(partition) }
+    package func appliedPosition(of partition: PartitionID) -> LogPosition {
+        applier.appliedPosition(partition)
+    }
 
     /// Sets a callback that receives the newly applied positions on the applier thread.
     package func setOnApplied(_ notify: @escaping @Sendable ([DurableMark]) -> Void) {

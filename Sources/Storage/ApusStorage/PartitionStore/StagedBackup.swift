@@ -124,7 +124,9 @@ package struct StagedBackup {
     }
 
     /// Returns the path of a partition's staged state store.
-    func path(of partition: PartitionID) -> String { stagingDirectory + "/" + StateStore.name(of: partition) + ".db" }
+    func path(of partition: PartitionID) -> String {
+        stagingDirectory + "/" + StateStore.name(of: partition) + ".db"
+    }
 
     /// Resets a restored file's epoch, which is meaningful only in the cluster that wrote it.
     private static func resetEpoch(_ path: String, restartsRetention: Bool) throws(StoreError) {
@@ -153,7 +155,8 @@ package struct StagedBackup {
             && ![ringPath, StoreOpener.identityPath(in: dataDirectory)].contains(where: StoreFile.exists)
         guard !StoreFile.exists(markerPath), !hasLeftovers else {
             throw .configuration(
-                "the restore into \(dataDirectory) has not finished: run the restore again, or empty the directory")
+                "the restore into \(dataDirectory) has not finished: run the restore again, or empty the directory"
+            )
         }
         guard let bytes = try StoreFile.read(ringPath) else { return nil }
         let words = String(decoding: bytes, as: UTF8.self).split { $0.isWhitespace }

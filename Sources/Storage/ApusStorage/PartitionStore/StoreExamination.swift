@@ -36,9 +36,11 @@ package struct StoreExamination: Sendable {
         let lock = try DirectoryLock(directory: directory)
         defer { lock.release() }
         do {
-            try FileManager.default.createDirectory(atPath: scratchDirectory, withIntermediateDirectories: true)
+            try FileManager.default.createDirectory(
+                atPath: scratchDirectory, withIntermediateDirectories: true)
         } catch {
-            throw .io(operation: "creating a directory", path: scratchDirectory, reason: error.localizedDescription)
+            throw .io(
+                operation: "creating a directory", path: scratchDirectory, reason: error.localizedDescription)
         }
         defer { try? FileManager.default.removeItem(atPath: scratchDirectory) }
         try recordingFaults { (found) throws(StoreError) in
@@ -85,7 +87,8 @@ package struct StoreExamination: Sendable {
             case .damaged, .configuration: break
             }
             // Report the original path, not that of the temporary copy.
-            faults.append(error.description.replacingOccurrences(of: scratchDirectory, with: directory + "/lanes/0"))
+            faults.append(
+                error.description.replacingOccurrences(of: scratchDirectory, with: directory + "/lanes/0"))
         }
     }
 

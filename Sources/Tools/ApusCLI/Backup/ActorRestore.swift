@@ -114,7 +114,8 @@ struct ActorRestore {
             for (number, piece) in pieces.enumerated() {
                 if number == pieces.count - 1 { try await restoreBlobs(of: image) }
                 do {
-                    _ = try await sendCommand(.restore(piece: Data(piece).base64EncodedString(), source: source))
+                    _ = try await sendCommand(
+                        .restore(piece: Data(piece).base64EncodedString(), source: source))
                 } catch {
                     // If the node rejected the first chunk, no data has been replaced, so release the actor
                     // and discard the saved image.
@@ -140,7 +141,8 @@ struct ActorRestore {
             for record in blobs.records {
                 var part = BlobWrite(record.reference(in: address), from: .trusted)
                 repeat {
-                    part.advance(to: try blobs.bytes(of: record, from: part.end, count: BlobWrite.clientPartBytes))
+                    part.advance(
+                        to: try blobs.bytes(of: record, from: part.end, count: BlobWrite.clientPartBytes))
                     let reply = Payload(try await node.perform(.blob(.write(part)), on: address))
                     if reply["output"].flatMap({ Blob($0) }) != nil { break }
                 } while !part.isLast

@@ -28,8 +28,12 @@ extension BackupFolder {
             return try await restorePoint(named: backupName(at: text, of: cluster))
         }
         let catalogs = try await catalogs(of: cluster)
-        guard !catalogs.isEmpty else { return try await restorePoint(named: backupName(at: text, of: cluster)) }
-        guard let time = text.map(RestorePoint.parseTime) ?? UInt64.max else { throw Self.invalidTimeError(text ?? "") }
+        guard !catalogs.isEmpty else {
+            return try await restorePoint(named: backupName(at: text, of: cluster))
+        }
+        guard let time = text.map(RestorePoint.parseTime) ?? UInt64.max else {
+            throw Self.invalidTimeError(text ?? "")
+        }
         let second = text.map { _ in String(Timeline.formattedTime(time).prefix(19)) }
         let snapshot = try? await restorePoint(named: backupName(at: second, of: cluster))
         if actor != nil, text == nil {
@@ -68,7 +72,8 @@ extension BackupFolder {
             let time = min(time, period.upperBound, max(catalog.lastUpload, period.lowerBound))
             guard let manifest = catalog.manifest(at: time) else { continue }
             return RestorePoint(
-                folder: self, name: Timeline.formattedTime(time), manifest: manifest, continuousBackup: (catalog, time))
+                folder: self, name: Timeline.formattedTime(time), manifest: manifest,
+                continuousBackup: (catalog, time))
         }
         return try await restorePoint(named: backupName(at: second, of: cluster))
     }

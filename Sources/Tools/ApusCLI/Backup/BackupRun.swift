@@ -76,7 +76,8 @@ final class BackupRun: Sendable {
             let consistentSnapshot = try await takeConsistentSnapshot()
             guard consistentSnapshot.unavailablePartitions.isEmpty || !isTemporary else {
                 throw OperatorFailure.ended(
-                    "\(consistentSnapshot.unavailablePartitions.count) partitions are unavailable at the moment")
+                    "\(consistentSnapshot.unavailablePartitions.count) partitions are unavailable at the moment"
+                )
             }
             // Send a keep-alive request every 20 s for nodes of earlier releases, which have no leases and
             // abort a backup after a period without requests.
@@ -87,7 +88,8 @@ final class BackupRun: Sendable {
             }
             defer { reminder.cancel() }
             let outcome = try await copy(consistentSnapshot, existing: existing)
-            await releaseLocks(isTemporary || !consistentSnapshot.unavailablePartitions.isEmpty ? "end" : "done")
+            await releaseLocks(
+                isTemporary || !consistentSnapshot.unavailablePartitions.isEmpty ? "end" : "done")
             await folder.deleteAbandonedFiles(among: existing)
             return outcome
         } catch {
@@ -249,7 +251,10 @@ final class BackupRun: Sendable {
             try file.write(bytes, at: offset)
             offset += bytes.count
             guard let bytesPerSecondMax else { continue }
-            let due = start + .seconds(Double(bytesRead.add(bytes.count, ordering: .relaxed).newValue) / bytesPerSecondMax)
+            let due =
+                start
+                + .seconds(
+                    Double(bytesRead.add(bytes.count, ordering: .relaxed).newValue) / bytesPerSecondMax)
             if due > .now { try await Task.sleep(until: due, clock: .continuous) }
         }
         try file.verify(source.part)

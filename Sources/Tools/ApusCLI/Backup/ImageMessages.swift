@@ -18,7 +18,9 @@ struct ImageMessages {
     private let lastNumber: UInt64
 
     init(_ image: ActorImage) {
-        queuedMessages = image.items.filter { $0.space == .message }.compactMap { try? QueuedMessage.decode($0.body) }
+        queuedMessages = image.items.filter { $0.space == .message }.compactMap {
+            try? QueuedMessage.decode($0.body)
+        }
         history = image.items.filter { $0.space == .history }.compactMap { try? HistoryEntry.decode($0.body) }
         run = image.run
         lastNumber = image.head.map { QueuedMessage.lastNumber(at: $0.position) } ?? 0

@@ -51,7 +51,8 @@ extension ActorsCommand {
             try await common.perform { node in
                 let folder = try s3.folder(at: from)
                 var restore = ActorRestore(address: address, node: node, folder: folder, operatorName: person)
-                let cluster = if let cluster = backup.cluster { cluster } else { try await restore.fetchClusterID() }
+                let cluster =
+                    if let cluster = backup.cluster { cluster } else { try await restore.fetchClusterID() }
                 let point = undo ? nil : try await folder.restorePoint(at: time.at, of: cluster, for: address)
                 let name = point?.name
                 let image =

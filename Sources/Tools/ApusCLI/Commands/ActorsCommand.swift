@@ -83,7 +83,9 @@ struct ActorsCommand: AsyncParsableCommand {
             let address = try target.address
             try await common.perform { node in
                 let bytes = try await node.fetchActor(address)
-                try common.printResponse(bytes, from: node) { ActorText.detailLines($0, now: .now, .automatic) }
+                try common.printResponse(bytes, from: node) {
+                    ActorText.detailLines($0, now: .now, .automatic)
+                }
             }
         }
     }

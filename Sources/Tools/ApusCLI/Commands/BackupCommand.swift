@@ -164,7 +164,8 @@ struct BackupCommand: AsyncParsableCommand {
                     let end = min(period.upperBound, max(catalog.lastUpload, period.lowerBound))
                     let note = period.upperBound == .max ? "" : " (gap)"
                     table.add([
-                        Timeline.formattedTime(period.lowerBound), Timeline.formattedTime(end) + note, catalog.timeline.name,
+                        Timeline.formattedTime(period.lowerBound), Timeline.formattedTime(end) + note,
+                        catalog.timeline.name,
                     ])
                 }
             }

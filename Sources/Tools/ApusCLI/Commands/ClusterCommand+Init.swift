@@ -60,7 +60,8 @@ extension ClusterCommand {
                     let other = NodeConnection(location, caFile: node.caFile)
                     seeds.append((location, try await Self.fetchCluster(other, within: wait)))
                 }
-                if let rejectionReason = ClusterText.rejectionReason(for: own, at: common.node, seeds: seeds) {
+                if let rejectionReason = ClusterText.rejectionReason(for: own, at: common.node, seeds: seeds)
+                {
                     throw OperatorFailure.refused(ActorError(.clusterCommandRefused, rejectionReason))
                 }
                 _ = try await node.post(

@@ -39,7 +39,8 @@ struct ManagementArguments: ParsableArguments {
                     try await actors.targets(at: node, defaultStatuses: steering.usualStatuses)
                 }
             for target in targets {
-                try await sendCommand(target.address, steering.limited(to: filter, run: target.run), node, &counts)
+                try await sendCommand(
+                    target.address, steering.limited(to: filter, run: target.run), node, &counts)
             }
         }
         let summary =
@@ -79,8 +80,9 @@ struct ManagementArguments: ParsableArguments {
 
 extension NodeConnection {
     /// Sends a command with an idempotency key, so that it takes effect once even if it is retried.
-    package func sendCommand(_ address: ActorAddress, _ steering: Steering) async throws(OperatorFailure) -> [UInt8]
-    {
+    package func sendCommand(
+        _ address: ActorAddress, _ steering: Steering
+    ) async throws(OperatorFailure) -> [UInt8] {
         try await perform(.steer(steering), on: address, key: UUID().uuidString)
     }
 }

@@ -25,7 +25,9 @@ extension RunsCommand {
                 }
                 if try selection.filter != ActorFilter() { try await followAwaits(of: &runs, node) }
                 if common.json {
-                    for stuck in runs.stuckRuns() { Console.print(json: try await node.fetchActor(stuck.actor)) }
+                    for stuck in runs.stuckRuns() {
+                        Console.print(json: try await node.fetchActor(stuck.actor))
+                    }
                     return
                 }
                 for line in runs.lines(.automatic) { Console.print(line) }

@@ -78,10 +78,13 @@ extension RunsCommand {
 struct OpenRuns: ParsableArguments {
     @OptionGroup(title: "Filter") var selection: FilterOptions
 
-    static let unfinishedStatuses = ActorFilter.going + ["rollingBack", "paused", "stalled", "quarantined", "parked"]
+    static let unfinishedStatuses =
+        ActorFilter.going + ["rollingBack", "paused", "stalled", "quarantined", "parked"]
 
     /// Saves the runs to a file, one per line, and returns their number.
-    func save(to path: String, _ node: NodeConnection, statuses: [String] = Self.unfinishedStatuses) async throws -> Int {
+    func save(
+        to path: String, _ node: NodeConnection, statuses: [String] = Self.unfinishedStatuses
+    ) async throws -> Int {
         let file: FileHandle
         do {
             try Data().write(to: URL(filePath: path))

@@ -67,7 +67,9 @@ final class ImportSource {
         (try? FileManager.default.attributesOfItem(atPath: path))?[.modificationDate] as? Date
     }
 
-    private func hasSidecarFile(_ suffix: String) -> Bool { FileManager.default.fileExists(atPath: path + suffix) }
+    private func hasSidecarFile(_ suffix: String) -> Bool {
+        FileManager.default.fileExists(atPath: path + suffix)
+    }
 
     private var hasLog: Bool { hasSidecarFile("-wal") || hasSidecarFile("-journal") }
 

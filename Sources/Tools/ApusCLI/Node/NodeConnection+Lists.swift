@@ -38,7 +38,9 @@ extension NodeConnection {
         var (isNone, unindexed) = (true, 0)
         repeat {
             let page: RunsDocument<RunDocument> = try decode(from: await sendWithRetries(.GET, search.path))
-            do { try page.checkApplied(search, checksAge: false) } catch { throw OperatorFailure.refused(error) }
+            do { try page.checkApplied(search, checksAge: false) } catch {
+                throw OperatorFailure.refused(error)
+            }
             unindexed = max(unindexed, page.unindexed ?? 0)
             // Older nodes ignore the age filter, so apply it here.
             let age = page.olderSeconds == nil ? filter.olderSeconds.map(Age.init) : nil

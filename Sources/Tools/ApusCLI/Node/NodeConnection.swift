@@ -85,7 +85,8 @@ package struct NodeConnection: Sendable {
                 if !waitsForUpgrade, case .refused(let cause) = error, cause.is(.upgradePending) {
                     throw error
                 }
-                guard reachability.hasConnected.load(ordering: .relaxed), error.isTransient, deadline > .now else {
+                guard reachability.hasConnected.load(ordering: .relaxed), error.isTransient, deadline > .now
+                else {
                     throw error
                 }
                 pause = min(pause * 2 + .milliseconds(50), .seconds(1))

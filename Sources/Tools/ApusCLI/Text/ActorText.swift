@@ -35,7 +35,9 @@ package enum ActorText {
         if let run = actor.run {
             let since = style.status(run.status.rawValue) + " for \(Phrases.duration(now - run.since))"
             lines.append(line("run", since, style))
-            lines += (RunText.reasonLines(run, [], now) + RunText.commandLines(run)).map { line($0, $1, style) }
+            lines += (RunText.reasonLines(run, [], now) + RunText.commandLines(run)).map {
+                line($0, $1, style)
+            }
         }
         lines += details(actor).map { line($0, $1, style) }
         if let input = actor.input { lines.append(line("input", input.description, style)) }

@@ -16,14 +16,18 @@ struct AwaitGraph {
     }
 
     /// The runs that another run awaits, but that have not been added to the graph yet.
-    var unvisitedRuns: Set<ActorAddress> { Set(awaitedRuns.values.joined()).filter { awaitedRuns[$0] == nil } }
+    var unvisitedRuns: Set<ActorAddress> {
+        Set(awaitedRuns.values.joined()).filter { awaitedRuns[$0] == nil }
+    }
 
     /// The runs that are part of a cycle, or that wait for a run in a cycle.
     ///
     /// These remain after repeatedly removing every run that waits for no remaining run.
     var deadlockedRuns: Set<ActorAddress> {
         var waiters: [ActorAddress: [ActorAddress]] = [:]
-        for (actor, others) in awaitedRuns { for other in others { waiters[other, default: []].append(actor) } }
+        for (actor, others) in awaitedRuns {
+            for other in others { waiters[other, default: []].append(actor) }
+        }
         var open = awaitedRuns.mapValues(\.count).filter { $0.value > 0 }
         var free = waiters.keys.filter { open[$0] == nil }
         while let actor = free.popLast() {

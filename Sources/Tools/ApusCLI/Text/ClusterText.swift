@@ -51,7 +51,8 @@ package enum ClusterText {
         let pending = releases.filter { $0.supportedFormatVersion != newest }.map(\.node)
         guard pending.isEmpty else {
             let nodes = pending.count == 1 ? "node" : "nodes"
-            return "format version \(newest) requires the new release to run on \(nodes) \(spaceSeparated(pending))"
+            return
+                "format version \(newest) requires the new release to run on \(nodes) \(spaceSeparated(pending))"
         }
         guard releases.contains(where: { $0.keptFormatVersion != nil }) else { return nil }
         return "all nodes support format version \(newest); run `apus cluster upgrade` to raise it"
@@ -170,7 +171,8 @@ package enum ClusterText {
             table.add([
                 .init(Phrases.oneLine(token.id)), .init(String(token.used)), .init(String(token.uses)),
                 .init(
-                    isOver ? "expired" : expiry.map { Phrases.remainingTime($0, now) } ?? "", isOver ? .red : nil),
+                    isOver ? "expired" : expiry.map { Phrases.remainingTime($0, now) } ?? "",
+                    isOver ? .red : nil),
             ])
         }
         return table.lines(style)

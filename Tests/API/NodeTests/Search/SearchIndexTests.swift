@@ -56,7 +56,8 @@ private final class Population {
     var samples: [ActorAddress: Sample] = [:]
     private(set) var store: PartitionStore
     private var configuration = StoreConfiguration(directory: NSTemporaryDirectory() + "apus-\(UUID())")
-    private var logEnds = [(position: LogPosition, hash: UInt64)](repeating: (.zero, 0), count: partitionCount)
+    private var logEnds = [(position: LogPosition, hash: UInt64)](
+        repeating: (.zero, 0), count: partitionCount)
     private var records: [SealedRecord] = []
     private var random: SplitMix64
 
@@ -94,7 +95,9 @@ private final class Population {
         store.append(exchange(&records, with: []))
         let isApplied = await eventually {
             store.requestApply(logEnds.indices.map { PartitionID($0) })
-            return logEnds.indices.allSatisfy { store.appliedPosition(of: PartitionID($0)) == logEnds[$0].position }
+            return logEnds.indices.allSatisfy {
+                store.appliedPosition(of: PartitionID($0)) == logEnds[$0].position
+            }
         }
         try #require(isApplied)
     }
@@ -109,7 +112,9 @@ private final class Population {
         var operations: [TurnOperation] = old == nil ? [.create(address, time: sample.createdAt)] : []
         if old == nil || pick([true, false]) {
             sample.status = pick([.completed, .completed, .completed, .waiting, .retrying, .failed])
-            (sample.statusChangedAt, sample.step) = (pick(Array(1...99)) * 1_000_000, pick(["", "", "pay", "pay2"]))
+            (sample.statusChangedAt, sample.step) = (
+                pick(Array(1...99)) * 1_000_000, pick(["", "", "pay", "pay2"])
+            )
             sample.error =
                 [.retrying, .failed].contains(sample.status) ? pick(["Timed out", "refused"]) : nil
             operations.append(sample.run)

@@ -28,7 +28,9 @@ struct Actions: Feature {
         case .append(let id):
             if try await actor.call(Self.self, operation) { expectedValues.append(id) }
         case .appendAsync(let id):
-            if try await actor.call(Self.self, operation, action: "performAsync") { expectedValues.append(id) }
+            if try await actor.call(Self.self, operation, action: "performAsync") {
+                expectedValues.append(id)
+            }
         case .appendAsTool(let id):
             guard actor.acceptsActions || actor.isParked else { return }
             let arguments = #"{"key":"\#(actor.key)","input":\#(try Call(Self.self, operation).json)}"#

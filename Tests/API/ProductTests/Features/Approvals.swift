@@ -44,7 +44,9 @@ struct Approvals: Feature {
             try await perform(.stop, on: actor)
             if try await actor.enqueue("jobs", Call(Self.self, operation).json) { lastJob = id }
         case .approve:
-            if let lastJob, try await actor.enqueue("approvals", "\(lastJob)") { approvedJobs.insert(lastJob) }
+            if let lastJob, try await actor.enqueue("approvals", "\(lastJob)") {
+                approvedJobs.insert(lastJob)
+            }
         case .stop:
             guard let lastJob, try await actor.enqueue("stops", "\(lastJob)") else { return }
             if !approvedJobs.contains(lastJob) { stoppedJobs.insert(lastJob) }
@@ -60,7 +62,8 @@ struct Approvals: Feature {
     func check(_ actor: TestActor) async throws {
         guard isExact else { return }
         let done = actor.list(Self.name)
-        let detail = "\(actor.key) has \(done); approved \(approvedJobs.sorted()), stopped \(stoppedJobs.sorted())"
+        let detail =
+            "\(actor.key) has \(done); approved \(approvedJobs.sorted()), stopped \(stoppedJobs.sorted())"
         try verify(approvedJobs.isSuperset(of: done), "a job takes only its own approval and reply", detail)
         try verify(stoppedJobs.isDisjoint(with: done), "stopped work does not continue", detail)
         try verify(Set(done).count == done.count, "approved work is done once", detail)

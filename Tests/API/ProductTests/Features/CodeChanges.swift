@@ -122,7 +122,8 @@ struct CodeChanges: Feature {
             let effects = actor.world.actor(key).effects.map(\.element)
             let pairs = Set(effects.map { [$0.workID, $0.key] })
             try verify(
-                pairs.count == Set(effects.map(\.workID)).count && pairs.count == Set(effects.map(\.key)).count,
+                pairs.count == Set(effects.map(\.workID)).count
+                    && pairs.count == Set(effects.map(\.key)).count,
                 "each effect has one idempotency key across deploys", "\(change): \(pairs)")
         }
     }

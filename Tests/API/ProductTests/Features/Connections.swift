@@ -35,7 +35,9 @@ struct Connections: Feature {
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
     static func user(of client: Int) -> String { "user-\(client % 2)" }
 
-    static func openingOperations(_ dice: inout Dice) -> [Operation] { [.join(guest: 0, number: dice.nextID())] }
+    static func openingOperations(_ dice: inout Dice) -> [Operation] {
+        [.join(guest: 0, number: dice.nextID())]
+    }
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         let (id, client) = (dice.nextID(), dice.number(0...2))

@@ -73,7 +73,8 @@ struct Effects: Feature {
     private func checkKeys(_ actor: TestActor) throws {
         let all = actor.deployment.services.effects
         for (index, effect) in actor.effects {
-            if let other = all[..<index].first(where: { $0.key == effect.key && $0.workID != effect.workID }) {
+            if let other = all[..<index].first(where: { $0.key == effect.key && $0.workID != effect.workID })
+            {
                 throw Violation(
                     "different effects have different idempotency keys",
                     "\(other.workID) and \(effect.workID) both have \(effect.key)")
@@ -121,7 +122,8 @@ struct Effects: Feature {
         case .destroyed: interruptedCalls = []
         case .rewound, .restarted:
             interruptedCalls = actor.effectsInFlight
-            let last = actor.effects.last { firstEffectIndex <= $0.offset && $0.offset < effectCount }?.element
+            let last = actor.effects.last { firstEffectIndex <= $0.offset && $0.offset < effectCount }?
+                .element
             if actor.status == "paused", let last, last.outcome == .cutOff { interruptedCalls.append(last) }
             // If a node crashed earlier in this script line, steps have run again with their old keys.
             let known = Set(actor.world.effectsBeforeLine.map(\.key))
@@ -137,7 +139,9 @@ struct Effects: Feature {
         if scope == .actor { actorRestores.append(firstEffectIndex) }
         // A restore to before a reset reinstates older idempotency keys. A lost approval or stop changes the
         // keys of later jobs.
-        if resetIndices != backup.resetIndices || actor.model(of: Approvals.self).isUsed { resetIndices.append(firstEffectIndex) }
+        if resetIndices != backup.resetIndices || actor.model(of: Approvals.self).isUsed {
+            resetIndices.append(firstEffectIndex)
+        }
         (interruptedCalls, cancellation) = ([], backup.cancellation)
     }
 }

@@ -10,7 +10,9 @@ struct Migrations: Feature {
     }
 
     /// The migration that each deploy appends.
-    static var addedMigration: SQL { "UPDATE counter SET n = n + 1; INSERT INTO pad VALUES (randomblob(60000))" }
+    static var addedMigration: SQL {
+        "UPDATE counter SET n = n + 1; INSERT INTO pad VALUES (randomblob(60000))"
+    }
     static var closingOperations: [Operation] { [.read] }
 
     static func randomOperation(_ dice: inout Dice) -> Operation { dice.oneIn(2) ? .deploy : .read }

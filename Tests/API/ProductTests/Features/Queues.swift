@@ -97,7 +97,8 @@ struct Queues: Feature {
 
     func check(_ actor: TestActor) async throws {
         let processed = actor.list(Self.name)
-        let doubled = processed.filter { id in !repeatableIDs.contains(id) && processed.count { $0 == id } > 1 }
+        let doubled = processed.filter { id in !repeatableIDs.contains(id) && processed.count { $0 == id } > 1
+        }
         try verify(doubled.isEmpty, "a message is processed once", "\(actor.key) has \(processed)")
         try verify(
             sentIDs.isSuperset(of: processed), "only acknowledged messages are processed",
@@ -105,7 +106,9 @@ struct Queues: Feature {
         guard Self.targets.contains(actor.key) else { return }
         try verify(actor.status != "failed", "a run fails only if its code throws", actor.runSummary)
         guard actor.isWaitingForJob else { return }
-        let missing = deadlineByMessage.filter { $0.value <= actor.deployment.now && !processed.contains($0.key) }
+        let missing = deadlineByMessage.filter {
+            $0.value <= actor.deployment.now && !processed.contains($0.key)
+        }
         try verify(
             missing.isEmpty, "an acknowledged message is processed",
             "\(actor.key) is idle and lacks \(missing.keys.sorted())")
@@ -130,8 +133,11 @@ struct Queues: Feature {
         }
         // The restore reverts the messages that were processed since the backup, and keeps all others.
         let processed = actor.list(Self.name)
-        let unprocessed = deadlineByMessage.filter { !processed.contains($0.key) && !backup.sentIDs.contains($0.key) }
-        deadlineByMessage = backup.deadlineByMessage.merging(backup.mayHaveEnded ? [:] : unprocessed, uniquingKeysWith: max)
+        let unprocessed = deadlineByMessage.filter {
+            !processed.contains($0.key) && !backup.sentIDs.contains($0.key)
+        }
+        deadlineByMessage = backup.deadlineByMessage.merging(
+            backup.mayHaveEnded ? [:] : unprocessed, uniquingKeysWith: max)
         // A message whose effects are reverted can be sent again under its key.
         let kept = usedKeys?.filter { backup.sentIDs.contains($1) || unprocessed[$1] != nil }
         usedKeys = mayHaveEnded || backup.mayHaveEnded || !repeatableIDs.isEmpty ? nil : kept

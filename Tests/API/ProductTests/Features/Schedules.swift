@@ -49,24 +49,29 @@ struct Schedules: Feature {
         if case .every(let name, _) = operation, pending[name]?.interval != nil { return }
         guard try await actor.call(Self.self, operation) else { return }
         switch operation {
-        case .once(let name, let seconds): pending[name] = PendingSchedule(dueMicros: now + UInt64(seconds) * Self.microsPerSecond)
+        case .once(let name, let seconds):
+            pending[name] = PendingSchedule(dueMicros: now + UInt64(seconds) * Self.microsPerSecond)
         case .every(let name, let seconds):
             let interval = UInt64(seconds) * Self.microsPerSecond
             pending[name] = PendingSchedule(dueMicros: now + interval, interval: interval)
         case .declareAtWake:
             let interval = 120 * Self.microsPerSecond
-            pending[Self.cronName] = PendingSchedule(dueMicros: (now / interval + 1) * interval, interval: interval)
+            pending[Self.cronName] = PendingSchedule(
+                dueMicros: (now / interval + 1) * interval, interval: interval)
         case .cancel(let name): pending[name] = nil
         case .cancelAsOperator, .fire: break
         }
     }
 
     mutating func check(_ actor: TestActor) async throws {
-        while !actor.isParked, let (name, next) = pending.min(by: { $0.value.dueMicros < $1.value.dueMicros }),
+        while !actor.isParked,
+            let (name, next) = pending.min(by: { $0.value.dueMicros < $1.value.dueMicros }),
             next.dueMicros <= actor.deployment.now
         {
             firedTimes.append(Int(next.dueMicros))
-            pending[name] = next.interval.map { PendingSchedule(dueMicros: next.dueMicros + $0, interval: $0) }
+            pending[name] = next.interval.map {
+                PendingSchedule(dueMicros: next.dueMicros + $0, interval: $0)
+            }
         }
         let found = actor.list(Self.name)
         let detail = "\(actor.key) fired at \(found), expected \(firedTimes)"

@@ -29,7 +29,8 @@ struct StepLimits: Feature {
 
     static func randomOperation(_ dice: inout Dice) -> Operation {
         dice.pick([
-            .job(dice.nextID()), .job(dice.nextID()), .pagedJob(dice.nextID()), .service(dice.pick([.normal, .hanging])),
+            .job(dice.nextID()), .job(dice.nextID()), .pagedJob(dice.nextID()),
+            .service(dice.pick([.normal, .hanging])),
             .override(concurrency: dice.pick([0, 1, 3])), .reset,
         ])
     }

@@ -15,7 +15,9 @@ struct StreamedCalls: Feature {
 
     static var targets: [String] { ActorKeys.workers }
 
-    static func randomOperation(_ dice: inout Dice) -> Operation { .fetch(dice.nextID(), isCut: dice.oneIn(3)) }
+    static func randomOperation(_ dice: inout Dice) -> Operation {
+        .fetch(dice.nextID(), isCut: dice.oneIn(3))
+    }
 
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         guard case .fetch(let id, _) = operation, !actor.isParked else { return }
@@ -28,7 +30,8 @@ struct StreamedCalls: Feature {
             results.allSatisfy { $0 > 0 }, "a step's result has each event of one response once", "\(results)"
         )
         guard let expectedJob, actor.isWaitingForJob else { return }
-        try verify(results.contains(expectedJob), "a response that is cut off is requested again", "\(results)")
+        try verify(
+            results.contains(expectedJob), "a response that is cut off is requested again", "\(results)")
     }
 
     mutating func handle(_ event: ActorEvent, _ actor: TestActor) { expectedJob = nil }

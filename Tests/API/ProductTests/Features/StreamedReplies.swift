@@ -29,18 +29,22 @@ struct StreamedReplies: Feature {
             let response = try await actor.world.send(.POST, "/v2\(actor.path)/request/perform", call)
             expectedValues.append(id)
             let found = response.body.array?.compactMap(\.integer)
-            try verify(found == expectedValues, "onRequest reads its own turn", "\(response), expected \(expectedValues)")
+            try verify(
+                found == expectedValues, "onRequest reads its own turn",
+                "\(response), expected \(expectedValues)")
         case .appendInStream(let id):
             let wire = WireExchange(port: actor.deployment.ports[id % actor.deployment.ports.count])
             let key = "Idempotency-Key: \(UUID())"
             expectedValues.append(id)
-            let events = ":\n\n" + expectedValues.map { "data: \($0)\n\n" }.joined() + "event: end\ndata: null\n\n"
+            let events =
+                ":\n\n" + expectedValues.map { "data: \($0)\n\n" }.joined() + "event: end\ndata: null\n\n"
             for _ in 0..<2 {
                 let text = try await wire.send(
                     "POST subject/\(actor.key)/actions/performAndList", call, headers: [key]
                 ).text
                 try verify(
-                    text == events, "a repeated stream has the same values", "\(text), expected \(expectedValues)")
+                    text == events, "a repeated stream has the same values",
+                    "\(text), expected \(expectedValues)")
             }
         case .count(let limit):
             let response = try await actor.post("actions/countAbove", "\(limit)")

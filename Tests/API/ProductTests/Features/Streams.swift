@@ -71,7 +71,8 @@ struct Streams: Feature {
         let contents = StreamContents(events: all)
         let values = contents.values.compactMap { Int(String(decoding: $0, as: UTF8.self)) }
         try verify(
-            Set(values).count == values.count && !values.contains(0) && appendedValues.allSatisfy(values.contains),
+            Set(values).count == values.count && !values.contains(0)
+                && appendedValues.allSatisfy(values.contains),
             "a stream has each surviving value once", "\(Self.text(all)), expected \(appendedValues)")
         let inFlight = actor.effects.count { $0.element.outcome == .inFlight }
         try verify(
@@ -85,7 +86,9 @@ struct Streams: Feature {
     }
 
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
-        (isUsed, receivedEntries) = (isUsed || backup.isUsed, scope == .deployment ? backup.receivedEntries : receivedEntries)
+        (isUsed, receivedEntries) = (
+            isUsed || backup.isUsed, scope == .deployment ? backup.receivedEntries : receivedEntries
+        )
     }
 
     /// Returns the events that the actor's owner delivers without waiting.

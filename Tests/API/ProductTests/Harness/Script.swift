@@ -61,7 +61,8 @@ struct Script: CustomStringConvertible {
 
     var description: String {
         let numbered = lines.enumerated().map { "  \($0.offset + 1). \($0.element)" }
-        return ([nodeCount == 1 ? "On a single node:" : "On \(nodeCount) nodes:"] + numbered).joined(separator: "\n")
+        return ([nodeCount == 1 ? "On a single node:" : "On \(nodeCount) nodes:"] + numbered).joined(
+            separator: "\n")
     }
 
     private func targets(of feature: any Feature.Type) -> [String] {

@@ -122,7 +122,8 @@ struct TestActor {
     /// Sends a management command.
     /// - Parameter event: announced to the models of all features if the command changed something.
     @discardableResult
-    func sendCommand(_ name: String, _ body: String = "{}", event: ActorEvent? = nil) async throws -> Response {
+    func sendCommand(_ name: String, _ body: String = "{}", event: ActorEvent? = nil) async throws -> Response
+    {
         let response = try await post(name, body)
         try verify(
             response.status < 500 || response.errorCode == "parked", "a command succeeds or is rejected",

@@ -126,7 +126,8 @@ struct BlobRouteTests {
         try await world.runCLI(["backup", "create", "--to", folder], port: wire.port)
         _ = try await wire.send("DELETE album/b")
         #expect(try await wire.send("GET \(path)").status == 404)
-        try await world.runCLI(["actors", "restore", "album", "b", "--from", folder, "--yes"], port: wire.port)
+        try await world.runCLI(
+            ["actors", "restore", "album", "b", "--from", folder, "--yes"], port: wire.port)
         let isRestored = try await wire.send("GET \(path)").text == text
         #expect(isRestored)
     }

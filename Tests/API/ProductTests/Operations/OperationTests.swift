@@ -120,7 +120,8 @@ private struct OperationPath {
         let wire = WireExchange(port: port, token: token)
         let json =
             isHTTP
-            ? try await sendOverHTTP(input, wire, isIdentified) : try await sendOverSocket(input, wire, isIdentified)
+            ? try await sendOverHTTP(input, wire, isIdentified)
+            : try await sendOverSocket(input, wire, isIdentified)
         let text = json["error"].map { "error \($0["code"]?.string ?? "") \($0.text)" } ?? "ok \(json.text)"
         return text.replacing(address.key.description, with: "KEY")
     }

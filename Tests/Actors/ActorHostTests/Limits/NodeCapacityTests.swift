@@ -57,7 +57,8 @@ import WorkflowTrials
             try await saturate(node, queueing: ["b", "c", "d", "e"])
             #expect(try await node.errorCode("lab", "f", .getOrCreate(input: nil)) == "node.overloaded")
             #expect(
-                try await node.errorCode("lab", "f", .action("add", input: Payload("1"))) == "node.overloaded")
+                try await node.errorCode("lab", "f", .action("add", input: Payload("1"))) == "node.overloaded"
+            )
             #expect(try await node.call("lab", "e", "add", "1") == "1")
             _ = try await node.manage("lab", "b", .cancel(rollback: false))
             #expect(try await node.errorCode("lab", "f", .getOrCreate(input: nil)) == nil)
@@ -97,7 +98,9 @@ import WorkflowTrials
     }
 
     private func awaitChild(_ node: HarnessNode<Lab>, _ status: String) async throws {
-        try await node.waitFor("the child exists") { try await node.errorCode("lab", "child", .describe) == nil }
+        try await node.waitFor("the child exists") {
+            try await node.errorCode("lab", "child", .describe) == nil
+        }
         try await node.expect("child", status)
     }
 
@@ -216,7 +219,9 @@ import WorkflowTrials
                 try await node.errorCode("lab", "b", .getOrCreate(input: nil)) == nil
             }
             usage.limit.store(100, ordering: .relaxed)
-            try await node.waitFor("the lowered limit applies") { try await !node.describe("lab", "b").isAwake }
+            try await node.waitFor("the lowered limit applies") {
+                try await !node.describe("lab", "b").isAwake
+            }
             #expect(try await node.errorCode("lab", "c", .getOrCreate(input: nil)) == "node.overloaded")
             return true
         }

@@ -52,7 +52,8 @@ final class FakeHost: TurnHost {
         self.fakeStorage = stored ?? FakeStorage()
         address = ActorAddress(kind: try ActorKind(kind.name), key: try ActorKey(["a"]))
         let pages = StoredPages(MemoryStore(), PartitionID(rawValue: 0))
-        parts = ActorParts(pages, among: OpenDatabases(), isSimulated: true, connections: kind.connectionRules)
+        parts = ActorParts(
+            pages, among: OpenDatabases(), isSimulated: true, connections: kind.connectionRules)
         instance = kind.makeInstance(
             key: address.key, database: parts.database.connection, streams: parts.streams, blobs: parts.blobs,
             queues: parts.queues, connections: parts.connections)

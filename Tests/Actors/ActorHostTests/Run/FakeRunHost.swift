@@ -154,7 +154,9 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
         )
     }
 
-    func sendRequest(_ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void) {
+    func sendRequest(
+        _ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
+    ) {
         done(.failure(.stopping))
     }
 }
@@ -200,7 +202,9 @@ extension FakeRunHost {
     func runUserCode<Value>(_ place: TurnSite, _ body: () throws -> Value) rethrows -> Value { try body() }
     func checkRoom(for messages: [ActorMessage]) throws(ActorError) { try base.checkRoom(for: messages) }
     func isRunWaiting(on queue: String) -> Bool { run.isWaiting(on: queue) }
-    func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) { run.deliverDirectly(message, then) }
+    func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {
+        run.deliverDirectly(message, then)
+    }
     func messagesArrived() { run.offerMessages() }
     func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest) {
         base.wait(for: message, timeoutMillis, request)

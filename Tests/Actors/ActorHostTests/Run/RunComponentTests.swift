@@ -187,7 +187,9 @@ struct RunComponentTests {
                 .wake(at: nil)
             })
         host.settle()
-        let actions = host.postedMessages.map { if case .call(let action, _) = $0.content { action } else { "" } }
+        let actions = host.postedMessages.map {
+            if case .call(let action, _) = $0.content { action } else { "" }
+        }
         #expect(actions == [ChildCall.action, ChildCall.action])
     }
 }

@@ -28,7 +28,9 @@ struct DeliveryPacer {
         time += fault.delay
         if fault.jitter > .zero { time += fault.jitter * Double.random(in: 0...1, using: &random) }
         var losses = 0
-        while losses < Self.lossesMax, fault.lossRate > 0, Double.random(in: 0..<1, using: &random) < fault.lossRate {
+        while losses < Self.lossesMax, fault.lossRate > 0,
+            Double.random(in: 0..<1, using: &random) < fault.lossRate
+        {
             time += Self.retransmitTimeout * (1 << losses)
             losses += 1
         }

@@ -192,7 +192,8 @@ package struct RelayCore {
         random: inout some RandomNumberGenerator
     ) {
         let fault = streams[way.rawValue].fault
-        let release = streams[way.rawValue].pacer.scheduleDelivery(bytes: bytes, fault, now: now, random: &random)
+        let release = streams[way.rawValue].pacer.scheduleDelivery(
+            bytes: bytes, fault, now: now, random: &random)
         streams[way.rawValue].items.append((item, release))
         streams[way.rawValue].heldBytes += bytes
     }

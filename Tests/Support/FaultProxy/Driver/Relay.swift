@@ -83,7 +83,11 @@ final class Relay {
         case .read(let way, let isReading): sockets[way.rawValue]?.setReading(isReading)
         case .close(let resets):
             for way in RelayDirection.allCases {
-                if resets.contains(way) { destination(of: way)?.reset() } else { destination(of: way)?.close() }
+                if resets.contains(way) {
+                    destination(of: way)?.reset()
+                } else {
+                    destination(of: way)?.close()
+                }
             }
             // Failed sockets are already closed and will not call back.
             if openHandles == 0 { server.assumeIsolated { [id] in $0.relayClosed(id) } }

@@ -48,11 +48,12 @@ package enum GossipTable {
             remark += report.isHealed ? "; all alive after it" : "; NOT all alive after it"
         }
         return row(
-            ["\(scenario.nodeCount)", scenario.name] + times(report.firstDetectionTimes) + times(report.fullDetectionTimes) + [
-                "\(report.suspicions)", "\(report.falsePositives)", "\(report.pausedNodeVerdicts)",
-                "\(Int(report.virtualSeconds))", rounded(report.messagesPerSecond),
-                "\(Int(report.bytesPerSecond.rounded()))", remark,
-            ])
+            ["\(scenario.nodeCount)", scenario.name] + times(report.firstDetectionTimes)
+                + times(report.fullDetectionTimes) + [
+                    "\(report.suspicions)", "\(report.falsePositives)", "\(report.pausedNodeVerdicts)",
+                    "\(Int(report.virtualSeconds))", rounded(report.messagesPerSecond),
+                    "\(Int(report.bytesPerSecond.rounded()))", remark,
+                ])
     }
 
     private static func row(_ cells: [String]) -> String { "| " + cells.joined(separator: " | ") + " |" }

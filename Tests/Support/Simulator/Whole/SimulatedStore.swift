@@ -80,7 +80,8 @@ final class SimulatedStore: HostStore, @unchecked Sendable {
     }
 
     func appliedPosition(of partition: PartitionID) -> LogPosition {
-        base?.appliedPosition(of: partition) ?? machine.disk.partitions[Int(partition.rawValue)].appliedPosition
+        base?.appliedPosition(of: partition)
+            ?? machine.disk.partitions[Int(partition.rawValue)].appliedPosition
     }
 
     func actor(at address: ActorAddress, in partition: PartitionID) throws(StoreError) -> StoredActor? {
@@ -112,7 +113,9 @@ final class SimulatedStore: HostStore, @unchecked Sendable {
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?
     ) throws(StoreError) -> [StoredActor] {
         if let base { return try base.actors(in: partition, kind: kind, limit: limit, after: after) }
-        let all = partitionRows(partition).rows.values.map(\.materializedActor).sorted { $0.address < $1.address }
+        let all = partitionRows(partition).rows.values.map(\.materializedActor).sorted {
+            $0.address < $1.address
+        }
         let fitting = all.filter { stored in
             (kind.map { stored.address.kind.name == $0 } ?? true)
                 && (after.map { stored.address > $0 } ?? true)

@@ -62,7 +62,8 @@ extension Simulation {
     }
 
     func forwardEnded(_ id: UInt64, _ outcome: CallOutcome, by other: Int, at index: Int) {
-        guard let attempt = machines[index].process?.node?.peers.completeOutgoing(id, from: Self.node(other)) else {
+        guard let attempt = machines[index].process?.node?.peers.completeOutgoing(id, from: Self.node(other))
+        else {
             return
         }
         route(at: index) { $0.attemptEnded(attempt, outcome, now: routerTime, &$1) }
@@ -72,7 +73,9 @@ extension Simulation {
     func failPeerCalls(_ other: Int, at index: Int, isConnected: Bool) {
         guard let node = machines[index].process?.node else { return }
         let loss = node.peers.dropPeer(Self.node(other))
-        for attempt in loss.outgoing { route(at: index) { $0.attemptEnded(attempt, .lost, now: routerTime, &$1) } }
+        for attempt in loss.outgoing {
+            route(at: index) { $0.attemptEnded(attempt, .lost, now: routerTime, &$1) }
+        }
         for (id, token) in loss.incoming {
             node.host.abandon(token)
             if isConnected {
@@ -94,7 +97,8 @@ extension Simulation {
     // MARK: The owner
 
     func serveForwardedCall(
-        _ id: UInt64, _ request: ActorRequest, _ line: SimulatedNetwork.DirectedLink, _ process: SimulatedProcess
+        _ id: UInt64, _ request: ActorRequest, _ line: SimulatedNetwork.DirectedLink,
+        _ process: SimulatedProcess
     ) {
         guard let node = process.node else {
             return send(

@@ -44,7 +44,8 @@ extension Simulation {
     }
 
     func receiveAtGateway(
-        _ frame: ClientFrame, _ link: ClientLinkID, _ line: SimulatedNetwork.DirectedLink, _ process: SimulatedProcess
+        _ frame: ClientFrame, _ link: ClientLinkID, _ line: SimulatedNetwork.DirectedLink,
+        _ process: SimulatedProcess
     ) {
         let end = ClientEnd(client: line.from - machines.count, link: link)
         guard let directive = process.gateway.sessions[end]?.receive(frame) else {
@@ -135,8 +136,11 @@ extension Simulation {
         guard !process.gateway.mapPolls.isEmpty else { return }
         let all = process.gateway.mapPolls
         let routeIndex = process.gateway.routeIndex
-        process.gateway.mapPolls = all.filter { !routeIndex.hasChanges(after: $0.afterVersion) && $0.deadline > now }
-        for mapPoll in all where routeIndex.hasChanges(after: mapPoll.afterVersion) || mapPoll.deadline <= now {
+        process.gateway.mapPolls = all.filter {
+            !routeIndex.hasChanges(after: $0.afterVersion) && $0.deadline > now
+        }
+        for mapPoll in all where routeIndex.hasChanges(after: mapPoll.afterVersion) || mapPoll.deadline <= now
+        {
             guard process.gateway.sessions[mapPoll.end]?.completeMapRequest(id: mapPoll.id) ?? false else {
                 continue
             }

@@ -49,15 +49,19 @@ extension Simulation {
             addTrace("m\(index): \(trap.location) traps\(trap.isFatal ? ", and its process is to end" : "")")
             mixIntoHash(now, UInt64(strikes))
             report.traps += 1
-            let isOwner = node.epochs[partition].map { $0 >= wholeRun.committedState[partition].epoch } ?? false
-            if let breach = wholeRun.faultingActor.checkTrap(trap.location, strikes: strikes, isOwner: isOwner) {
+            let isOwner =
+                node.epochs[partition].map { $0 >= wholeRun.committedState[partition].epoch } ?? false
+            if let breach = wholeRun.faultingActor.checkTrap(
+                trap.location, strikes: strikes, isOwner: isOwner)
+            {
                 checker.fail(breach)
             }
             guard trap.isFatal else { continue }
             node.strikesBefore = strikes
             // Memory corruption may crash the process before it records the strike.
             guard randomBool(30) else { continue }
-            events.schedule(.exitAfterTrap(machine: index, process: process.number), at: now + draw(0...5_000))
+            events.schedule(
+                .exitAfterTrap(machine: index, process: process.number), at: now + draw(0...5_000))
         }
         guard node.traps.mustExit else { return true }
         exitAfterTrap(index, node)

@@ -84,7 +84,9 @@ extension Simulation {
         }
         if settings.recordsHistory { report.callTimes[index, default: []].append(call.calledAt...now) }
         let reply: ActorReply
-        do throws(ClientError) { reply = try result.get() } catch { return handleCallError(error, call, index) }
+        do throws(ClientError) { reply = try result.get() } catch {
+            return handleCallError(error, call, index)
+        }
         addTrace("client \(index): \(call.target) answers request \(caller.lastSequence): \(reply)")
         wholeRun?.callers[index].call = nil
         report.acknowledgedCount += 1
@@ -120,7 +122,8 @@ extension Simulation {
         mixIntoHash(result)
         let isRead = if case .look = call.kind { true } else { false }
         let counted = SimulatedCall(
-            kind: isRead ? .read : .increment, client: index, sequence: wholeRun?.callers[index].lastSequence ?? 0,
+            kind: isRead ? .read : .increment, client: index,
+            sequence: wholeRun?.callers[index].lastSequence ?? 0,
             attempt: 0,
             partition: counter(call.target))
         checker.checkResult(counted, result, lowerBound: call.lowerBound)

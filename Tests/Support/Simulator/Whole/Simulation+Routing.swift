@@ -86,7 +86,9 @@ extension Simulation {
         guard let machine = wholeRun?.callers[client].links[link] else { return }
         guard isOpen else {
             wholeRun?.callers[client].links[link] = nil
-            return driveRouter(client) { core, elapsed, effects in core.linkClosed(link, now: elapsed, &effects) }
+            return driveRouter(client) { core, elapsed, effects in
+                core.linkClosed(link, now: elapsed, &effects)
+            }
         }
         var isWanted = false
         driveRouter(client) { core, elapsed, effects in
@@ -113,7 +115,9 @@ extension Simulation {
             wholeRun?.callers[client].call?.redirectedAt = now
         }
         let before = routingEntries(client)
-        driveRouter(client) { core, elapsed, effects in core.receive(frame, from: link, now: elapsed, &effects) }
+        driveRouter(client) { core, elapsed, effects in
+            core.receive(frame, from: link, now: elapsed, &effects)
+        }
         for (old, new) in zip(before, routingEntries(client)) where old.isNewer(than: new) {
             checker.fail("A60: client \(client) goes back from \(old) to \(new)")
         }

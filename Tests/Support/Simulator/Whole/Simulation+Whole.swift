@@ -19,7 +19,8 @@ extension Simulation {
         let carrier = SimulatedCarrier(process: process.number)
         let port = MockServicePort(machine: index, process: process.number)
         var hosting = HostSettings(
-            shards: wholeRun.plan.shardCount, idleOverride: .microseconds(Int64(clamping: wholeRun.plan.idleMicros)),
+            shards: wholeRun.plan.shardCount,
+            idleOverride: .microseconds(Int64(clamping: wholeRun.plan.idleMicros)),
             fullQueueTimeout: .seconds(1_000_000))
         hosting.steppedSeed = draw(1...UInt64(UInt32.max))
         hosting.rules = settings.disabledRule?.host ?? .all
@@ -131,7 +132,8 @@ extension Simulation {
     /// Runs one round of the host's shards, randomly skipping some shards, and then collects the host's
     /// output.
     func runHostRound(_ index: Int, _ number: Int, _ event: EventQueue.Event) {
-        guard let process = processOrDefer(index, number, event), let node = process.node, let plan = wholeRun?.plan
+        guard let process = processOrDefer(index, number, event), let node = process.node,
+            let plan = wholeRun?.plan
         else { return }
         node.isRoundScheduled = false
         if node.wakeAt <= now { node.wakeAt = .max }

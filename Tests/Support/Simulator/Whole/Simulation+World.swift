@@ -12,7 +12,9 @@ extension Simulation {
         }
         for call in calls {
             check(call, at: index, node)
-            guard let id = wholeRun?.mockService.begin(call, machine: index, process: process.number) else { continue }
+            guard let id = wholeRun?.mockService.begin(call, machine: index, process: process.number) else {
+                continue
+            }
             addTrace("m\(index) calls the world: \(call.key), attempt \(call.attempt)")
             mixIntoHash(now, UInt64(call.attempt))
             let late = injectsFaults ? plan.replyMicrosMax : Self.healedReplyMicrosMax

@@ -48,7 +48,8 @@ final class WholeNode {
     }
 
     var hasWork: Bool {
-        store.hasPendingWork || !carrier.outgoing.isEmpty || port.hasPendingEvents || !replies.bufferedResponses.isEmpty
+        store.hasPendingWork || !carrier.outgoing.isEmpty || port.hasPendingEvents
+            || !replies.bufferedResponses.isEmpty
             || (0..<host.shardCount).contains { host.hasWork($0) }
     }
 }

@@ -175,7 +175,8 @@ package struct OutboxCore: Sendable {
                 state.attempt = (nextAttempt, now + Self.resendTimeoutMicros)
                 let batch = MessageBatch(
                     source: source, destination: stream.destination, flow: stream.flow,
-                    acknowledged: state.lastAcknowledged, first: state.lastAcknowledged + 1, messages: messages)
+                    acknowledged: state.lastAcknowledged, first: state.lastAcknowledged + 1,
+                    messages: messages)
                 shipments.append(OutgoingBatch(batch: batch, attempt: nextAttempt))
                 nextAttempt += 1
             }

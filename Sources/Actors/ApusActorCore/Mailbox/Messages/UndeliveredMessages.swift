@@ -82,7 +82,9 @@ package struct UndeliveredMessages: Sendable {
         var operations = [
             TurnOperation.put(.undelivered, id: TurnOperation.itemID(totalCount), message.encoded())
         ]
-        while retainedMessages.count > Self.retainedCountMax || (retainedMessages.count > 1 && bytes > Self.bytesMax) {
+        while retainedMessages.count > Self.retainedCountMax
+            || (retainedMessages.count > 1 && bytes > Self.bytesMax)
+        {
             let number = totalCount - UInt64(retainedMessages.count) + 1
             bytes -= retainedMessages.removeFirst().body.count
             operations.append(.delete(.undelivered, id: TurnOperation.itemID(number)))

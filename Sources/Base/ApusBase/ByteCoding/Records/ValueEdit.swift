@@ -103,7 +103,9 @@ extension ValueEdit {
         var matches: [Match] = []
         if start > 0 { matches.append(Match(oldOffset: 0, newOffset: 0, count: start)) }
         matches += matchingBlocks(old, start..<old.count - end, new, start..<new.count - end)
-        if end > 0 { matches.append(Match(oldOffset: old.count - end, newOffset: new.count - end, count: end)) }
+        if end > 0 {
+            matches.append(Match(oldOffset: old.count - end, newOffset: new.count - end, count: end))
+        }
         return matches
     }
 

@@ -72,7 +72,9 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     }
 
     /// Records the handle of a started attempt, which may already have ended.
-    package mutating func attemptStarted(_ attempt: CallAttempt, as handle: CallHandle, _ effects: inout [Effect]) {
+    package mutating func attemptStarted(
+        _ attempt: CallAttempt, as handle: CallHandle, _ effects: inout [Effect]
+    ) {
         if calls[attempt.call]?.activeAttempt?.attempt == attempt.number {
             calls[attempt.call]?.activeAttempt?.handle = handle
         } else if !abandonedAttempts.isEmpty, abandonedAttempts.remove(attempt) != nil {
@@ -198,7 +200,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         var probed: [CallRoute: (rank: Int, id: UInt64)] = [:]
         var failed: [UInt64] = []
         for (id, call) in calls where call.caller != nil {
-            guard let since = call.activeAttempt?.startedAt, now - since >= timeout / 10, let route = call.route
+            guard let since = call.activeAttempt?.startedAt, now - since >= timeout / 10,
+                let route = call.route
             else { continue }
             if now - since >= timeout, let silent = probeStates[route]?.silentSince,
                 now - silent >= timeout * 4 / 5

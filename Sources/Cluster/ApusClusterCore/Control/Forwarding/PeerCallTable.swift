@@ -53,8 +53,9 @@ package struct PeerCallTable<Caller> {
             ? connections < connectionsMax : outgoingCounts[node, default: 0] - connections < outgoingMax
     }
 
-    package mutating func addOutgoing(_ id: UInt64, to node: NodeID, for caller: Caller, isConnection: Bool = false)
-    {
+    package mutating func addOutgoing(
+        _ id: UInt64, to node: NodeID, for caller: Caller, isConnection: Bool = false
+    ) {
         if isConnection { outgoingConnections[node, default: []].insert(id) }
         outgoing[id] = (node, caller)
         outgoingCounts[node, default: 0] += 1

@@ -27,7 +27,9 @@ struct RoutedCall<Caller: Sendable>: Sendable {
 
     var route: CallRoute? { activeAttempt.map { CallRoute(partition: partition, node: $0.node) } }
 
-    func canAwaitOwner(at now: Duration) -> Bool { now < routingDeadline && deadline.map { now < $0 } ?? true }
+    func canAwaitOwner(at now: Duration) -> Bool {
+        now < routingDeadline && deadline.map { now < $0 } ?? true
+    }
 
     /// Returns the request with its timeout reduced to the time remaining until the deadline.
     func remainingRequest(at now: Duration) -> ActorRequest {

@@ -163,7 +163,10 @@ package final class LoopThread: @unchecked Sendable {
             return workQueue.isEnding
         }
         guard isEnding, uv_is_closing(apus_handle(wakeUpHandle)) == 0 else { return }
-        for handle in [apus_handle(wakeUpHandle), apus_handle(prepareHandle), apus_handle(checkHandle), apus_handle(idleHandle)] {
+        for handle in [
+            apus_handle(wakeUpHandle), apus_handle(prepareHandle), apus_handle(checkHandle),
+            apus_handle(idleHandle),
+        ] {
             uv_close(handle, nil)
         }
     }

@@ -128,7 +128,8 @@ package final class TCPSocket {
         uv_read_start(
             stream,
             { handle, _, buffer in
-                guard let buffer, let space = TCPSocket.fromContext(handle?.pointee.data)?.owner?.socketReadBuffer()
+                guard let buffer,
+                    let space = TCPSocket.fromContext(handle?.pointee.data)?.owner?.socketReadBuffer()
                 else {
                     return
                 }
@@ -136,7 +137,9 @@ package final class TCPSocket {
                     space.baseAddress?.assumingMemoryBound(to: CChar.self), UInt32(space.count))
             },
             { stream, count, buffer in
-                guard let socket = TCPSocket.fromContext(stream?.pointee.data), let buffer, count != 0 else { return }
+                guard let socket = TCPSocket.fromContext(stream?.pointee.data), let buffer, count != 0 else {
+                    return
+                }
                 guard count > 0 else { return socket.handleReadEnd(CInt(count)) }
                 socket.owner?.socketReceived(
                     UnsafeRawBufferPointer(start: buffer.pointee.base, count: count))

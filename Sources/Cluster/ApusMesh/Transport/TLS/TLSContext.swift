@@ -18,7 +18,9 @@ final class TLSContext {
                 && SSL_CTX_use_PrivateKey(handle, credentials.key.handle) == 1
                 && SSL_CTX_check_private_key(handle) == 1
         }
-        guard isReady, let store = SSL_CTX_get_cert_store(handle) else { throw .takeOpenSSLError("initializing TLS") }
+        guard isReady, let store = SSL_CTX_get_cert_store(handle) else {
+            throw .takeOpenSSLError("initializing TLS")
+        }
         for authority in credentials.authorities {
             let isAdded = authority.withHandle { X509_STORE_add_cert(store, $0) == 1 }
             guard isAdded else { throw .takeOpenSSLError("initializing TLS") }

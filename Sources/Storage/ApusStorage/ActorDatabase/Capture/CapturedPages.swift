@@ -79,7 +79,9 @@ final class CapturedPages {
     }
 
     func write(_ page: UInt32, _ bytes: UnsafeRawBufferPointer) throws(DatabaseError) {
-        if dirtyPages.count >= Self.dirtyPagesInMemoryMax, let spillDirectory { try spill(in: spillDirectory) }
+        if dirtyPages.count >= Self.dirtyPagesInMemoryMax, let spillDirectory {
+            try spill(in: spillDirectory)
+        }
         if let spool { try spool.write(page, bytes) } else { dirtyPages[page] = [UInt8](bytes) }
         pendingPageCount = max(pendingPageCount, page)
     }
@@ -107,7 +109,9 @@ final class CapturedPages {
     }
 
     private func readCommitted(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) throws {
-        if let page = committedPages[page]?.page ?? recentPages[page] { return bytes.copyBytes(from: page.bytes) }
+        if let page = committedPages[page]?.page ?? recentPages[page] {
+            return bytes.copyBytes(from: page.bytes)
+        }
         let isTruncated = truncations.contains { page > $0.pageCount }
         if isTruncated || page > pageCount { return zero(bytes) }
         if try !source.readPage(page, into: bytes) { zero(bytes) }

@@ -16,7 +16,8 @@ final class PageSpool {
     var pages: some Sequence<UInt32> { (0..<UInt32(presenceBitmap.count * 64)).lazy.filter(contains) }
 
     func contains(_ page: UInt32) -> Bool {
-        Int(page / 64) < presenceBitmap.count && presenceBitmap[Int(page / 64)] & (1 << UInt64(page % 64)) != 0
+        Int(page / 64) < presenceBitmap.count
+            && presenceBitmap[Int(page / 64)] & (1 << UInt64(page % 64)) != 0
     }
 
     func read(_ page: UInt32, into bytes: UnsafeMutableRawBufferPointer) throws(DatabaseError) {
@@ -39,7 +40,8 @@ final class PageSpool {
 
     /// Removes the pages after `last`.
     func truncate(after last: UInt32) {
-        for page in stride(from: last + 1, to: UInt32(presenceBitmap.count * 64), by: 1) where contains(page) {
+        for page in stride(from: last + 1, to: UInt32(presenceBitmap.count * 64), by: 1) where contains(page)
+        {
             presenceBitmap[Int(page / 64)] &= ~(1 << UInt64(page % 64))
             count -= 1
         }

@@ -34,7 +34,9 @@ extension DatabaseConnection {
                 DatabaseConnection.fromContext(context)?.performPageIO(.sync) { _ in } ?? SQLITE_MISUSE
             },
             now: { context in
-                Int64(clamping: (DatabaseConnection.fromContext(context)?.transactionContext.nowMicros ?? 0) / 1000)
+                Int64(
+                    clamping: (DatabaseConnection.fromContext(context)?.transactionContext.nowMicros ?? 0)
+                        / 1000)
             })
     }
 
@@ -45,7 +47,9 @@ extension DatabaseConnection {
         let budget = apus_memory_budget_swap(nil)
         defer { apus_memory_budget_swap(budget) }
         do {
-            if faultInjector?(call) == true { throw DatabaseError(.unavailable, "injected failure in \(call)") }
+            if faultInjector?(call) == true {
+                throw DatabaseError(.unavailable, "injected failure in \(call)")
+            }
             try body(pages)
             return SQLITE_OK
         } catch {

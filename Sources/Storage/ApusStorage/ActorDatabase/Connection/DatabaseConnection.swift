@@ -133,7 +133,9 @@ final class DatabaseConnection {
     /// use of it until calling `releaseStatement`.
     /// - Returns: the statement and its end offset. The statement is nil if only whitespace and comments
     ///   remain.
-    func acquireStatement(_ sql: String, from start: Int) throws(DatabaseError) -> (PreparedStatement?, end: Int) {
+    func acquireStatement(
+        _ sql: String, from start: Int
+    ) throws(DatabaseError) -> (PreparedStatement?, end: Int) {
         rejectionReason = nil
         intent = nil
         let key = StatementKey(sql: sql, isPrivileged: isPrivileged)

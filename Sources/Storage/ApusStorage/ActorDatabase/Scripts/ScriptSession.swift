@@ -54,11 +54,15 @@ final class ScriptSession {
     func prepare(for intent: StatementIntent) throws(DatabaseError) {
         switch intent {
         case .begin:
-            guard !hasBegunTransaction else { throw DatabaseError(.statement, "cannot BEGIN within a transaction") }
+            guard !hasBegunTransaction else {
+                throw DatabaseError(.statement, "cannot BEGIN within a transaction")
+            }
             try connection.perform("SAVEPOINT apus_begin")
             hasBegunTransaction = true
         case .commit, .rollback:
-            guard hasBegunTransaction else { throw DatabaseError(.statement, "COMMIT or ROLLBACK without a BEGIN") }
+            guard hasBegunTransaction else {
+                throw DatabaseError(.statement, "COMMIT or ROLLBACK without a BEGIN")
+            }
             if intent == .rollback { try connection.perform("ROLLBACK TO apus_begin") }
             try connection.perform("RELEASE apus_begin")
             hasBegunTransaction = false

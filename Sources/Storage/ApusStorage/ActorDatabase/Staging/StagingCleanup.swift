@@ -4,7 +4,9 @@ import ApusBase
 /// interruption it can start again from the stored marker.
 package struct StagingCleanup: Sendable {
     /// Reads the stored `.page` items between two identifiers, inclusive.
-    package typealias PageReader = (_ from: [UInt8], _ through: [UInt8]) throws -> [(id: [UInt8], body: [UInt8])]
+    package typealias PageReader = (_ from: [UInt8], _ through: [UInt8]) throws -> [(
+        id: [UInt8], body: [UInt8]
+    )]
 
     private let isCommitted: Bool
     /// The pages whose staged replacements, the shadow items, may still be stored.

@@ -11,7 +11,9 @@ extension ActorDatabase {
     package var isTransferring: Bool { upload != nil || pages?.snapshots.isEmpty == false }
 
     func discardIdleTransfers() {
-        func isIdle(_ lastUse: UInt64) -> Bool { transactionContext.nowMicros > lastUse &+ Self.transferIdleMicros }
+        func isIdle(_ lastUse: UInt64) -> Bool {
+            transactionContext.nowMicros > lastUse &+ Self.transferIdleMicros
+        }
         if let upload, isIdle(upload.lastUse) { self.upload = nil }
         pages?.snapshots.removeAll { isIdle($0.lastUse) }
     }
@@ -29,7 +31,9 @@ extension ActorDatabase {
     }
 
     /// Reads one chunk of the database file.
-    package func readChunk(at place: DatabaseDocuments.ChunkRequest) throws(DatabaseError) -> DatabaseDocuments.Chunk {
+    package func readChunk(
+        at place: DatabaseDocuments.ChunkRequest
+    ) throws(DatabaseError) -> DatabaseDocuments.Chunk {
         let pages = try loadedPages()
         let snapshot = pages.snapshots.first { $0.version == place.version }
         let (version, pageCount) = (

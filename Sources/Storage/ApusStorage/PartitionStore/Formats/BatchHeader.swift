@@ -41,7 +41,8 @@ package struct BatchHeader: Hashable, Sendable {
 
     /// Writes the header, including the checksum, into the reserved first bytes of `row`.
     package static func seal(
-        _ row: inout [UInt8], version: UInt8 = newestVersion, entryCount: Int, sequence: UInt64, oldest: UInt64,
+        _ row: inout [UInt8], version: UInt8 = newestVersion, entryCount: Int, sequence: UInt64,
+        oldest: UInt64,
         previousHash: UInt64
     ) -> BatchHeader {
         var header = BatchHeader(

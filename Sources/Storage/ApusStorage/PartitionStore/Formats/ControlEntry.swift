@@ -111,7 +111,8 @@ package struct ControlEntry: Hashable, Sendable {
             var epochs: [EpochStart] = []
             for _ in 0..<count {
                 let epoch = Epoch(rawValue: try reader.fixed(UInt64.self).validatedCounter("an epoch"))
-                let first = LogPosition(rawValue: try reader.fixed(UInt64.self).validatedCounter("a position"))
+                let first = LogPosition(
+                    rawValue: try reader.fixed(UInt64.self).validatedCounter("a position"))
                 epochs.append(EpochStart(epoch: epoch, first: first))
             }
             return ControlEntry(

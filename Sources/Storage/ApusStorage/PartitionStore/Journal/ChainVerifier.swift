@@ -142,7 +142,9 @@ struct ChainVerifier {
         }
         guard let first = chain.records.first, first.position <= applied.next else {
             // No record connects to the applied position. That is valid only after a snapshot or truncation.
-            if chain.records.isEmpty, end == applied, chain.hash ?? chain.appliedEnd.hash == chain.appliedEnd.hash {
+            if chain.records.isEmpty, end == applied,
+                chain.hash ?? chain.appliedEnd.hash == chain.appliedEnd.hash
+            {
                 return
             }
             throw corruptionError(

@@ -42,7 +42,9 @@ final class JournalDatabase {
             if let pagesMax { try connection.pragma("max_page_count=\(pagesMax)") }
             let version = Int(try connection.pragma("user_version") ?? "") ?? 0
             guard version == 1 else {
-                if version > 1 { throw StoreError.newerFormat(what: Self.errorSubject, found: version, newest: 1) }
+                if version > 1 {
+                    throw StoreError.newerFormat(what: Self.errorSubject, found: version, newest: 1)
+                }
                 throw StoreError.damaged(what: Self.errorSubject, detail: "it has no format version")
             }
             insert = try connection.statement("INSERT INTO log(seq, body) VALUES(?1, ?2)")
@@ -69,7 +71,8 @@ final class JournalDatabase {
             throw StoreError(error, what: Self.errorSubject, path: path)
         }
         guard answer == "ok" else {
-            throw .damaged(what: Self.errorSubject, detail: answer ?? "SQLite's integrity check returned no result")
+            throw .damaged(
+                what: Self.errorSubject, detail: answer ?? "SQLite's integrity check returned no result")
         }
     }
 
@@ -127,7 +130,9 @@ final class JournalDatabase {
     }
 
     func checkpoint() throws(StoreError) {
-        do { try connection.checkpoint() } catch { throw StoreError(error, what: Self.errorSubject, path: path) }
+        do { try connection.checkpoint() } catch {
+            throw StoreError(error, what: Self.errorSubject, path: path)
+        }
     }
 
     /// Calls `visit` with every row in order.

@@ -114,7 +114,10 @@ struct JournalRows {
             let now = configuration.clock()
             if now >= nextSyncRequest {
                 nextSyncRequest = now + .milliseconds(100)
-                applier.requestCheckpoint(applier.withSyncedPositions { retention.partitionsToCheckpoint(target: target, synced: $0) })
+                applier.requestCheckpoint(
+                    applier.withSyncedPositions {
+                        retention.partitionsToCheckpoint(target: target, synced: $0)
+                    })
                 try rewriteUncommittedRecords()
             }
             return nil

@@ -89,12 +89,15 @@ struct LogIndex {
             let index = Int(partition.rawValue)
             let gone = slots[index].spans.prefix { $0.sequence <= last }.count
             slots[index].spans.removeFirst(gone)
-            for place in slots[index].epochStarts.indices where slots[index].epochStarts[place].sequence <= last {
+            for place in slots[index].epochStarts.indices
+            where slots[index].epochStarts[place].sequence <= last {
                 slots[index].epochStarts[place].sequence = sequence
                 let start = slots[index].epochStarts[place].start
                 carried.append(ControlEntry(partition: partition, kind: .epochStart(start)))
             }
-            guard slots[index].promiseSequence <= last, slots[index].promisedEpoch.rawValue > 0 else { continue }
+            guard slots[index].promiseSequence <= last, slots[index].promisedEpoch.rawValue > 0 else {
+                continue
+            }
             slots[index].promiseSequence = sequence
             carried.append(ControlEntry(partition: partition, kind: .adopt(slots[index].promisedEpoch)))
         }

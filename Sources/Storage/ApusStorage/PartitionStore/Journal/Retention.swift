@@ -31,7 +31,9 @@ struct Retention {
     ) {
         for cut in cuts {
             for index in groups.indices {
-                guard let end = groups[index].endPositions[cut.partition], end > cut.position else { continue }
+                guard let end = groups[index].endPositions[cut.partition], end > cut.position else {
+                    continue
+                }
                 groups[index].endPositions[cut.partition] = cut.position
             }
         }
@@ -63,7 +65,9 @@ struct Retention {
     /// end of the journal.
     /// - Returns: the group, whose rows may now be deleted.
     mutating func trim(synced: (PartitionID) -> LogPosition) -> RowGroup? {
-        guard groups.count > 1, let run = groups.first, run.endPositions.allSatisfy({ synced($0.key) >= $0.value }) else {
+        guard groups.count > 1, let run = groups.first,
+            run.endPositions.allSatisfy({ synced($0.key) >= $0.value })
+        else {
             return nil
         }
         groups.removeFirst()

@@ -28,7 +28,8 @@ package struct IndexEntry: Hashable, Sendable {
     /// All terms of the actor, except for `queued` and `attention`.
     package var terms: [[UInt8]] {
         let terms = IndexTerms(kind: address.kind.name, key: KeyCoding.encode(address.key))
-        return [IndexRange.keys(of: terms.kind).prefix + terms.key] + terms.runTerms(run, createdAt: createdAt)
+        return [IndexRange.keys(of: terms.kind).prefix + terms.key]
+            + terms.runTerms(run, createdAt: createdAt)
             + terms.attributeTerms(attributes)
     }
 }

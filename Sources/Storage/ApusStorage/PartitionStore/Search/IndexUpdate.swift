@@ -68,7 +68,9 @@ struct IndexUpdate {
                 deletedTerms.append(queue.term)
             }
         }
-        if !deletedTerms.isEmpty || !insertedTerms.isEmpty { try table.write(deleting: deletedTerms, inserting: insertedTerms) }
+        if !deletedTerms.isEmpty || !insertedTerms.isEmpty {
+            try table.write(deleting: deletedTerms, inserting: insertedTerms)
+        }
     }
 
     private mutating func insert(_ row: SearchTable.Row, of actor: ActorID, mayHaveMessages: Bool) {
@@ -91,7 +93,9 @@ struct IndexUpdate {
     {
         let old = old.flatMap { try? AttributeRecord.decode($0) }
         let new = new.flatMap { try? AttributeRecord.decode($0) }
-        replace(terms: row.terms.attributeTerms(old, excluding: new), with: row.terms.attributeTerms(new, excluding: old), id)
+        replace(
+            terms: row.terms.attributeTerms(old, excluding: new),
+            with: row.terms.attributeTerms(new, excluding: old), id)
         guard old?.signature != new?.signature else { return }
         countDeltas.add(-1, signature: old?.signature, of: row.terms.kind)
         countDeltas.add(1, signature: new?.signature, of: row.terms.kind)

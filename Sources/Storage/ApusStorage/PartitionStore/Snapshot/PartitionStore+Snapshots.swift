@@ -92,7 +92,8 @@ extension PartitionStore {
     ) -> Bool {
         let bytes = applier.template
         let header = SnapshotHeader(
-            id: snapshots.makeSnapshotID(), partition: partition, epoch: Epoch(rawValue: 0), mark: .origin, time: 0,
+            id: snapshots.makeSnapshotID(), partition: partition, epoch: Epoch(rawValue: 0), mark: .origin,
+            time: 0,
             epochs: [], tableFormat: stateStoreFormat, byteCount: bytes.count, chunkBytes: bytes.count)
         guard snapshots.pins.oldestPinned[partition] == nil,
             let writer = try? importSnapshot(header, replacingDamaged: true)

@@ -277,7 +277,8 @@ final class Applier: Sendable {
 
     /// Installs a snapshot whose reset the journal has committed.
     private func replace(_ index: Int, _ reset: LogReset) throws(StoreError) {
-        try storeSet[index].replace(from: incoming, image: reset.imageID, isEmpty: reset.mark.position == .zero)
+        try storeSet[index].replace(
+            from: incoming, image: reset.imageID, isEmpty: reset.mark.position == .zero)
         progress.withLock { progress in
             progress.appliedPositions[index] = reset.mark.position
             progress.syncedPositions[index] = reset.mark.position

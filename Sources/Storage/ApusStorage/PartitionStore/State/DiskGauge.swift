@@ -33,7 +33,8 @@ final class DiskGauge: Sendable {
     private let reserve = Atomic<Int>(0)
 
     init(_ configuration: StoreConfiguration) {
-        measureSpace = { [measure = configuration.diskSpace, path = configuration.directory] in measure(path) }
+        measureSpace = { [measure = configuration.diskSpace, path = configuration.directory] in measure(path)
+        }
         configuredReserve = configuration.diskReserveBytes
         measure()
     }

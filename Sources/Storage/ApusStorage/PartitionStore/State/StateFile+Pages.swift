@@ -44,7 +44,8 @@ extension StateFile {
         } catch let error as StoreError {
             throw error
         } catch {
-            throw .damaged(what: errorSubject, detail: "the database of actor \(change.id.rawValue): \(error)")
+            throw .damaged(
+                what: errorSubject, detail: "the database of actor \(change.id.rawValue): \(error)")
         }
     }
 

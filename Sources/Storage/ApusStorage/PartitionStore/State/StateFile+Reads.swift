@@ -140,7 +140,9 @@ extension StateFile {
 
     /// Converts a stored wake time. SQLite's integers are signed, so `Int64.max` represents `UInt64.max`,
     /// which means "at the next start".
-    private static func decodeWakeTime(_ stored: Int64) -> UInt64 { stored == .max ? .max : UInt64(clamping: stored) }
+    private static func decodeWakeTime(_ stored: Int64) -> UInt64 {
+        stored == .max ? .max : UInt64(clamping: stored)
+    }
 
     func nextWake() throws(StoreError) -> UInt64? {
         try mappingErrors { () throws(SQLiteError) in

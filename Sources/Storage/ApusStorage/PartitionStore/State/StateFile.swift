@@ -91,7 +91,8 @@ final class StateFile {
                 throw StoreError.damaged(what: what, detail: "its applied log position is missing")
             }
             appliedEnd = LogEnd(
-                epoch: Epoch(rawValue: try UInt64(bitPattern: meta.integer(at: 0)).validatedCounter("its epoch")),
+                epoch: Epoch(
+                    rawValue: try UInt64(bitPattern: meta.integer(at: 0)).validatedCounter("its epoch")),
                 position: LogPosition(
                     rawValue: try UInt64(bitPattern: meta.integer(at: 1)).validatedCounter("its position")),
                 hash: UInt64(bitPattern: meta.integer(at: 2)), time: UInt64(bitPattern: meta.integer(at: 3)))
@@ -154,7 +155,8 @@ final class StateFile {
     func checkIntegrity() throws(StoreError) {
         let answer = try mappingErrors { () throws(SQLiteError) in try connection.pragma("quick_check(1)") }
         guard answer == "ok" else {
-            throw .damaged(what: errorSubject, detail: answer ?? "SQLite's integrity check returned no result")
+            throw .damaged(
+                what: errorSubject, detail: answer ?? "SQLite's integrity check returned no result")
         }
     }
 

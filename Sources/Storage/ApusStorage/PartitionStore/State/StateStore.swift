@@ -196,8 +196,7 @@ final class StateStore: Sendable {
         guard try file.hasFreePages() || contents.isShrinking || disk.isLow() else { return .finished }
         let usage = try file.usage()
         if !usage.isIncremental {
-            if usage.usedBytes <= Self.onlineRebuildBytesMax, try rebuild(file, usage, disk, &contents)
-            {
+            if usage.usedBytes <= Self.onlineRebuildBytesMax, try rebuild(file, usage, disk, &contents) {
                 return .worked
             }
         } else if usage.isWorthShrinking || usage.freePages > 0 && (contents.isShrinking || disk.isLow()) {
