@@ -17,7 +17,8 @@ enum DateCoding {
         (0..<4).map { _ in String(UInt32.random(in: 1 << 31 ... .max), radix: 16) }.joined()
     }()
     private static let quotedPrefixBytes = Array("\"\(placeholderPrefix)".utf8)
-    /// A process-wide count of encoded dates. If it is unchanged, `withDatePlaceholders` can skip its second pass.
+    /// A process-wide count of encoded dates. If it is unchanged, `withDatePlaceholders` can skip its second
+    /// pass.
     private static let encodedDateCount = Atomic<Int>(0)
 
     @Sendable static func write(_ date: Date, _ encoder: any Encoder) throws {

@@ -40,7 +40,8 @@ enum RunExplanation {
                 return "Some of the actor's work waits for compatible code: \(parking.reason)"
             }
             return
-                "The actor has been parked since \(formatTime(parking.parkedAt)) and runs no code until it is "
+                "The actor has been parked since \(formatTime(parking.parkedAt)) and "
+                + "runs no code until it is "
                 + "released: \(parking.reason)"
         }
         switch run.status {

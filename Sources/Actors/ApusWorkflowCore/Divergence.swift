@@ -69,7 +69,10 @@ package struct Divergence: Error, Hashable, Sendable, CustomStringConvertible {
         case .kind(let recorded, let asked):
             "at \(place) the history has a \(recorded) and the code asks for a \(asked)"
         case .unexpected(let asked, let recorded):
-            "at \(place) the code asks for a new \(asked), but the history has \(Self.quotedList(recorded)) next"
+            """
+            at \(place) the code asks for a new \(asked), but the history has \
+            \(Self.quotedList(recorded)) next
+            """
         case .unvisited(let recorded): "\(place) ended, but the history also has \(Self.quotedList(recorded))"
         case .attemptRemoved(let successor):
             """

@@ -179,7 +179,8 @@ public struct SteeringOutcome: Codable, Hashable, Sendable {
 }
 
 extension Steering {
-    /// The prefix of an actor's park reason during a restore. `restoredPrefix` replaces it after the last chunk.
+    /// The prefix of an actor's park reason during a restore. `restoredPrefix` replaces it after the last
+    /// chunk.
     package static let restoringPrefix = "its restore has not ended: "
     package static let restoredPrefix = "it is restored and not released: "
 }

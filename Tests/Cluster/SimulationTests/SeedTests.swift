@@ -11,7 +11,10 @@ import Testing
         for failure in failures.prefix(3) { Issue.record("\(failure)") }
         #expect(failures.isEmpty)
         print(
-            "\(totals.runs) seeds, \(Int(totals.virtualSeconds)) virtual s, \(totals.acknowledgedCount) answers"
+            """
+            \(totals.runs) seeds, \(Int(totals.virtualSeconds)) virtual s, \
+            \(totals.acknowledgedCount) answers
+            """
         )
         print("faults: \(totals.faultsByKind)")
         guard SeedBudget.seedCount >= 100 else { return }

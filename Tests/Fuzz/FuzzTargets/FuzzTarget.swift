@@ -5,9 +5,9 @@ import ApusBase
 /// Each target runs in `swift test`, on seeded mutations of its corpus, and under libFuzzer (`make fuzz
 /// SECONDS_EACH=600`).
 ///
-/// To add a decoder, add its target to `FuzzTarget.all` and its file to `FuzzTests.targetsByFile`. If it is in a new
-/// module, add that module to `Scripts/fuzz` and to this target in Package.swift. If the module has external
-/// dependencies, add only the file to `Scripts/fuzz`.
+/// To add a decoder, add its target to `FuzzTarget.all` and its file to `FuzzTests.targetsByFile`. If it is
+/// in a new module, add that module to `Scripts/fuzz` and to this target in Package.swift. If the module has
+/// external dependencies, add only the file to `Scripts/fuzz`.
 package struct FuzzTarget: Sendable {
     /// The name of the target, and of its corpus folder under `.build/fuzz`.
     package let name: String

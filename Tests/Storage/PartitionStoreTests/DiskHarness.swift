@@ -69,8 +69,8 @@ final class DiskHarness {
     var callbacks = CallbackRecorder()
     /// The logs as acknowledged, or as recovered at the last start.
     var durableLogs: ModelLogs
-    /// The entries that are appended but not yet acknowledged. `appendedLogs` contains `durableLogs` and these
-    /// entries.
+    /// The entries that are appended but not yet acknowledged. `appendedLogs` contains `durableLogs` and
+    /// these entries.
     var pendingEntries: [ModelEntry] = []
     var appendedLogs: ModelLogs
     /// The end index of each batch in `pendingEntries`.

@@ -37,7 +37,8 @@ import Testing
             found += harness.detectedDamageCount
         }
         print(
-            "\(Self.seedCount) seeds from \(Self.firstSeed): \(steps) steps, \(crashes) crashes, \(faults) faults, "
+            "\(Self.seedCount) seeds from \(Self.firstSeed): \(steps) steps, "
+                + "\(crashes) crashes, \(faults) faults, "
                 + "\(rots) flipped bits of which \(found) were reported")
         #expect(crashes > Self.seedCount * 5)
     }

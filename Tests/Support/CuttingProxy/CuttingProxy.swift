@@ -7,7 +7,8 @@ import Synchronization
 package final class CuttingProxy: Sendable {
     private struct State {
         var channels: [any Channel] = []
-        /// Each connection belongs to the generation in which it was opened. `closeConnections` starts a new generation.
+        /// Each connection belongs to the generation in which it was opened. `closeConnections` starts a new
+        /// generation.
         var generation = 0
         var mutedGeneration = -1
     }

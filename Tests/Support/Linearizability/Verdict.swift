@@ -15,8 +15,8 @@ package enum Verdict: Sendable {
     }
 }
 
-/// The first linearizability violation in an actor's history. All operations that returned before `blockedOperation`
-/// can be ordered, but not together with `blockedOperation`.
+/// The first linearizability violation in an actor's history. All operations that returned before
+/// `blockedOperation` can be ordered, but not together with `blockedOperation`.
 package struct Explanation: Sendable {
     package let actor: String
     /// The longest valid order found, with each operation's output.

@@ -22,8 +22,8 @@ struct Replica {
     var progress = Progress()
     var role = Role.down
     var epoch: UInt8 = 0
-    /// The in-sync set that the owner knows as of `revision`. `pendingAdditions` contains the additions that the owner
-    /// has requested.
+    /// The in-sync set that the owner knows as of `revision`. `pendingAdditions` contains the additions that
+    /// the owner has requested.
     var isr = NodeSet()
     var pendingAdditions = NodeSet()
     var revision: UInt8 = 0

@@ -75,7 +75,8 @@ extension Simulation {
             else { continue }
             lines.append(
                 "  m\(Self.machine(owner.node)): end \(replica.log.end), durable \(replica.durablePosition), "
-                    + "committed \(replica.commitPosition), \(replica.owner.map { "\($0)" } ?? "does not own it")"
+                    + "committed \(replica.commitPosition), "
+                    + "\(replica.owner.map { "\($0)" } ?? "does not own it")"
             )
         }
         return lines.joined(separator: "\n")

@@ -24,8 +24,8 @@ extension SimulationSettings {
             return mean == 0 ? nil : "\(kind.rawValue) every \(mean / 1_000) ms"
         }
         return """
-            plan of seed \(seed): \(machineCount) machines, \(voterCount) voters, \(replicaCount) copies of \(partitionCount) \
-            partitions, \(clientCount) clients, faults for \(faultyMicros / 1_000) ms
+            plan of seed \(seed): \(machineCount) machines, \(voterCount) voters, \(replicaCount) copies of \
+            \(partitionCount) partitions, \(clientCount) clients, faults for \(faultyMicros / 1_000) ms
             faults: \(kinds.joined(separator: ", "))\(keptFaults.map { "; only \($0.sorted())" } ?? "")
             \(extremes)\(whole.map { "\n\($0)" } ?? "")
             """

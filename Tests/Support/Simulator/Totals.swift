@@ -43,7 +43,10 @@ package struct Totals: Sendable {
 
     /// A one-line summary of traps.
     package var trapSummary: String {
-        "actors' code trapped \(traps) times and ended \(trapExitCount) processes; \(trapErrorCount) calls were refused"
+        """
+        actors' code trapped \(traps) times and ended \(trapExitCount) processes; \
+        \(trapErrorCount) calls were refused
+        """
     }
 
     package var virtualSeconds: Double { Double(virtualMicros) / 1_000_000 }

@@ -23,10 +23,10 @@ extension ProcessTests {
                 }
                 print(
                     """
-                    \(rounds) rounds of kill and failover, \(verdict.runCount) runs (\(verdict.exhaustedRunCount) out of \
-                    attempts), \(verdict.changeCount) counter changes, \(verdict.distinctEffectCount) effects, \
-                    \(verdict.repeatCount) repeated, \(verdict.lostCount) lost, \(verdict.duplicateCount) doubled \
-                    (seed \(seed))
+                    \(rounds) rounds of kill and failover, \(verdict.runCount) runs \
+                    (\(verdict.exhaustedRunCount) out of attempts), \(verdict.changeCount) counter changes, \
+                    \(verdict.distinctEffectCount) effects, \(verdict.repeatCount) repeated, \
+                    \(verdict.lostCount) lost, \(verdict.duplicateCount) doubled (seed \(seed))
                     """)
                 for fault in verdict.faults.prefix(20) { Issue.record("\(fault.message); again: \(again)") }
                 #expect(verdict.faults.isEmpty, "again: \(again)")

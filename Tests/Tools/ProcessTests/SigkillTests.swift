@@ -46,8 +46,8 @@ extension ProcessTests {
                 """
                 \(kills) kills, \(verdict.runCount) runs (\(verdict.exhaustedRunCount) out of attempts), \
                 \(verdict.changeCount) counter changes, \(verdict.distinctEffectCount) effects, \
-                \(verdict.repeatCount) repeated, \(verdict.lostCount) lost, \(verdict.duplicateCount) doubled; \
-                a start took \(starting) (\(again))
+                \(verdict.repeatCount) repeated, \(verdict.lostCount) lost, \(verdict.duplicateCount) \
+                doubled; a start took \(starting) (\(again))
                 """)
             for fault in verdict.faults.prefix(20) { Issue.record("\(fault.message); again: \(again)") }
             #expect(verdict.faults.isEmpty, "again: \(again)")

@@ -59,7 +59,8 @@ extension Workflow {
                 {
                 case .success(let value): return .done(.success(value: value))
                 case .failure(let reason)
-                where reason.isReasoningRejected && request.messages.contains { $0.withoutProviderData != $0 }:
+                where reason.isReasoningRejected
+                    && request.messages.contains { $0.withoutProviderData != $0 }:
                     retries.countRedirection()
                     retries.omitsReasoning = true
                     return .again

@@ -2,8 +2,8 @@ import ApusBase
 
 /// An actor's schedules and recent firings. It has no I/O, and `SchedulePart` drives it on the actor's shard.
 ///
-/// A firing starts in memory. Until its outcome is recorded, `wakeTime` reports that the actor is due, so a crash
-/// repeats exactly the unrecorded firings.
+/// A firing starts in memory. Until its outcome is recorded, `wakeTime` reports that the actor is due, so a
+/// crash repeats exactly the unrecorded firings.
 package struct ScheduleTable: Sendable {
     package static let schedulesMax = 1_000
     /// The number of recent firings retained for inspection.

@@ -47,8 +47,8 @@ struct UpgradeWaitlist {
         awaitedVersion == nil ? timer : min(timer ?? .max, reading.wall.rawValue + Self.checkInterval)
     }
 
-    /// Removes and returns all entries once `version` reaches `awaitedVersion`. An entry that needs an even newer
-    /// version is added again when it is retried.
+    /// Removes and returns all entries once `version` reaches `awaitedVersion`. An entry that needs an even
+    /// newer version is added again when it is retried.
     mutating func takeIfReached(
         _ version: FormatVersion, at now: UInt64
     ) -> (actors: [(key: Shard.TimerKey, value: Entry)], calls: [() -> Void])? {

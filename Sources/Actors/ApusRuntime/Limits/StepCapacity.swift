@@ -59,7 +59,8 @@ final class StepCapacity {
 
     /// Throws if the shard accepts no more actors from clients.
     func admitActor(for request: ShardRequest) throws(ActorError) {
-        // Never reject a stored call, because that would fail the calling run. `deferredStarts` defers it instead.
+        // Never reject a stored call, because that would fail the calling run. `deferredStarts` defers it
+        // instead.
         guard !request.isStoredCall else { return }
         if isShortOfMemory {
             throw ActorError(.nodeOverloaded, "the node is close to its memory limit; try again later")

@@ -205,7 +205,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         }
     }
 
-    /// Runs the turn's transaction as a bulk transaction. Unless it is staged, `endTransaction` returns its change.
+    /// Runs the turn's transaction as a bulk transaction. Unless it is staged, `endTransaction` returns its
+    /// change.
     /// - Parameter threshold: the size above which it is staged; nil if it must fit in one record.
     func runBulk<Value: Sendable>(
         _ purpose: BulkOptions.Purpose, stagingOver threshold: Int?,

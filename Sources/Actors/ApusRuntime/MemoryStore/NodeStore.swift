@@ -16,8 +16,8 @@ package final class NodeStore: HostStore {
     private let defersCommits: Bool
     private let mutableState = Mutex(MutableState())
 
-    /// Creates a view of `base`. If `holds` is true, records stay uncommitted until `commitPending` is called, so
-    /// that a failover can lose them.
+    /// Creates a view of `base`. If `holds` is true, records stay uncommitted until `commitPending` is
+    /// called, so that a failover can lose them.
     package init(_ base: MemoryStore, holds: Bool) {
         self.base = base
         self.defersCommits = holds

@@ -59,8 +59,8 @@ final class OutboxPart: ActorPart {
 
     // MARK: Undelivered messages
 
-    /// Loads the undelivered messages. Call this before `storeUndelivered` or `recordRejected`, which would otherwise overwrite
-    /// them.
+    /// Loads the undelivered messages. Call this before `storeUndelivered` or `recordRejected`, which would
+    /// otherwise overwrite them.
     func loadUndelivered(_ host: any PartHost) throws(ActorError) {
         guard cachedUndelivered == nil else { return }
         do { cachedUndelivered = try UndeliveredMessages(host.storage.items(in: .undelivered)) } catch {

@@ -14,8 +14,8 @@ import Synchronization
 /// A thread switch costs more than a small turn, so work is processed in batches, called rounds. Other
 /// threads append to a queue, and wake the owner only if the queue was empty.
 ///
-/// `@unchecked Sendable`: locks protect `workQueue`, `spareThreads` and `detachedThreads`. The other mutable state,
-/// except `watchdogState`, is written only by the owning thread outside user code (`isCurrent`).
+/// `@unchecked Sendable`: locks protect `workQueue`, `spareThreads` and `detachedThreads`. The other mutable
+/// state, except `watchdogState`, is written only by the owning thread outside user code (`isCurrent`).
 final class ShardExecutor: TaskExecutor, @unchecked Sendable {
     enum Work {
         case job(UnownedJob, UserCodeCall?)

@@ -15,8 +15,8 @@
 ///    such as a detached task.
 /// 3. The watchdog transfers ownership of the executor to a spare thread, so the shard's other actors
 ///    continue. It does the same for code that merely blocks, and abandons that code after
-/// `blockingTimeLimit`. 4. After `Trap` has symbolized the stack, the shard calls `didLoseThread`. A step attempt or
-/// an asynchronous action
+/// `blockingTimeLimit`. 4. After `Trap` has symbolized the stack, the shard calls `didLoseThread`. A step
+/// attempt or an asynchronous action
 ///    fails. For a turn or the run's code, `CodeFaults` fails the turn's caller and reloads the actor from
 ///    its last record, which discards the partial changes in memory.
 /// 5. The trap is stored as a strike in the run record, so it survives restarts and failovers. Three strikes

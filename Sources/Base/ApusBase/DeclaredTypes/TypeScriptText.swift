@@ -55,7 +55,8 @@ package enum TypeScriptText {
         case .optional(let wrapped): return "\(render(wrapped, indent)) | null"
         case .object(let fields, let isWhole):
             var lines = fields.map { field in
-                "\(quotedIfNeeded(field.name))\(field.isOptional ? "?" : ""): \(render(field.shape, indent + 2))"
+                "\(quotedIfNeeded(field.name))\(field.isOptional ? "?" : ""): "
+                    + "\(render(field.shape, indent + 2))"
                     + (field.isOptional && field.shape != .unknown ? " | null" : "")
             }
             if !isWhole { lines.append("[more: string]: unknown") }

@@ -17,8 +17,8 @@ struct Persistence: Sendable {
     private var lastCompletedWrite: UInt64 = 0
     private var inFlight: [PendingWrite] = []
     private var heldMessages: [HeldMessage] = []
-    /// The messages held back during the current event. They move to `heldMessages` once the event's write has been
-    /// assigned a number.
+    /// The messages held back during the current event. They move to `heldMessages` once the event's write
+    /// has been assigned a number.
     private var newlyHeldMessages: [Raft.Message] = []
 
     private var hardStateChanged = false

@@ -1,7 +1,7 @@
 /// The timer that limits how long a suspected node has to refute the suspicion.
 ///
-/// The timeout falls logarithmically from `timeoutMax` to `timeoutMin` as other nodes confirm the suspicion. A
-/// single node with a bad connection therefore cannot quickly mark another as unreachable (Lifeguard, 4.2:
+/// The timeout falls logarithmically from `timeoutMax` to `timeoutMin` as other nodes confirm the suspicion.
+/// A single node with a bad connection therefore cannot quickly mark another as unreachable (Lifeguard, 4.2:
 /// "LHA-Suspicion").
 struct Suspicion: Hashable, Sendable {
     /// The start time, postponed by any time for which this process was suspended.

@@ -15,7 +15,8 @@ package struct ReplicaRound: Sendable {
         var epochs: [EpochStart] = []
     }
 
-    /// The number of the atomic journal batch. Pass it to `ProcessReplicas.didPersist(batch:)` after the sync.
+    /// The number of the atomic journal batch. Pass it to `ProcessReplicas.didPersist(batch:)` after the
+    /// sync.
     package let batch: UInt64
     package let writes: [(partition: PartitionID, write: LogWrite)]
     let frames: [(node: NodeID, frame: ReplicationFrame)]

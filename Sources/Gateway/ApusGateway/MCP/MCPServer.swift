@@ -110,7 +110,10 @@ package struct MCPServer: Sendable {
             return nil
         }
         let text =
-            "params._meta needs \(Self.metaKeyPrefix)protocolVersion and \(Self.metaKeyPrefix)clientCapabilities"
+            """
+            params._meta needs \(Self.metaKeyPrefix)protocolVersion and \
+            \(Self.metaKeyPrefix)clientCapabilities
+            """
         return MCPCall(id: call.id, usesCurrentVersion: true).failure(.invalidParameters, text)
     }
 

@@ -1,7 +1,7 @@
 /// Computes the timeouts of a connection, which depend on its current activity.
 ///
-/// Times are durations since any fixed instant. `ConnectionTimer` keeps a timer for `nextDeadline` and calls `check`
-/// when it fires, so individual messages need no timers.
+/// Times are durations since any fixed instant. `ConnectionTimer` keeps a timer for `nextDeadline` and calls
+/// `check` when it fires, so individual messages need no timers.
 package struct ConnectionDeadlines: Sendable {
     package struct Settings: Hashable, Sendable {
         /// The time allowed for a connection's first byte, and for a WebSocket's `hello`.

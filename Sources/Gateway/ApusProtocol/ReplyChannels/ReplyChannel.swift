@@ -2,8 +2,8 @@ import Synchronization
 
 /// Connects the producer of a streamed reply with its consumer in the same process.
 ///
-/// The consumer creates the channel, passes it in `ActorRequest.stream`, calls `returnCredit` as it disposes of
-/// parts, and calls `close` when it has received the final reply or no longer waits for it.
+/// The consumer creates the channel, passes it in `ActorRequest.stream`, calls `returnCredit` as it disposes
+/// of parts, and calls `close` when it has received the final reply or no longer waits for it.
 package final class ReplyChannel: ReplyStream {
     private struct State {
         var start: StreamStart

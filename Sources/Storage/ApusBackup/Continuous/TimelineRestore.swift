@@ -113,8 +113,8 @@ package struct TimelineRestore: Sendable {
         }) {
             throw OperatorFailure.ended(
                 """
-                the records of partition \(partition) after \(Timeline.formattedTime(log.time)) are missing from \
-                \(catalog.timeline.store.location); choose an earlier time with --at
+                the records of partition \(partition) after \(Timeline.formattedTime(log.time)) are missing \
+                from \(catalog.timeline.store.location); choose an earlier time with --at
                 """)
         }
     }

@@ -155,7 +155,10 @@ package struct StagedBackup {
             && ![ringPath, StoreOpener.identityPath(in: dataDirectory)].contains(where: StoreFile.exists)
         guard !StoreFile.exists(markerPath), !hasLeftovers else {
             throw .configuration(
-                "the restore into \(dataDirectory) has not finished: run the restore again, or empty the directory"
+                """
+                the restore into \(dataDirectory) has not finished: run the restore \
+                again, or empty the directory
+                """
             )
         }
         guard let bytes = try StoreFile.read(ringPath) else { return nil }

@@ -63,7 +63,10 @@ extension BackupFolder {
                     " until \(Timeline.formattedTime($0.lowerBound))"
                 }
                 let gap =
-                    "the continuous backup has a gap after \(Timeline.formattedTime(period.upperBound))\(end ?? "")"
+                    """
+                    the continuous backup has a gap after \
+                    \(Timeline.formattedTime(period.upperBound))\(end ?? "")
+                    """
                 guard text == nil else {
                     throw OperatorFailure.ended("\(gap); choose another time with --at")
                 }

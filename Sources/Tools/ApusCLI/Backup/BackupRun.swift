@@ -76,7 +76,10 @@ final class BackupRun: Sendable {
             let consistentSnapshot = try await takeConsistentSnapshot()
             guard consistentSnapshot.unavailablePartitions.isEmpty || !isTemporary else {
                 throw OperatorFailure.ended(
-                    "\(consistentSnapshot.unavailablePartitions.count) partitions are unavailable at the moment"
+                    """
+                    \(consistentSnapshot.unavailablePartitions.count) partitions \
+                    are unavailable at the moment
+                    """
                 )
             }
             // Send a keep-alive request every 20 s for nodes of earlier releases, which have no leases and

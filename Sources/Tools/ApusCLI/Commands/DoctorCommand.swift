@@ -43,8 +43,8 @@ struct DoctorCommand: ParsableCommand {
         var lines = [
             "belongs to  \(whose)",
             """
-            journal     \(Phrases.bytes(UInt64(found.journalBytes))), \(found.unappliedCount) records not yet \
-            applied to the state store
+            journal     \(Phrases.bytes(UInt64(found.journalBytes))), \(found.unappliedCount) records not \
+            yet applied to the state store
             """,
             """
             state store \(found.stateStoreCount) of \(identity.ring.partitionCount) partitions, \

@@ -52,7 +52,10 @@ package enum ClusterText {
         guard pending.isEmpty else {
             let nodes = pending.count == 1 ? "node" : "nodes"
             return
-                "format version \(newest) requires the new release to run on \(nodes) \(spaceSeparated(pending))"
+                """
+                format version \(newest) requires the new release to run on \
+                \(nodes) \(spaceSeparated(pending))
+                """
         }
         guard releases.contains(where: { $0.keptFormatVersion != nil }) else { return nil }
         return "all nodes support format version \(newest); run `apus cluster upgrade` to raise it"

@@ -12,7 +12,8 @@ struct Effects: Feature {
     private var actorRestores: [Int] = []
     /// The calls that the last rewind or restart interrupted, until a check has verified them.
     private var interruptedCalls: [MockServices.Effect] = []
-    /// The idempotency keys of the compensations for `interruptedCalls`, which a rewind deletes from the history.
+    /// The idempotency keys of the compensations for `interruptedCalls`, which a rewind deletes from the
+    /// history.
     private var discardedKeys: [String] = []
     /// The cancellation of the current execution, and the number of earlier `onCancel` calls.
     private var cancellation: (rollback: Bool, earlierHooks: Int)?

@@ -164,7 +164,10 @@ import WorkflowTrials
             for key in ["a", "b"] { try await node.expect(key, "completed") }
             try await node.expectQueue("|")
             return
-                "\(try await node.settledStatus("a")) \(try await node.settledStatus("b")) \(try await node.queue())"
+                """
+                \(try await node.settledStatus("a")) \
+                \(try await node.settledStatus("b")) \(try await node.queue())
+                """
         }
     }
 

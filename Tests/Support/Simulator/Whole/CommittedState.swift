@@ -13,8 +13,8 @@ struct CommittedState {
         var epoch = Epoch(rawValue: 0)
         var hash: UInt64 = 0
         var rows = PartitionRows()
-        /// The last message number applied from each incoming stream. `outboxPositions` is the equivalent for outgoing
-        /// streams.
+        /// The last message number applied from each incoming stream. `outboxPositions` is the equivalent for
+        /// outgoing streams.
         var inboxPositions: [[UInt8]: UInt64] = [:]
         var outboxPositions: [[UInt8]: UInt64] = [:]
         /// Each actor's last history sequence number. `paths` maps each history path to its sequence number.

@@ -137,7 +137,10 @@ struct WholeRun {
         let total = accounts.reduce(0) { $0 + $1.1.balance }
         if total != accounts.count * Account.openingBalance {
             return
-                "I20: \(accounts.count) accounts have \(total), not \(accounts.count * Account.openingBalance)"
+                """
+                I20: \(accounts.count) accounts have \(total), not \
+                \(accounts.count * Account.openingBalance)
+                """
         }
         for (address, state) in accounts {
             let bumps = callers.reduce(0) { $0 + ($1.increments[address] ?? 0) }

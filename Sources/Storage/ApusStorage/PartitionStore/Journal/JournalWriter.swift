@@ -287,7 +287,10 @@ extension JournalWriter.WorkQueue {
             // Truncating beyond the end of the log would leave a gap at the next start.
             precondition(
                 position <= endPositions[index],
-                "partition \(index) truncated after record \(position.rawValue) of \(endPositions[index].rawValue)"
+                """
+                partition \(index) truncated after record \(position.rawValue) of \
+                \(endPositions[index].rawValue)
+                """
             )
             endPositions[index] = position
         }
