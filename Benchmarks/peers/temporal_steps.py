@@ -1,0 +1,62 @@
+"""The work of `bench peer` on Temporal: prints the seconds that RUNS concurrent runs of STEPS steps take.
+
+usage: temporal_steps.py TEMPORAL-PROGRAM activities|local RUNS STEPS ROUNDS
+"""
+
+import asyncio
+import sys
+import tempfile
+import time
+from datetime import timedelta
+
+from temporalio import activity, workflow
+
+with workflow.unsafe.imports_passed_through():
+    from temporalio.testing import WorkflowEnvironment
+    from temporalio.worker import Worker
+
+SETTINGS: list[str] = [
+    "frontend.enableServerVersionCheck=false",
+    # The default rate limits a run to ten activities per second, even on an idle server.
+    "history.transferProcessorMaxPollRPS=10000",
+]
+
+
+@activity.defn
+async def step(number: int) -> int:
+    return number
+
+
+@workflow.defn
+class Steps:
+    @workflow.run
+    async def run(self, steps: int, is_local: bool) -> int:
+        execute = workflow.execute_local_activity if is_local else workflow.execute_activity
+        timeout = timedelta(minutes=1)
+        return sum([await execute(step, number, start_to_close_timeout=timeout) for number in range(steps)])
+
+
+async def main(directory: str, program: str, mode: str, runs: int, steps: int, rounds: int) -> None:
+    server = await WorkflowEnvironment.start_local(
+        dev_server_existing_path=program,
+        # Without a file, the development server keeps its data in memory.
+        dev_server_database_filename=f"{directory}/temporal.db",
+        dev_server_log_level="never",
+        dev_server_extra_args=[f"--dynamic-config-value={setting}" for setting in SETTINGS],
+    )
+    async with server, Worker(server.client, task_queue="bench", workflows=[Steps], activities=[step]):
+        for number in range(rounds):
+            began = time.perf_counter()
+            started = [
+                server.client.execute_workflow(
+                    Steps.run, args=[steps, mode == "local"], id=f"{number}-{run}", task_queue="bench"
+                )
+                for run in range(runs)
+            ]
+            assert await asyncio.gather(*started) == [sum(range(steps))] * runs
+            print(time.perf_counter() - began, flush=True)
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(dir=".") as temporary:
+        asyncio.run(main(temporary, sys.argv[1], sys.argv[2], *map(int, sys.argv[3:])))
