@@ -7,18 +7,18 @@
 ///
 /// A trap in user code costs one thread instead of the process. The stack is never unwound.
 ///
-/// 1. `ShardExecutor` marks its thread as being in user code around each job and each call of `admit`. User
-///    code accesses the shard's state only through `enter`, which clears the mark.
+/// 1. `ShardExecutor` marks its thread as being in user code around each job and in `runContained`. User
+///    code accesses the shard's state only through `enterRuntime`, which clears the mark.
 /// 2. A trap raises a signal. If the thread is marked, the handler that `apus_guests_install` registers saves
 ///    the stack addresses, wakes `ShardWatchdog`, and suspends the thread forever. A trap on an unmarked
 ///    thread crashes the process: it is in the runtime itself, or in user code that has left these executors,
 ///    such as a detached task.
 /// 3. The watchdog transfers ownership of the executor to a spare thread, so the shard's other actors
 ///    continue. It does the same for code that merely blocks, and abandons that code after
-/// `blockingTimeLimit`. 4. After `Trap` has symbolized the stack, the shard calls `didLoseThread`. A step
-/// attempt or an asynchronous action
-///    fails. For a turn or the run's code, `CodeFaults` fails the turn's caller and reloads the actor from
-///    its last record, which discards the partial changes in memory.
+///    `blockingTimeLimit`.
+/// 4. After `Trap` has symbolized the stack, the shard calls `didLoseThread`. A step attempt or an
+///    asynchronous action fails. For a turn or the run's code, `CodeFaults` fails the turn's caller and
+///    reloads the actor from its last record, which discards the partial changes in memory.
 /// 5. The trap is stored as a strike in the run record, so it survives restarts and failovers. Three strikes
 ///    within an hour quarantine the actor until an operator releases it.
 ///
