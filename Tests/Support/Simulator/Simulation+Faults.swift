@@ -104,7 +104,7 @@ extension Simulation {
 
     func replaceDisk(_ index: Int) {
         machines[index].disk = emptyDisk()
-        machines[index].files = emptyFiles()
+        machines[index].files = makeMachineFiles()
         machines[index].image = nil
         machines[index].lostEnds = [:]
         machines[index].rejectionReason = nil

@@ -48,7 +48,7 @@ package final class Simulation {
         report = SimulationReport(seed: settings.seed)
         for index in 0..<settings.machineCount {
             machines.append(SimulatedMachine(index: index, disk: emptyDisk()))
-            machines[index].files = emptyFiles()
+            machines[index].files = makeMachineFiles()
         }
         let ring = try bootstrap()
         if let plan = settings.whole {

@@ -8,7 +8,7 @@ import FaultyDisk
 /// the store must contain all confirmed writes, optionally followed by a prefix of the writes in flight.
 extension Simulation {
     /// Creates the files of a new disk, if the plan uses real files.
-    func emptyFiles() -> MachineFiles? {
+    func makeMachineFiles() -> MachineFiles? {
         guard settings.whole?.hasFiles ?? false else { return nil }
         return MachineFiles(isLying: settings.disabledRule?.disksSkipSyncs ?? false)
     }

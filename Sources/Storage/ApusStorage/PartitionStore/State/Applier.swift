@@ -237,7 +237,7 @@ final class Applier: Sendable {
                 if limit < recordsMax, logBytes > logBytesMax {
                     _ = try storeSet[index].checkpoint(heldLogBytesMax: heldLogBytesMax)
                 }
-                logBytes = try storeSet[index].apply(records, template: template)
+                logBytes = try storeSet[index].apply(Array(records), template: template)
                 progress.withLock { $0.appliedPositions[index] = last.position }
                 backlog.subtract(records.reduce(0) { $0 + $1.bytes.count }, ordering: .relaxed)
                 marks.append(DurableMark(partition: PartitionID(index), position: last.position))

@@ -176,7 +176,7 @@ final class StateFile {
     /// Applies consecutive records in one transaction. The first must follow `appliedEnd`.
     /// - Returns: the change in the search index counts.
     @discardableResult
-    func apply(_ records: some Sequence<SealedRecord>) throws(StoreError) -> IndexCounts {
+    func apply(_ records: [SealedRecord]) throws(StoreError) -> IndexCounts {
         var coalescer = TurnCoalescer()
         var end = appliedEnd
         do {

@@ -93,7 +93,7 @@ final class StateStore: Sendable {
 
     /// Applies the next records, creating the file from `template` if necessary.
     /// - Returns: the size of the write-ahead log.
-    func apply(_ records: some Sequence<SealedRecord>, template: [UInt8]) throws(StoreError) -> Int {
+    func apply(_ records: [SealedRecord], template: [UInt8]) throws(StoreError) -> Int {
         try contents.withLock { (contents) throws(StoreError) in
             try create(template, &contents)
             guard let file = try ensureOpen(&contents) else { return 0 }
