@@ -14,10 +14,11 @@ struct DeadlineTests {
     func timerSetByFlushWakesThread() async {
         let (executor, flushes) = (ShardExecutor(), ArrivalLog())
         let roundHooks = ShardExecutor.RoundHooks(
-            begin: {}, flush: { flushes.note("") }, deadline: { flushes.all.count == 1 ? 1_000 : nil })
+            begin: {}, flush: { flushes.note("") },
+            idleTimeoutMicros: { flushes.all.count == 1 ? 1_000 : nil })
         executor.start(
             name: "test", roundHooks,
-            WatchdogHooks(blockedLimit: .max, warn: { _ in }, whenCommitted: { $0(true) }))
+            WatchdogHooks(blockedWarningMicros: .max, warn: { _ in }, whenCommitted: { $0(true) }))
         #expect(await eventually { flushes.all.count > 1 })
         executor.stop()
     }

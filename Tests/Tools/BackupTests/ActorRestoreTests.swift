@@ -99,7 +99,7 @@ final class ActorRestoreTests {
     private var restore: ActorRestore {
         ActorRestore(
             address: address, node: NodeConnection(NodeLocation(host: "127.0.0.1", port: node.port)),
-            folder: BackupFolder(path: scratchDirectory + "/backups"), person: "ann")
+            folder: BackupFolder(path: scratchDirectory + "/backups"), operatorName: "ann")
     }
 
     @discardableResult

@@ -311,7 +311,7 @@ struct ContinuousBackupTests {
     func segmentFormatIsStable() throws {
         let header: [UInt8] = [1, 7, 1, 2, 3, 4, 0, 0, 0, 0, 0, 0, 0, 0]
         let bytes = header + withUnsafeBytes(of: XXH64.hash(header).littleEndian) { Array($0) }
-        #expect(Segment(completeAt: 7, ends: [2: (3, 4)]).encoded() == bytes)
+        #expect(Segment(completeAt: 7, logEnds: [2: (3, 4)]).encoded() == bytes)
         #expect(try Segment.decode(bytes).encoded() == bytes)
     }
 

@@ -44,8 +44,8 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
         commit = ActorCommit(creating: core.record)
         state = RunState(core, input: nil)
         executor.startStepped(
-            seed: 1, ShardExecutor.RoundHooks(begin: {}, flush: {}, deadline: { nil }), nil,
-            WatchdogHooks(blockedLimit: .max, warn: { _ in }, whenCommitted: { $0(true) }))
+            seed: 1, ShardExecutor.RoundHooks(begin: {}, flush: {}, idleTimeoutMicros: { nil }), nil,
+            WatchdogHooks(blockedWarningMicros: .max, warn: { _ in }, whenCommitted: { $0(true) }))
     }
 
     var run: ActorRun { ActorRun(state, in: self) }
@@ -97,7 +97,7 @@ final class FakeRunHost: RunHost, @unchecked Sendable {
         var outcome = ""
         let request = RunCommands.Request(
             steering: Steering(.resume, by: "ada"), claimActor: { _ in },
-            confirm: { detail in RunChange { outcome = detail } })
+            recordCommand: { detail in RunChange { outcome = detail } })
         if let reason = try perform(run.commands(request)) { return reason }
         settle()
         return outcome
