@@ -90,6 +90,14 @@ struct RunCommandTests {
         #expect(left.isEmpty)
     }
 
+    @Test("A run record stays readable after many simultaneous traps")
+    func strikesAreBounded() throws {
+        var run = RunCoreTests.run()
+        for number in 1...40 { _ = run.addStrike("trap \(number)", at: Self.now) }
+        let decoded = try RunRecord.decode(run.record.encoded())
+        #expect(decoded.strikes.last?.reason == "trap 40")
+    }
+
     @Test("Children from before format version 3 are tracked separately from linked children")
     func linkedChildrenAreTrackedSeparately() {
         var run = RunCoreTests.run()
