@@ -2,6 +2,7 @@ import Apus
 import ApusGateway
 import ApusProtocol
 import Foundation
+import Synchronization
 
 extension TestNode {
     /// Sends a request to a webhook, signed with the webhook's first secret.
@@ -26,7 +27,8 @@ extension TestNode {
         _ name: String, of kind: KeyPath<R, Definition>, bytes: [UInt8], headers: [String: String] = [:]
     ) async throws {
         let kind = try RegistryTable<R>.shared.name(of: kind)
-        guard let route = webhooks.first(where: { $0.kind.name == kind && $0.name == name }) else {
+        let routes = webhooks.withLock { $0 }
+        guard let route = routes.first(where: { $0.kind.name == kind && $0.name == name }) else {
             throw ActorError(.routeNotFound, "kind \(kind) declares no webhook \"\(name)\"")
         }
         let signature = route.scheme?.headers(

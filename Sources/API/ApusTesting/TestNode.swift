@@ -25,7 +25,7 @@ public final class TestNode<R: Registry>: Sendable {
     /// A client that is connected to the node.
     public let client: Client<R>
     let restartableHost: RestartableHost
-    let webhooks: [WebhookRoute]
+    let webhooks: Mutex<[WebhookRoute]>
     private var faults: StepFaults { restartableHost.faults }
     private let lifetime: NodeLifetime
     private let logger: Logger
@@ -55,7 +55,8 @@ public final class TestNode<R: Registry>: Sendable {
         _ host: RestartableHost, _ webhooks: [WebhookRoute], timeout: Duration, logger: Logger,
         lifetime: NodeLifetime
     ) async throws {
-        (restartableHost, self.webhooks, self.timeout) = (host, webhooks, timeout)
+        self.webhooks = Mutex(webhooks)
+        (restartableHost, self.timeout) = (host, timeout)
         (self.logger, self.lifetime) = (logger, lifetime)
         var configuration = GatewayConfiguration()
         configuration.webhooks = webhooks
@@ -126,8 +127,13 @@ public final class TestNode<R: Registry>: Sendable {
     public func crash() { restartableHost.crash() }
 
     /// Simulates a crash, and restarts with another registry value on the same data.
+    ///
+    /// `sendWebhook` uses the new webhooks. To reach them over HTTP, use ``deploy(switchingTo:)``.
     public func deploy(_ registry: R) throws {
-        restartableHost.crash(into: try RegistryReader.kinds(of: registry))
+        let kinds = try RegistryReader.kinds(of: registry)
+        let routes = try WebhookRoute.all(of: kinds, logger: logger)
+        webhooks.withLock { $0 = routes }
+        restartableHost.crash(into: kinds)
     }
 
     /// Restarts with another registry on the same data, interrupting the running steps.

@@ -25,7 +25,7 @@ private struct Ledger: DurableActor {
     }
 
     let options: ActorOptions = ActorOptions(creation: .explicit)
-    let webhooks: [Webhook<Self>] = [
+    var webhooks: [Webhook<Self>] = [
         Webhook("paid", to: \.payments, signature: .github(secrets: ["s"])) { _ in
             WebhookMessage(1, key: LedgerKey(number: 1), eventID: "1")
         }
@@ -119,6 +119,17 @@ struct CooperationTests {
         let empty = await #expect(throws: ActorError.self) { try await ledger.create() }
         #expect(early?.httpStatus == 404 && empty?.httpStatus == 400)
         #expect(try await ledger.create("opened"))
+        try await node.sendWebhook("paid", of: \.ledger, body: "")
+    }
+
+    @Test("A deploy replaces the test node's webhooks")
+    func deployReplacesWebhooks() async throws {
+        var earlier = Firm()
+        earlier.ledger.webhooks = []
+        let node = try await TestNode(earlier)
+        try await node.client.ledger("acme", "1").create("opened")
+        await #expect(throws: ActorError.self) { try await node.sendWebhook("paid", of: \.ledger, body: "") }
+        try node.deploy(Firm())
         try await node.sendWebhook("paid", of: \.ledger, body: "")
     }
 
