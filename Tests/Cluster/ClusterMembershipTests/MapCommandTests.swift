@@ -159,12 +159,13 @@ import Testing
     func staleCommandIsRetried() async throws {
         let testCluster = try await testCluster()
         let settings = try #require(testCluster.control.map)
+        let proposalsBefore = testCluster.control.proposals.count
         // Advance the map version just before the proposal.
         var wanted = settings.settings
         wanted.voterTarget = 5
         testCluster.control.preemptNextProposal(with: [.changeSettings(wanted, settings.settingsRevision)])
         _ = try await run(testCluster, .move, ClusterRequest.Move(partition: 1, nodes: [3, 1]))
-        #expect(testCluster.control.proposals.suffix(2).count == 2)
+        #expect(testCluster.control.proposals.count == proposalsBefore + 2)
         #expect(testCluster.control.map?[PartitionID(1)]?.targets.map(\.rawValue) == [3, 1])
     }
 

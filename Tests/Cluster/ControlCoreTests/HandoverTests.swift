@@ -136,9 +136,7 @@ import Testing
             voterGroup.elect())
         #expect(run(ticks: 20) == [.handOver(partition, handoverRequest.epoch, .cancel)])
         // A repeated request with the old revision is also ignored.
-        var old = handoverRequest
-        old.revision = Revision(rawValue: handoverRequest.revision.rawValue)
-        #expect(client.handle(.handOver([old])).isEmpty)
+        #expect(client.handle(.handOver([handoverRequest])).isEmpty)
     }
 
     @Test("Inapplicable handover requests are ignored")

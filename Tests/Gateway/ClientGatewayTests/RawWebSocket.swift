@@ -55,8 +55,11 @@ struct RawWebSocket {
     func take() async throws -> (opcode: UInt8, payload: [UInt8]) {
         let head = try await connection.take(2)
         var count = Int(head[1] & 0x7F)
-        if count == 126 { count = try await connection.take(2).reduce(0) { $0 << 8 | Int($1) } }
-        if count == 127 { count = try await connection.take(8).reduce(0) { $0 << 8 | Int($1) } }
+        if count == 126 {
+            count = try await connection.take(2).reduce(0) { $0 << 8 | Int($1) }
+        } else if count == 127 {
+            count = try await connection.take(8).reduce(0) { $0 << 8 | Int($1) }
+        }
         return (head[0] & 0x0F, try await connection.take(count))
     }
 
