@@ -75,7 +75,7 @@ private struct Audit: DurableActor {
 }
 
 private struct Firm: Registry {
-    let ledger: Ledger = Ledger()
+    var ledger: Ledger = Ledger()
     let clerk: Clerk = Clerk()
     let audit: Audit = Audit()
 }

@@ -109,7 +109,7 @@ struct SingleNodeProcess {
         ReplicaRound(
             batch: 1, writes: [(PartitionID(1), .adopt(epoch))], frames: [(process.instance.node, frame)],
             actions: effects.map {
-                ReplicaRound.Action(partition: PartitionID(0), effect: $0, owned: epoch, time: 0)
+                ReplicaRound.Action(partition: PartitionID(0), effect: $0, ownedEpoch: epoch, time: 0)
             }
         ).perform(in: process.environment)
         #expect(
