@@ -8,7 +8,7 @@ import Logging
 
 /// Runs the workloads that `Scripts/count-instructions` counts under Valgrind.
 @main
-struct CountSteps: AsyncParsableCommand {
+struct CountSteps: ParsableCommand {
     enum Workload: String, CaseIterable, ExpressibleByArgument {
         /// Steps on one thread, without a disk or a real clock, so that the count is exactly reproducible.
         case memoryStep = "memory-step"
@@ -48,8 +48,18 @@ struct CountSteps: AsyncParsableCommand {
         }
     }
 
-    func run() async throws {
+    /// The entry point is synchronous, because Valgrind 3.19 crashes when Dispatch ends the main thread.
+    func run() throws {
         if workload == .memoryStep { return try runInMemory() }
+        let finished = DispatchSemaphore(value: 0)
+        Task {
+            do { try await runOnNodes() } catch { Self.exit(withError: error) }
+            finished.signal()
+        }
+        finished.wait()
+    }
+
+    private func runOnNodes() async throws {
         let nodes = try await CountedNodes(Kinds(), in: directory, isReplicated: workload == .replicatedWrite)
         for requests in try phases(on: nodes.owner.ring) {
             // One request at a time, so that the size of a group commit does not depend on timing.
