@@ -106,6 +106,12 @@ extension Simulation {
             try handle(event)
             guard now >= nextCheck else { continue }
             nextCheck += Self.tickMicros
+            // Other plans send heartbeats to all machines. Send them only to voters, as `ControlDriver` does.
+            for process in machines.compactMap(\.process) {
+                let listed = process.client.map?.voters.voters ?? []
+                let voters = Set(listed + process.server.raft.configuration.voters).sorted()
+                process.client.setVoters(voters.map { ControlPeer(rawValue: $0.node.rawValue) })
+            }
             if let failure { throw Violation(failure) }
             if let map = checker.decidedMap, isDone(map) { return map }
         }
