@@ -57,6 +57,8 @@ struct CountSteps: ParsableCommand {
             finished.signal()
         }
         finished.wait()
+        // Exit handlers would free OpenSSL's state while the nodes still use it.
+        _exit(0)
     }
 
     private func runOnNodes() async throws {
