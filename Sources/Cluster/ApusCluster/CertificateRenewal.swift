@@ -82,7 +82,8 @@ actor CertificateRenewal {
         if let issued = try directory.renewCertificate(of: me, request, at: now) {
             return try await install(issued.certificate, issued.authority)
         }
-        // The map does not record which member holds the authority's key, so send the request to all of them.
+        // The map does not record which members hold the authority's key, so send the request to every live
+        // member.
         for node in maps.map?.nodes ?? [] where node.isUp && node.id != me {
             // Release 0.1 closes the connection when it receives a renewal frame, so skip peers that may run
             // it. Such peers can only exist while the cluster is at format version 1.

@@ -4,8 +4,8 @@ import ApusClusterCore
 extension ClusterMember {
     /// The polling interval of `wait`.
     private static let pollInterval = Duration.milliseconds(10)
-    /// How long the map may stay unchanged before `handOff` concludes that no other node can take more
-    /// partitions.
+    /// `handOff` gives up if the partition map stays unchanged for this long while no handover is in
+    /// progress.
     private static let stallTimeout = Duration.seconds(2)
     /// The timeout for each of the two shutdown stages: electing a new leader, and declaring this process
     /// down.
@@ -27,12 +27,13 @@ extension ClusterMember {
             owned = map.partitions.count { $0.owner == instance }
             if seen?.version != map.version { seen = (map.version, .now) }
             let isMapUnchanged = seen.map { ContinuousClock.now - $0.at > Self.stallTimeout } ?? false
-            // A handover that is waiting for running steps has not stalled.
+            // An unchanged map counts as a stall only if no handover is in progress, because a handover may
+            // be waiting for running steps.
             let isStuck = if isMapUnchanged { await !control.isHandingOver } else { false }
             let hasSuccessor = map.nodes.contains {
                 $0.isUp && $0.id != instance.node && $0.profile.weight > 0
             }
-            // Extra time that running steps have requested does not count toward the limit.
+            // Restart the deadline while running steps are using the longer grace period that they requested.
             if await control.isDelayingHandover { deadline = .now + limit }
             return owned == 0 || !hasSuccessor || isStuck || ContinuousClock.now >= deadline
         }
@@ -42,7 +43,8 @@ extension ClusterMember {
     /// Gives up leadership and asks to be declared down, so that other nodes need not detect a failure. Call
     /// it after the host has stopped.
     func announceShutdown() async {
-        // If no other voter is live, no node could process the request to be declared down.
+        // Return early if no other voter is live, because no node could commit this node's `nodeDown`
+        // command.
         guard await control.stopLeading() else { return }
         await wait(Self.departureTimeout) { [control] _ in await !control.isLeader }
         await wait(Self.departureTimeout) { [control] _ in await control.announceShutdown() }

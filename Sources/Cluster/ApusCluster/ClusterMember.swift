@@ -47,7 +47,8 @@ package struct MemberConfiguration: Sendable {
     package var serviceLimits = ClusterService.Limits()
     /// How long `ClusterMember.stop` waits for work in progress.
     package var stopTimeout: Duration = .seconds(10)
-    /// The replication rules to enforce. Only tests disable any.
+    /// The safety rules of the replication protocol. Tests disable individual rules; production enforces all
+    /// of them.
     package var rules = ReplicationRules.all
 
     package init(
@@ -97,7 +98,7 @@ package protocol PartitionHost: Sendable {
     func setRouter(_ router: any ActorService)
     /// Delivers a batch of messages from another partition's actors.
     func deliver(_ batch: MessageBatch, _ done: @escaping @Sendable (BatchResult) -> Void)
-    /// Resends the messages that were waiting for the partition to have an owner.
+    /// Resends pending messages to `partition`. Called when the partition gets an owner.
     func retryMessages(to partition: PartitionID)
     /// Drains a partition for a planned change of owner, or cancels the handover.
     func handOver(_ partition: PartitionID, _ epoch: Epoch, _ request: HandoverRequest)
@@ -124,7 +125,7 @@ package final class ClusterMember: Sendable {
     package let gossip: GossipDriver
     /// Accepts requests for any actor in the cluster.
     package let service: ClusterService
-    /// Tracks the members' releases and raises the format version.
+    /// Tracks which software release each member runs, and upgrades the cluster's format version.
     package let formats: FormatDriver
     /// The address on which the mesh listens.
     package let meshAddress: MeshAddress

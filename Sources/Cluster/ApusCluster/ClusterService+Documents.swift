@@ -69,8 +69,8 @@ extension ClusterService {
         return all
     }
 
-    /// Fetches one owner's page. The wait has a timeout, because an owner that cannot reach its replicas
-    /// never responds.
+    /// Runs a list or search request on `node` and returns its page of results. Times out, because an owner
+    /// that cannot reach its replicas never responds.
     private func document(for body: PeerCall.Body, at node: NodeID) async throws(ActorError) -> Payload {
         let (outcomes, report) = AsyncStream<CallOutcome>.makeStream()
         let timer = Task { [limits] in
@@ -105,7 +105,8 @@ extension ClusterService: ActorSearching {
         (try? local.searchIndex.attributeSchemas) ?? [:]
     }
 
-    /// Queries all owners concurrently. Like `list`, it fails instead of omitting a partition.
+    /// Searches all owners concurrently and merges their results. Throws if any partition cannot be searched,
+    /// so that results are never incomplete.
     package func search(_ search: ActorSearch) async throws(ActorError) -> SearchResult {
         guard maps.formatVersion >= .v3 else { throw .searchNeedsUpgrade }
         if try search.filter.attentionReason() != nil, maps.formatVersion < .v4 {

@@ -11,7 +11,7 @@ final class RoutedSubscription: Sendable {
         case unattached
         case attaching
         case host(SubscriptionID)
-        /// Attached to another node, with this call ID.
+        /// Attached to an owner on another node. The value is the call ID in `PeerExchange`.
         case peer(UInt64)
         case over
     }
@@ -21,8 +21,8 @@ final class RoutedSubscription: Sendable {
     let actor: ActorAddress
     let deliver: @Sendable (EventDelivery) -> Void
     let attachment = Mutex(Attachment.unattached)
-    /// The position from which the next owner resumes, and whether the current owner is too old to support
-    /// positions.
+    /// `start` is the event position from which to resume after reattaching. `isNameOnly` is true if the
+    /// owner runs an older release that does not support positions.
     private let progress: Mutex<(start: EventStart, isNameOnly: Bool)>
 
     init(
@@ -38,7 +38,8 @@ final class RoutedSubscription: Sendable {
 
     var hasEnded: Bool { if case .over = attachment.withLock({ $0 }) { true } else { false } }
 
-    /// Claims the exclusive right to attach the subscription. Returns false unless it is detached.
+    /// Changes the state from `unattached` to `attaching`, so that only one caller attaches the subscription.
+    /// Returns false in any other state.
     func beginAttaching() -> Bool {
         attachment.withLock { place in
             guard case .unattached = place else { return false }
@@ -57,7 +58,7 @@ final class RoutedSubscription: Sendable {
         }
     }
 
-    /// The position to resume from, or nil if the owner accepts only an event name.
+    /// The event position to resume from, or nil if the owner's release does not support positions.
     var start: EventStart? { progress.withLock { $0.isNameOnly ? nil : $0.start } }
 
     func notify(_ delivery: EventDelivery) {
@@ -70,7 +71,8 @@ final class RoutedSubscription: Sendable {
 
     func resetFallback() { progress.withLock { $0.isNameOnly = false } }
 
-    /// Falls back to subscribing by event name only. Returns false if this fallback was already tried.
+    /// Makes the next attempt subscribe without a start position, for owners on an older release. Returns
+    /// false if this fallback was already tried.
     func fallBackToName() -> Bool {
         progress.withLock { progress in
             defer { progress.isNameOnly = true }
@@ -96,7 +98,8 @@ extension ClusterService {
         to event: String, of actor: ActorAddress, after position: String?,
         deliver: @escaping @Sendable (EventDelivery) -> Void
     ) throws(ActorError) -> SubscriptionID {
-        // All nodes have the same kinds, so the local host can validate the subscription immediately.
+        // Validate the kind and event name with a temporary local subscription. All nodes define the same
+        // actor kinds.
         if event != ClientWire.changesEvent {
             let probe = try local.subscribe(to: event, of: actor) { _ in }
             local.unsubscribe(probe)
@@ -169,7 +172,7 @@ extension ClusterService {
             to: subscription.event, of: subscription.actor, after: subscription.start?.lastPosition
         ) { [weak self, loop] delivery in
             guard let ending = delivery.ending else { return subscription.notify(delivery) }
-            // Post to the loop so that this runs after the pending call of `recordAttachment`.
+            // Post to the event loop so that `attach` records the attachment before `handleEnding` reads it.
             loop.post { [weak self] in self?.handleEnding(subscription, ending) }
         }
         return id.map { .host($0) }
@@ -182,7 +185,7 @@ extension ClusterService {
             return detach(subscription)
         }
         if error.isUnknownEvent, subscription.fallBackToName() {
-            // The owner may run an older release, which accepts only an event name.
+            // Retry without a start position, because an older release rejects positions as an unknown event.
             guard subscription.markDetached() else { return }
             return attach(subscription)
         }

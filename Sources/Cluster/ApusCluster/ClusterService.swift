@@ -98,8 +98,8 @@ package final class ClusterService: ActorService {
         return RequestToken(rawValue: id * UInt64(Self.stripeCount) + UInt64(stripe))
     }
 
-    /// Returns a redirect if the client routed the request with an outdated map (A60). If this node's entry
-    /// is not newer than the client's, a redirect could loop, so the request is forwarded instead.
+    /// Returns a redirect to the owner if the client used an outdated routing map (A60). Returns nil if this
+    /// node's entry for the partition is not newer than the client's, because a redirect could then loop.
     private func redirection(of request: ActorRequest) -> ActorError? {
         guard let epoch = request.assumedEpoch else { return nil }
         let partition = ring.partition(of: request.target)

@@ -41,7 +41,7 @@ final class ConsensusWriter: Sendable {
         if mustWake { queue.async { [self] in drainWrites() } }
     }
 
-    /// Runs other blocking disk work on the writer's queue.
+    /// Runs `body` on the writer's serial queue. Use it for disk I/O that must not block the mesh event loop.
     func perform(_ body: @escaping @Sendable () -> Void) { queue.async(execute: body) }
 
     /// Waits for pending writes and closes the store.

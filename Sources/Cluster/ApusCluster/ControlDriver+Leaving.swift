@@ -42,8 +42,9 @@ extension ControlDriver {
         return !others.isEmpty
     }
 
-    /// Proposes that this process be declared down, so that other nodes do not wait for it. The caller polls
-    /// this method. If the caller gives up, failure detection declares the process down later.
+    /// Proposes that this process be declared down, so that other nodes do not wait for it. Call it
+    /// repeatedly until it returns true. If the proposal never commits, failure detection declares the
+    /// process down later.
     ///
     /// - Returns: Whether the process is no longer registered.
     func announceShutdown() -> Bool {

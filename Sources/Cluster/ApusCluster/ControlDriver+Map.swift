@@ -18,8 +18,9 @@ extension ControlDriver {
         // Include the Raft configuration, because the map's voter list lags behind it.
         let members = Set(map.voters.voters + server.raft.configuration.voters).sorted()
         client.setVoters(members.map { ControlPeer(rawValue: $0.node.rawValue) })
-        // The mesh rejects a node ID that was issued but is no longer a member. Older maps do not record
-        // removed IDs, so also use the Raft state's last issued ID, unless that state is newer than `map`.
+        // Compute the highest issued node ID, so that the mesh can reject removed nodes. Maps from older
+        // releases do not record removed IDs, so also use the last ID issued in the Raft state, unless that
+        // state is newer than `map`.
         let isCovered = server.state.map.map { $0.version <= map.version } ?? false
         let issued = max(map.highestRemovedNode, NodeID(rawValue: isCovered ? server.state.lastNodeID : 0))
         transport.assumeIsolated { $0.update(members: map.nodes.map(\.id), issued: issued) }
@@ -39,8 +40,8 @@ extension ControlDriver {
         let record = PeerDirectory.Record(store: node.store, incarnation: node.disk.persistedIncarnation)
         transport.assumeIsolated { $0.updatePeer(node.id, record) }
         let text = node.profile.meshAddress
-        // A replacement node often reuses the lost node's address. Stop dialing that address, because this
-        // node would connect to itself.
+        // Stop dialing a down node that has this node's own address, to avoid connecting to this node itself.
+        // This happens when a replacement reuses a lost node's address.
         if node.liveness == .down, text == setup.registration.profile.meshAddress,
             !connectedNodes.contains(node.id)
         {

@@ -32,14 +32,15 @@ package actor ControlDriver: ControlPlane {
         var state: Raft.PersistentState
         /// The members to contact until the map supplies their addresses.
         var peers: [Peer]
-        /// Makes the automatic decisions while this node leads. If nil, only the operator makes decisions.
+        /// Decides on failovers and placement while this node is the Raft leader. If nil, the operator must
+        /// make these decisions.
         var controller: Controller?
         var seed: UInt64
         var logger: Logger
         /// Persists a newly issued incarnation. Called on a thread that may block.
         var persistIncarnation: @Sendable (NodeIncarnation) throws -> Void
-        /// Called when the process has registered. The callback receives the current map, because `onMap` is
-        /// only called if the map changes again.
+        /// Called when the process has registered with the control plane. Receives the current map, because
+        /// `onMap` reports only later changes.
         var onRegistered: @Sendable (NodeIncarnation, ClusterMap) -> Void
         var onMap: @Sendable (ClusterMap) -> Void
         /// Called when the handover of a local partition advances or is cancelled.
@@ -75,7 +76,7 @@ package actor ControlDriver: ControlPlane {
     weak var gossip: GossipDriver?
     /// The nodes that are currently connected on the control lane.
     var connectedNodes: Set<NodeID> = []
-    /// Nodes that have refused the last connection to their advertised address.
+    /// Nodes that refused the latest connection attempt to their advertised address.
     private(set) var nodesRefusingConnections: Set<NodeID> = []
     private var timer: MeshTimer?
     private(set) var hasEnded = false
@@ -113,7 +114,8 @@ package actor ControlDriver: ControlPlane {
 
     package func timeWithoutMajority() -> Duration? {
         let silence = Self.tickInterval * client.silentTicks
-        // Before registration, the map may come from this node's disk and can be of any age.
+        // Also report lost contact if registration has had no response for two seconds. Until registration,
+        // the map may be an outdated copy from disk.
         return client.isIsolated || client.instance == nil && silence >= .seconds(2) ? silence : nil
     }
 
@@ -231,7 +233,8 @@ package actor ControlDriver: ControlPlane {
                 perform(client.handle(.reply(try ControlReply.decode(frame.payload), from: from)))
             default:
                 let message = try Raft.Message.decode(frame.payload)
-                // A Raft member is identified by its disk. Ignore messages from or for another disk (R12).
+                // Ignore messages whose sender or recipient has the wrong store ID, because a node with a
+                // different disk is a different Raft member (R12).
                 guard message.to == setup.replica, message.from.node == peer.node,
                     message.from.store == peer.store
                 else { break }
@@ -282,7 +285,8 @@ package actor ControlDriver: ControlPlane {
         deliverLocalMessages()
     }
 
-    /// Delivers this node's messages to itself until none remain.
+    /// Delivers the queued messages between this node's `ControlClient` and `ControlServer`, including any
+    /// that the delivery produces.
     func deliverLocalMessages() {
         while !localMessages.isEmpty, !hasEnded {
             let packets = localMessages

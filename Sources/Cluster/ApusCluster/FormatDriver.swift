@@ -4,7 +4,8 @@ import ApusMesh
 import ApusStorage
 import Logging
 
-/// Drives `FormatUpgrade` on the event loop of the mesh.
+/// Upgrades the cluster's format version once all members support a newer one. Performs the I/O for the
+/// `FormatUpgrade` state machine, on the mesh event loop.
 package actor FormatDriver {
     private static let tickInterval = Duration.milliseconds(200)
 
@@ -48,7 +49,7 @@ package actor FormatDriver {
         timer = nil
     }
 
-    /// Starts raising the version to the newest version that all members support.
+    /// Starts upgrading the cluster to the newest format version that all members support.
     package func requestUpgrade() { upgrade.request() }
 
     func receive(_ frame: Frame, from peer: MeshPeer) {
@@ -85,7 +86,7 @@ package actor FormatDriver {
             let frame = Frame(ClusterFrames.formatStatus, status.encoded())
             transport.assumeIsolated { _ = $0.send(frame, to: node, on: .control) }
         case .mark(let version):
-            // This blocks the loop for one small synced write, once for each version.
+            // Blocking the event loop is acceptable here: this is one small synced write per format upgrade.
             do throws(StoreError) { try store.mark(with: version) } catch {
                 guard error != .closed else { return }
                 let failure = MemberFailure.store(error)

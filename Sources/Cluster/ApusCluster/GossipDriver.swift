@@ -49,7 +49,8 @@ package actor GossipDriver {
         swim?.isSuspected(node, incarnation) ?? false
     }
 
-    /// Whether no peer responds. The fault is then probably local, and the views are unreliable.
+    /// Whether all peers have stopped responding. If so, the fault is probably on this node, and `views()` is
+    /// unreliable.
     package var isIsolated: Bool { swim?.isIsolated ?? false }
 
     // MARK: Events

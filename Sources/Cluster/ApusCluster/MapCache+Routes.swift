@@ -41,7 +41,8 @@ extension MapCache {
         _ id: UInt64, after version: UInt64?, _ continuation: CheckedContinuation<Void, Never>
     ) {
         let isOver = routeIndex.withLock { state in
-            // A missing entry means that the wait timed out or was cancelled before it began.
+            // Return without waiting if the waiter already timed out or was cancelled, too many clients are
+            // waiting, or changes are available.
             guard state.waiters[id] != nil, state.waiters.count <= Self.routeWaitersMax,
                 !state.index.hasChanges(after: version)
             else {

@@ -35,7 +35,8 @@ package final class MapCache: Sendable {
 
     private let format = Atomic<UInt8>(FormatVersion.v1.rawValue)
 
-    /// The cluster's format version, or the oldest version before this node has a map. It never decreases.
+    /// The cluster's format version, which never decreases. It is version 1 until this node receives a
+    /// partition map.
     package var formatVersion: FormatVersion { FormatVersion(rawValue: format.load(ordering: .relaxed)) }
 
     package var map: ClusterMap? { state.withLock { $0.map } }

@@ -16,12 +16,13 @@ final class MemberEnvironment: ReplicaEnvironment {
     private let control: ControlDriver
     private let snapshots: SnapshotDriver
     private let logger: Logger
-    /// Receives the outcomes of proposals.
+    /// The loop to notify when the control plane accepts or rejects an in-sync set change.
     weak var replicas: ReplicaLoop?
     private var mustWakeJournal: Bool = false
     /// The events to deliver to the host at the end of the round.
     private var events: [PartitionEvent] = []
-    /// The callbacks that wait for an epoch confirmation, by read number.
+    /// The callbacks of reads that are waiting for the followers to confirm that this node still owns the
+    /// partition, keyed by read number.
     private var pendingReads: [UInt64: [@Sendable (Bool) -> Void]] = [:]
     private var nextRead: UInt64 = 1
 
@@ -49,8 +50,9 @@ final class MemberEnvironment: ReplicaEnvironment {
         if store.enqueue(writes, batch: batch) { mustWakeJournal = true }
     }
 
-    /// Wakes the journal thread after the round's frames are written to their sockets. A commit waits longest
-    /// for the followers, and the journal thread could preempt this thread before it has sent their records.
+    /// Wakes the journal thread after this round's frames have been written to their sockets. Replication is
+    /// the slowest part of a commit, so the journal thread must not preempt this thread before the records
+    /// are sent.
     func wakeJournalAfterSending() {
         guard exchange(&mustWakeJournal, with: false) else { return }
         transport.loop.thread.atEndOfRound { [store] in store.wakeJournal() }
@@ -106,8 +108,8 @@ final class MemberEnvironment: ReplicaEnvironment {
         }
     }
 
-    /// Proposes a replica with a newer log as the owner (R20). The outcome is ignored, because the local
-    /// replica retries.
+    /// Proposes transferring ownership to `instance`, whose log is newer than the local log (R20). Ignores
+    /// the outcome, because the local replica repeats the proposal if necessary.
     func handOver(_ partition: PartitionID, to instance: NodeIncarnation, by command: Command) {
         logger.warning(
             """
@@ -143,7 +145,8 @@ final class MemberEnvironment: ReplicaEnvironment {
 
     // MARK: Reads
 
-    /// Registers callbacks for an epoch confirmation, and returns the read number to pass to `completeRead`.
+    /// Stores the callbacks of reads that wait for ownership to be confirmed. Returns the read number to pass
+    /// to `completeRead`.
     func registerRead(_ replies: [@Sendable (Bool) -> Void]) -> UInt64 {
         defer { nextRead += 1 }
         pendingReads[nextRead] = replies
@@ -154,7 +157,6 @@ final class MemberEnvironment: ReplicaEnvironment {
         completeRead(read, isConfirmed)
     }
 
-    /// Fails all pending confirmations.
     func failPendingReads() { for read in pendingReads.keys.sorted() { completeRead(read, false) } }
 
     private func completeRead(_ read: UInt64, _ isConfirmed: Bool) {

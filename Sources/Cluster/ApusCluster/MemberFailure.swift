@@ -61,7 +61,7 @@ package enum MemberFailure: Error, Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// Why a proposal to the control plane has no outcome.
+/// An error thrown when a control plane proposal is neither confirmed nor rejected.
 package enum ControlFailure: Error, Hashable, Sendable, CustomStringConvertible {
     /// The proposal was sent, and may or may not be applied.
     case unknownOutcome

@@ -14,7 +14,6 @@ package struct MemberTraffic: Hashable, Sendable, Codable {
 }
 
 extension ClusterMember {
-    /// This process's traffic counters.
     package var traffic: MemberTraffic {
         MemberTraffic(
             records: replicas.inbox.recordsTotal.load(ordering: .relaxed),

@@ -34,7 +34,8 @@ actor MeshCarrier: PartitionCarrier {
         self.maps = maps
         self.localNode = me
         self.logger = logger
-        // Start at a random ID, so that a response to an earlier process of this node matches no batch.
+        // Start at a random ID, so that a late response to a batch sent before a restart cannot match a new
+        // batch.
         nextID = seed << 24
     }
 

@@ -8,7 +8,8 @@ import Synchronization
 /// Dispatches events from the mesh and the control plane to the member's drivers. The drivers share the mesh
 /// event loop, so the calls are synchronous.
 final class MeshEventRouter: Sendable {
-    /// A class, so that dispatching a frame retains one object instead of every driver.
+    /// The drivers that receive events. They are grouped in a class so that dispatching a frame retains only
+    /// one object.
     private final class MemberDrivers: Sendable {
         let control: ControlDriver
         let replicas: ReplicaLoop
@@ -45,12 +46,13 @@ final class MeshEventRouter: Sendable {
     private func checkForRejection(_ reason: LinkCloseReason, _ drivers: MemberDrivers) {
         guard case .refusedByPeer(let refusal) = reason else { return }
         switch refusal.code {
-        // Incarnations only increase, so a later process of this node has registered.
+        // The peer knows a higher incarnation, so a newer process has replaced this one.
         case .oldIncarnation: reportRejection(.replaced(refusal.message))
-        // Node IDs are never reused, so a removed node cannot return.
+        // Removal is permanent, because node IDs are never reused.
         case .removed: reportRejection(.removed(refusal.message))
-        // Only an unregistered process stops. A registered process may be rejected because another process,
-        // started from a copy of its data directory, connected while its own connection was down.
+        // Stop only if this process has not registered. A registered process is the original, and can get
+        // this rejection if a process with a copy of its data directory connected while its own link was
+        // down.
         case .runsElsewhere where drivers.control.assumeIsolated({ $0.instance }) == nil:
             reportRejection(.alreadyRuns(refusal.message))
         default: break

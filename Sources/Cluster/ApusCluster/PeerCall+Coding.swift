@@ -2,8 +2,8 @@ import ApusBase
 import ApusClusterCore
 import ApusProtocol
 
-/// The wire encoding of requests, replies and errors between nodes. Payloads are JSON that the receiving
-/// gateway has validated.
+/// The wire encoding of requests, replies and errors between nodes. Request payloads are JSON, already
+/// validated by the gateway that accepted the client's request.
 extension ByteWriter {
     mutating func request(_ request: ActorRequest) {
         address(request.target)
@@ -60,7 +60,8 @@ extension ByteWriter {
             byte(11)
             string(id)
             varint(offset)
-        // Other operations are sent as reserved actions, so that an older node can decode and reject them.
+        // Encode all other operations as actions with reserved names, so that a node on an older release can
+        // decode and reject them.
         default: self.operation(.action(operation.definition.action, input: operation.input))
         }
     }
@@ -156,8 +157,8 @@ extension ActorRequest {
     /// Returns the request without the fields that nodes at `version` cannot decode.
     func downgraded(to version: FormatVersion) -> ActorRequest {
         var request = self
-        // Before version 4, send a placeholder action that every node rejects as unknown.
-        // `mappingUpgradeErrors` then converts that rejection to `upgradePending`.
+        // Format versions before 4 have no blob operations, so send a placeholder action that every node
+        // rejects as unknown. `mappingUpgradeErrors` converts that rejection to `upgradePending`.
         if version < .v4, case .blob = operation { request.operation = .action("apus:blob", input: .null) }
         guard version < .v3 else { return request }
         (request.caller, request.context, request.actorTrace, request.stream) = (nil, nil, nil, nil)

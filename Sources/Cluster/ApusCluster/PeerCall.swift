@@ -5,8 +5,8 @@ import ApusProtocol
 ///
 /// Layout: `version u8 | id varint | kind u8 | body`.
 ///
-/// Version 2 requires format version 3. It adds the context and the start of a streamed reply to a request,
-/// and adds `credit` and `search`. A call that needs none of these is written as version 1.
+/// Encoding version 2 adds the request's origin, `stream`, and the `credit` and `search` calls. It requires
+/// cluster format version 3, so calls that use none of these are encoded as version 1.
 package struct PeerCall: Sendable {
     package enum Body: Sendable {
         case request(ActorRequest)
@@ -24,14 +24,16 @@ package struct PeerCall: Sendable {
     }
 
     package static let version: UInt8 = 2
-    /// The largest valid credit: larger than any window, but small enough that sums cannot overflow.
+    /// The maximum flow-control credit, in bytes. It exceeds any stream's window, but is small enough that
+    /// adding credits cannot overflow.
     static let creditMax = 1 << 30
     static let listMax = 1_000
 
     /// The call ID, which is unique within the calling process.
     package var id: UInt64
     package var body: Body
-    /// The initial credit and position of a streamed reply, or nil if the caller does not accept one.
+    /// The initial flow-control credit and resume position for a streamed reply, or nil if the caller does
+    /// not accept streamed replies.
     package var stream: StreamStart?
 
     package init(id: UInt64, body: Body, stream: StreamStart? = nil) {
@@ -151,7 +153,8 @@ package struct PeerResponse: Sendable {
     package enum Body: Sendable {
         case reply(ActorReply)
         case failure(ActorError)
-        /// A subscription event. It has a position only if the subscription specified a start.
+        /// An event for a subscription. `at` is the event's position, and is nil unless the subscription
+        /// included an `EventStart`.
         case event(Payload, at: String? = nil, isPartial: Bool = false)
         /// Ends a subscription.
         case ending(ActorError)

@@ -18,7 +18,7 @@ actor PeerExchange {
         func end(_ error: ActorError) { deliver(EventDelivery(ending: error, event: event, of: actor)) }
     }
 
-    /// The state that this node keeps for serving one peer.
+    /// The subscriptions and unsent responses that this node holds for one calling peer.
     private struct PeerServingState {
         var subscriptions: [UInt64: SubscriptionID] = [:]
         /// Responses that did not fit into the send queue: at most one per call or subscription, and one
@@ -35,8 +35,8 @@ actor PeerExchange {
     private var remoteSubscriptions: [UInt64: RemoteSubscription] = [:]
     private var servingStates: [NodeID: PeerServingState] = [:]
     private var streams = PeerStreams()
-    /// Credits and cancellations that did not fit into the send queue. Dropping them would stall or leak a
-    /// stream.
+    /// `credit` and `abandon` calls to retry because the send queue was full. Dropping them would stall or
+    /// leak a stream.
     private var unsentCalls: [NodeID: [PeerCall]] = [:]
 
     init(_ transport: MeshTransport, host: any ActorService, seed: UInt64, logger: Logger) {
@@ -62,8 +62,8 @@ actor PeerExchange {
         }
         let id = callTable.allocateID()
         let stream: (any ReplyStream)? = if case .request(let request) = body { request.stream } else { nil }
-        // Forward only credit signals. A close signal needs no handling here, because the router then
-        // abandons the call.
+        // Forward the client's flow-control credits to the owner. Ignore the close signal, because
+        // `CallRouter` cancels the call when the stream closes.
         let start = stream?.attach { [weak self, loop] signal in
             guard case .credit(let credit) = signal else { return }
             loop.post { [weak self] in self?.assumeIsolated { $0.grant(credit, to: id) } }
@@ -201,8 +201,8 @@ actor PeerExchange {
         for node in map.nodes where !node.isUp { dropPeer(node.id) }
     }
 
-    /// Ends all calls to and from a node. The node's own calls fail with `moved`, because it may still be
-    /// connected, for example while it joins.
+    /// Ends all calls to and from `node`. Incoming calls get a `moved` response, because the node may still
+    /// be connected and waiting, for example while it joins.
     private func dropPeer(_ node: NodeID) {
         let loss = callTable.dropPeer(node)
         streams.dropPeer(node)
@@ -239,8 +239,8 @@ actor PeerExchange {
                 return respond(id, .failure(.overloaded), to: node)
             }
             if let start = call.stream { request.stream = serveStream(id, start, for: node) }
-            // The host rejects requests for partitions that this node does not own. They are not forwarded
-            // again.
+            // Submit directly to the local host, so that the request cannot be forwarded again. The host
+            // rejects it if this node does not own the partition.
             let token = host.submit(request) { [weak self, loop] result in
                 loop.post { [weak self] in
                     self?.assumeIsolated { $0.completeIncomingCall(id, result, for: node) }

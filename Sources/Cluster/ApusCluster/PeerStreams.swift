@@ -1,7 +1,7 @@
 import ApusBase
 import ApusProtocol
 
-/// The streamed replies that travel between this node and the others, in both directions.
+/// Tracks the streamed replies that this node receives from peers and sends to peers.
 struct PeerStreams {
     /// The client reply streams of the calls that this node forwarded, by call ID.
     private var forwardedStreams: [UInt64: (node: NodeID, stream: any ReplyStream)] = [:]

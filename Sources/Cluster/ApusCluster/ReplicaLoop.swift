@@ -13,8 +13,8 @@ import Synchronization
 /// changes and ticks. It then performs the resulting rounds of effects in `MemberEnvironment`, with the same
 /// code as the simulator. `Replica` describes the protocol.
 actor ReplicaLoop {
-    /// The maximum number of unsynced batches whose start times are tracked. Beyond it, sync latency is
-    /// approximate.
+    /// The maximum size of `unsyncedBatches`. Additional batches are not timed, which makes the measured sync
+    /// latency approximate.
     private static let unsyncedMax = 1_024
 
     /// The timer interval, which matches the control plane's tick. It also drives retransmission.
@@ -26,7 +26,8 @@ actor ReplicaLoop {
     nonisolated let inbox: ReplicaWorkQueue
     private nonisolated let listener = Mutex<Listener?>(nil)
 
-    /// Wraps the closure, because a bare closure in a `Mutex` gains a reabstraction thunk on every access.
+    /// Boxes the event callback. A closure stored directly in a `Mutex` is wrapped in another reabstraction
+    /// thunk on every access.
     private struct Listener: Sendable {
         var onEvents: @Sendable ([PartitionEvent]) -> Void
     }
@@ -48,11 +49,12 @@ actor ReplicaLoop {
     private var lastTickTime: Duration?
     /// The number of ticks so far. `releaseRound` is derived from it.
     private(set) var ticks: UInt64 = 0
-    /// The responsiveness of the disk and the event loop.
+    /// Measures disk sync latency and event loop lag for this node's health score.
     private(set) var health = HealthMeter()
     private var timer: MeshTimer?
     private let settings: ReplicationSettings
-    /// The replication rules to enforce. Only tests disable any.
+    /// The safety rules of the replication protocol. Tests disable individual rules; production enforces all
+    /// of them.
     private let rules: ReplicationRules
 
     /// Creates the loop. `store` must be opened for replication and not yet started.
@@ -107,8 +109,8 @@ actor ReplicaLoop {
         environment.failPendingReads()
     }
 
-    /// Creates the replicas after registration. It applies `map` first, so that they know the current epochs
-    /// before they respond (R12).
+    /// Creates the replicas once this process has registered. Applies `map` before any buffered frames, so
+    /// that the replicas know the current epochs before they respond (R12).
     func didRegister(_ instance: NodeIncarnation, _ map: ClusterMap) {
         let replicas = recoveredLogs.enumerated().map { number, recovered in
             let log = recovered.log
@@ -175,8 +177,8 @@ actor ReplicaLoop {
         lastTickTime = time
         let health = health
         control.assumeIsolated { $0.recordHealth(health) }
-        // Tick the replicas at half rate: there are hundreds of them, and their timeouts are hundreds of
-        // milliseconds.
+        // Tick the replicas only on every second tick to save CPU. There are hundreds of replicas, and their
+        // timeouts are hundreds of milliseconds.
         ticks += 1
         if !ticks.isMultiple(of: 2) { replication?.handleAll(.tick, now: now) }
         snapshots.assumeIsolated { $0.handleTick() }
@@ -187,7 +189,7 @@ actor ReplicaLoop {
     private func batchSynced(_ batch: UInt64) {
         let time = EventLoop.now
         guard let last = unsyncedBatches.lastIndex(where: { $0.batch <= batch }) else { return }
-        // These batches were synced together. Measure the first, which has waited longest.
+        // One sync covered all batches up to `last`. Record the latency of the oldest batch.
         health.recordSync(latency: time - unsyncedBatches[0].since)
         unsyncedBatches.removeSubrange(...last)
     }
@@ -211,7 +213,8 @@ actor ReplicaLoop {
         finishRound()
     }
 
-    /// Requests one epoch confirmation per partition for a batch of reads.
+    /// Asks the replicas to confirm that this node still owns the partitions being read. Reads of the same
+    /// partition share one confirmation.
     private func confirmReads(_ wanted: [(partition: PartitionID, reply: @Sendable (Bool) -> Void)]) {
         var replies: [PartitionID: [@Sendable (Bool) -> Void]] = [:]
         for read in wanted { replies[read.partition, default: []].append(read.reply) }

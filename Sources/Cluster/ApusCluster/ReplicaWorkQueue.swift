@@ -7,12 +7,13 @@ import Synchronization
 /// Passes work from other threads to the `ReplicaLoop`: records from the shards, and results from the
 /// journal. Work accumulates until the loop takes it, so one wake-up handles many items.
 final class ReplicaWorkQueue: Sendable {
-    /// The accumulated work.
+    /// The work that has been queued since the last call to `take()`.
     struct Content {
         var records: [SealedRecord] = []
         var recordBytes = 0
         var reads: [(partition: PartitionID, reply: @Sendable (Bool) -> Void)] = []
-        /// The latest synced batch, or 0 if there is none to report.
+        /// The number of the latest journal batch that was synced, or 0 if none was synced since the last
+        /// `take()`.
         var persistedBatch: UInt64 = 0
         var logReadEvents: [(partition: PartitionID, event: ReplicaEvent)] = []
     }
@@ -27,7 +28,8 @@ final class ReplicaWorkQueue: Sendable {
     private let loop: EventLoop
     private let listener = Mutex<Listener?>(nil)
 
-    /// Wraps the closure, because a bare closure in a `Mutex` gains a reabstraction thunk on every access.
+    /// Boxes the wake-up callback. A closure stored directly in a `Mutex` is wrapped in another reabstraction
+    /// thunk on every access.
     private struct Listener: Sendable {
         var wake: @Sendable () -> Void
     }

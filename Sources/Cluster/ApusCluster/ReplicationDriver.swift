@@ -25,8 +25,8 @@ package final class ReplicationDriver: StoreOnDisk {
     /// a member.
     init(_ replicas: ReplicaLoop, maps: MapCache, formats: FormatVersions) throws(StoreError) {
         self.maps = maps
-        // Version 2 data proves that the cluster runs release 0.2 or newer, even if the partition map has an
-        // older format version.
+        // Use version 2 if the store already contains version 2 data. Such data proves that the cluster runs
+        // release 0.2 or newer, even if the partition map still reports version 1.
         if formats.version < .v2, try replicas.store.containsVersion2Data() {
             versionInUse = .v2
         } else {

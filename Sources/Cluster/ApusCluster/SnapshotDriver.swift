@@ -15,8 +15,8 @@ actor SnapshotDriver {
     struct ReplicaCallbacks: Sendable {
         /// Returns whether the local replica needs the snapshot, and whether the replica's data is damaged.
         var checkOffer: @Sendable (SnapshotHeader) -> (isWanted: Bool, isDamaged: Bool)
-        /// Reports a complete, verified snapshot. The receiver of this call must then call `install` or
-        /// `discard`.
+        /// Called when a snapshot has been fully received and verified. The replica must respond by calling
+        /// `install` or `discard`.
         var onComplete: @Sendable (SnapshotHeader) -> Void
         /// Reports whether `install` succeeded.
         var onInstallFinished: @Sendable (SnapshotHeader, Bool) -> Void
@@ -29,8 +29,8 @@ actor SnapshotDriver {
         var outgoingMax = 2
         /// The maximum number of concurrent incoming snapshots. Others are rejected as busy.
         var incomingMax = 4
-        /// The number of ticks for which the journal retains the records that follow an installed snapshot,
-        /// so that the replica can catch up.
+        /// How long, in ticks, the owner's journal keeps the records after a snapshot once a replica has
+        /// installed it. The replica needs these records to catch up.
         var pinTicks = 1_200
         /// The delay before a failed transfer is retried.
         var retryDelay = Duration.seconds(1)
@@ -105,8 +105,8 @@ actor SnapshotDriver {
         exportNext()
     }
 
-    /// Returns whether the bulk lane is connected. A transfer to a disconnected node stays queued and
-    /// occupies no slot.
+    /// Returns whether the bulk lane to `node` is connected. Transfers to a disconnected node stay queued and
+    /// do not count toward `outgoingMax`.
     private func isLinked(_ node: NodeID) -> Bool {
         transport.assumeIsolated { $0.peer(node, on: .bulk) != nil }
     }
@@ -242,7 +242,8 @@ actor SnapshotDriver {
 
     private func beginReceiving(_ header: SnapshotHeader, from node: NodeID) -> SnapshotReply.Rejection? {
         guard let need = replicas?.checkOffer(header), need.isWanted else { return .notWanted }
-        // This offer is newer or from a new owner, so the previous transfer will never complete.
+        // Cancel any unfinished transfer of this partition. The new offer supersedes it, so it would never
+        // complete.
         if let old = incoming[header.partition], !old.isComplete {
             incoming[header.partition] = nil
             old.writer.cancel()
@@ -312,7 +313,6 @@ actor SnapshotDriver {
 
     /// Installs a complete snapshot, ordered after all pending journal writes.
     func install(_ partition: PartitionID) {
-        // A complete snapshot stays in `incoming` until it is installed or discarded.
         guard let stream = incoming[partition], stream.isComplete else { return }
         let header = stream.receiver.header
         stream.writer.install { [weak self, loop] result in

@@ -3,7 +3,8 @@ struct Log: Sendable {
     /// The position just before the first retained entry.
     private(set) var base: Raft.Position
     private var entries: [Raft.Entry]
-    /// Each configuration and the index at which it took effect. Never empty: the first is the snapshot's.
+    /// The membership configurations in log order, each with the index at which it took effect. The first
+    /// element always exists and comes from the snapshot.
     private var configurations: [(index: Raft.Index, configuration: Raft.Configuration)]
 
     /// Creates a log from stored state. `entries` must be consecutive. They may overlap the snapshot, but
@@ -30,7 +31,7 @@ struct Log: Sendable {
         return entries[Int(index - base.index) - 1].term
     }
 
-    /// The members as of the end of the log, committed or not.
+    /// The latest membership configuration in the log, even if it is not yet committed.
     var configuration: Raft.Configuration { configurations[configurations.count - 1].configuration }
     var configurationIndex: Raft.Index { configurations[configurations.count - 1].index }
 

@@ -11,7 +11,7 @@ package struct Mutations: OptionSet, Hashable, Sendable {
     package static let commitsOlderTerms = Mutations(rawValue: 1 << 2)
     /// A voter forgets that it voted in the term.
     package static let votesTwice = Mutations(rawValue: 1 << 3)
-    /// A vote goes to a candidate whose log is behind.
+    /// A voter grants its vote to a candidate whose log is older than its own.
     package static let votesForShorterLogs = Mutations(rawValue: 1 << 4)
     package static let noPreVote = Mutations(rawValue: 1 << 5)
     /// A leader does not step down when it loses contact with a quorum.
@@ -28,7 +28,7 @@ package struct Mutations: OptionSet, Hashable, Sendable {
     package static let changesInParallel = Mutations(rawValue: 1 << 11)
     /// Voters are identified by node only, ignoring the store.
     package static let ignoresStores = Mutations(rawValue: 1 << 12)
-    /// A follower truncates its log on an append whose entries it already has.
+    /// A follower truncates its log even when the appended entries match those it already has.
     package static let truncatesMatching = Mutations(rawValue: 1 << 13)
     /// A follower commits entries that are not known to match the leader's log.
     package static let commitsUnmatched = Mutations(rawValue: 1 << 14)

@@ -11,7 +11,7 @@ struct Persistence: Sendable {
         var message: Raft.Message
     }
 
-    /// The end of the log on disk.
+    /// The index of the last log entry that is synced to disk.
     private(set) var durableIndex: Raft.Index
     private var lastIssuedWrite: UInt64 = 0
     private var lastCompletedWrite: UInt64 = 0
@@ -89,8 +89,8 @@ struct Persistence: Sendable {
 
     mutating func hold(_ message: Raft.Message) { newlyHeldMessages.append(message) }
 
-    /// Returns the held messages whose writes are durable. While a write is pending, new messages beyond
-    /// `heldMax` are dropped.
+    /// Removes and returns the held messages whose required writes are now durable. If a write is pending and
+    /// `heldMax` messages are already held, drops the current event's messages.
     mutating func releaseMessages(heldMax: Int) -> [Raft.Message] {
         for message in newlyHeldMessages
         where heldMessages.count < heldMax || lastCompletedWrite == lastIssuedWrite {

@@ -2,7 +2,8 @@
 struct Progress: Sendable {
     /// How the leader currently sends entries to the follower.
     enum Mode: Sendable {
-        /// Sends one append at a time until the last matching entry is found.
+        /// Searches for the last entry that both logs share, with one append at a time. `sent` is true while
+        /// an append awaits its response.
         case probe(sent: Bool)
         /// Pipelines appends. `inFlight` has the last index of each unacknowledged append, in ascending
         /// order.
@@ -29,7 +30,7 @@ struct Progress: Sendable {
     var mode = Mode.probe(sent: false)
     /// The ticks since the follower last responded. Very large if it never has.
     var silentTicks = Int.max >> 1
-    /// The last confirmation round to which the follower responded.
+    /// The latest leadership confirmation round that the follower has acknowledged. See `ReadQueue`.
     var round: UInt64 = 0
     /// The last commit index sent to the follower.
     var commitSent: Raft.Index = 0

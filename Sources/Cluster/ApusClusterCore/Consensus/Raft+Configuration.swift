@@ -10,7 +10,7 @@ extension Raft {
         /// The non-voting members, in ascending order.
         package private(set) var learners: [Member]
 
-        /// The configuration of a disk that has never been part of a group.
+        /// The configuration of a replica that has never joined a Raft group.
         package static let empty = Configuration(sortedVoters: [], sortedLearners: [])
 
         /// Returns nil if there are too many members, or if a node appears twice, even with different stores.

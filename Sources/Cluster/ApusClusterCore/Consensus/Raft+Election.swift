@@ -2,7 +2,8 @@
 struct Ballot: Sendable {
     var votesFor: [Raft.Member] = []
     var votesAgainst: [Raft.Member] = []
-    /// The write that persists the candidate's own vote. The vote counts only after this write completes.
+    /// The number of the disk write that stores the candidate's vote for itself. The vote counts only after
+    /// this write completes.
     var selfVoteWrite: UInt64 = 0
 
     mutating func recordVote(_ member: Raft.Member, granted isGranted: Bool) {
@@ -96,8 +97,8 @@ extension Raft {
         last >= log.last || mutations.contains(.votesForShorterLogs)
     }
 
-    /// Whether this disk has ever been part of the group. An empty disk must not vote, because it has no log
-    /// to compare.
+    /// Whether this replica has ever stored a group configuration. A replica with an empty disk must not
+    /// vote, because it has no log to compare with the candidate's.
     private var hasConfiguration: Bool {
         configuration != .empty || mutations.contains(.ignoresStores)
     }

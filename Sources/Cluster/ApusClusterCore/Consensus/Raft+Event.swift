@@ -6,14 +6,16 @@ extension Raft {
         case message(Message)
         /// Appends commands to the log. Commands in one event are replicated as a batch.
         case propose([Proposal])
-        /// Requests a linearizable read. The token is returned once all entries committed so far are applied.
+        /// Requests a linearizable read. The token appears in `Output.reads` once all entries committed
+        /// before the request are applied.
         case read(token: UInt64)
         case change(token: UInt64, Change)
         /// Transfers leadership to another voter without waiting for an election timeout.
         case transfer(token: UInt64, to: Member)
-        /// Compacts the log. `state` is the state machine's state after applying the entry at the index.
+        /// Replaces the log up to and including the given index with a snapshot. `state` is the encoded state
+        /// machine at that index.
         case compact(through: Index, state: [UInt8])
-        /// Reports that this write and all earlier writes are synced to disk.
+        /// Reports that all writes up to and including the given `Write.number` are synced to disk.
         case persisted(UInt64)
     }
 
@@ -44,7 +46,7 @@ extension Raft {
         case notALearner
         /// The learner lacks entries that are committed.
         case learnerBehind
-        /// The node is a member already, perhaps under another store, which must be removed first.
+        /// The node is already a member. To add it with a new store, first remove the existing member.
         case nodeIsAMember
         case tooManyMembers
         /// The target is the leader. To remove it, transfer leadership first.

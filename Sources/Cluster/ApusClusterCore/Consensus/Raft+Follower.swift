@@ -4,8 +4,8 @@ extension Raft {
         var previous = append.previous
         var entries = append.entries[...]
         if previous.index < commitIndex {
-            // Every leader has all committed entries, so skip that prefix. Still verify the retained part,
-            // because a leader that contradicts it is faulty.
+            // Skip the entries that are already committed here. Compare their terms with the local log first,
+            // because a mismatch means that the leader is faulty.
             let known = entries.prefix(Int(min(commitIndex - previous.index, Index(entries.count))))
             for entry in known where log.term(at: entry.index).map({ $0 != entry.term }) ?? false {
                 fault = .committedEntryContradicted(entry.index)
@@ -58,8 +58,8 @@ extension Raft {
         persistence.append(at: entry.index)
     }
 
-    /// Responds once all pending writes are durable. This also applies to duplicates, whose originals may not
-    /// be synced yet (R10).
+    /// Responds to an append once all pending writes are durable. Responses to duplicate appends also wait,
+    /// because the entries may not be synced yet (R10).
     mutating func sendAppendResponse(_ leader: Member, _ result: AppendResponse.Result, _ round: UInt64) {
         send(.appendResponse(AppendResponse(result: result, round: round)), to: leader, afterSync: true)
     }

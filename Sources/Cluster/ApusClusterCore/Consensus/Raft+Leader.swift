@@ -21,8 +21,8 @@ struct Leadership: Sendable {
     struct PendingVoterChange: Sendable {
         var token: UInt64
         var change: Raft.Change
-        /// The confirmation round that started with the request. A response to it shows that the member is
-        /// still alive.
+        /// The heartbeat round that started when the change was requested. Only members that acknowledge this
+        /// round or a later one count as reachable.
         var round: UInt64
         var elapsedTicks = 0
     }

@@ -70,8 +70,8 @@ extension Raft {
         case .remove(let member):
             guard member != id else { return .isLeader }
             guard configuration.isVoter(member) else { return nil }
-            // The remaining voters must commit the removal. If too few of them are active, the group is
-            // blocked, even if the removed voter returns.
+            // Require an active majority of the remaining voters, because only they can commit the removal.
+            // Otherwise the group would be blocked, even if the removed voter is reachable.
             let remaining = configuration.voters.count - 1
             // Skip the liveness check under this test mutation, which needs the leader to act before any
             // follower has responded.
@@ -86,7 +86,8 @@ extension Raft {
             guard progress.match >= commitIndex, progress.silentTicks <= settings.electionTicks else {
                 return .learnerBehind
             }
-            // The promotion may enlarge the quorum, which the active voters must still reach.
+            // Require the active voters, including the promoted member, to be a majority of the enlarged
+            // group.
             return activeVoterCount() + 1 > (configuration.voters.count + 1) / 2 ? nil : .quorumSilent
         }
     }

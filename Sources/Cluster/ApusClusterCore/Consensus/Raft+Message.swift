@@ -19,8 +19,8 @@ extension Raft {
             /// Asks whether the receiver would vote for a candidate whose log ends at `last`.
             case preVote(last: Position)
             case preVoteResponse(granted: Bool)
-            /// Requests a vote. If `transfer` is true, the leader initiated the election, so voters with an
-            /// active leader take part.
+            /// Requests a vote. `transfer` is true for a leadership transfer, in which voters respond even
+            /// though they have an active leader.
             case vote(last: Position, transfer: Bool)
             case voteResponse(granted: Bool)
             /// Replicates entries. An empty append is a heartbeat, which still checks that the logs match.
@@ -38,7 +38,8 @@ extension Raft {
         package var previous: Position
         package var entries: [Entry]
         package var commit: Index
-        /// The leader's latest confirmation round, which the response echoes.
+        /// The number of the leader's latest leadership confirmation round (see `ReadQueue`). The response
+        /// echoes it.
         package var round: UInt64
 
         package init(previous: Position, entries: [Entry], commit: Index, round: UInt64) {

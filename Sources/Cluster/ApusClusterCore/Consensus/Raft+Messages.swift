@@ -47,7 +47,8 @@ extension Raft {
         guard message.term > term else { return true }
         switch message.body {
         case .preVote, .vote(_, transfer: false):
-            // A partitioned or removed member must not disrupt voters that have an active leader.
+            // Ignore the vote request while a leader is active, so that a partitioned or removed member
+            // cannot force an election.
             if hasActiveLeader, !mutations.contains(.votesDespiteLeader) { return false }
             if case .preVote = message.body { return true }
             becomeFollower(message.term, leader: nil)

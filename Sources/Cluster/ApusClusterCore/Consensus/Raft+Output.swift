@@ -1,20 +1,21 @@
 extension Raft {
     /// The effects that the driver must perform after an event.
     package struct Output: Hashable, Sendable {
-        /// A write to persist in one transaction, in order of `number`. Report its completion with
-        /// `persisted`.
+        /// The changes to persist in one transaction. The driver must perform writes in `number` order and
+        /// report each with `Event.persisted`.
         package var write: Write?
         /// Messages to send immediately. A message that depends on a write appears only after that write is
         /// durable.
         package var messages: [Message] = []
-        /// Replaces the state machine's state, before anything in `committedEntries` is applied.
+        /// A snapshot from which the driver must restore the state machine before it applies
+        /// `committedEntries`.
         package var snapshotToRestore: Snapshot?
         /// Entries to apply in order. They are committed, and durable on this replica.
         package var committedEntries: [Entry] = []
         /// The tokens of the reads that can be served after `committedEntries` is applied.
         package var reads: [UInt64] = []
-        /// The log positions of accepted proposals and changes. A request has succeeded only if the entry
-        /// that is eventually committed at its position's index has that position's term.
+        /// The log positions assigned to accepted proposals and membership changes. A request succeeds only
+        /// if an entry with the same index and term is later committed.
         package var acceptances: [Acceptance] = []
         package var rejections: [RejectedRequest] = []
         /// Whether the driver should send `compact` with the state after applying `committedEntries`.
@@ -25,7 +26,7 @@ extension Raft {
         package init() {}
     }
 
-    /// A proposal or change that is in the leader's log.
+    /// A proposal or membership change that the leader has appended to its log. It may not be committed yet.
     package struct Acceptance: Hashable, Sendable {
         package var token: UInt64
         package var position: Position
@@ -42,7 +43,7 @@ extension Raft {
     package enum Fault: Error, Hashable, Sendable {
         /// A leader sent an entry that conflicts with a committed entry.
         case committedEntryContradicted(Index)
-        /// Another replica claims to lead this leader's term.
+        /// This replica is the leader, but another replica claims leadership in the same term.
         case twoLeaders(Term)
     }
 }

@@ -8,11 +8,12 @@ struct ReadQueue: Sendable {
         var index: Raft.Index
     }
 
-    /// The number of the latest round.
+    /// The number of the latest confirmation round: a heartbeat that verifies that a quorum still follows
+    /// this leader.
     var round: UInt64 = 0
     var isRoundOpen = false
     var waitingTokens: [UInt64] = []
-    /// The reads of the open round, with the commit index at its start.
+    /// The reads that wait for the current round, each with the commit index from when the round started.
     var unconfirmed: [IndexedRead] = []
     var confirmed: [IndexedRead] = []
 

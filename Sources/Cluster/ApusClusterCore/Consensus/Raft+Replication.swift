@@ -41,7 +41,8 @@ extension Raft {
             leadership.followers[followerIndex].mode = .replicate(inFlight: inFlight)
             return true
         }
-        // There are no new entries. Send the new commit index, so that the follower can apply immediately.
+        // No entries were sent. If the commit index has advanced, send an empty append so that the follower
+        // can apply entries immediately.
         let follower = leadership.followers[followerIndex]
         guard follower.commitSent < commitIndex, follower.commitSent < follower.next - 1 else { return false }
         sendAppend(followerIndex, [])

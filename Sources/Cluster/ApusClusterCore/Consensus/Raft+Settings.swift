@@ -20,7 +20,7 @@ extension Raft {
         package var snapshotBytesMax = 256 << 20
         /// The maximum size of a snapshot chunk.
         package var snapshotChunkBytes = 256 << 10
-        /// The size of the applied entries since the last snapshot that triggers compaction.
+        /// Compaction is requested once this many bytes of entries have been applied since the last snapshot.
         package var compactionBytes = 4 << 20
         /// The number of compacted entries to retain, so that slightly lagging followers need no snapshot.
         package var retainedEntries = 1024

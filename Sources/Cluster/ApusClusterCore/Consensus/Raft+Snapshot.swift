@@ -49,8 +49,8 @@ extension Raft {
     private mutating func install(_ complete: IncomingSnapshot) {
         incomingSnapshot = nil
         commitIndex = complete.position.index
-        // A log that contains the snapshot's last entry also has all earlier entries. Keep such a log,
-        // because its later entries may be needed.
+        // Keep the local log if it contains the snapshot's last entry. It then already covers the snapshot,
+        // and its later entries may still be needed.
         guard log.term(at: complete.position.index) != complete.position.term else { return }
         snapshot = Snapshot(
             position: complete.position, configuration: complete.configuration, state: complete.state)
