@@ -15,7 +15,7 @@ import ApusProtocol
 public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable {
     private var storedRecord: ConnectionRecord
     private var changedState: Definition.PerConnectionState?
-    /// The coding of `changedState`, with the stored members that its type does not read.
+    /// Encodes `changedState`, preserving any stored JSON members that the state type does not declare.
     private var stateCoding: EvolvingValue<Definition.PerConnectionState>?
     private var changedPresence: Definition.ConnectionPresence??
 
@@ -36,7 +36,7 @@ public struct ActorConnection<Definition: DurableActor>: Identifiable, Sendable 
         set { storedRecord.user = newValue }
     }
 
-    /// Up to 32 labels, by which a turn can address a group of connections.
+    /// Up to 32 labels. Use a tag to send an event to a group of connections.
     public var tags: Set<String> {
         get { storedRecord.tags }
         set { storedRecord.tags = newValue }
@@ -107,7 +107,7 @@ protocol SignalDeclaration: NamedDeclaration {}
 
 extension Signal: SignalDeclaration {}
 
-/// Marks a kind without `onConnect`, which accepts no connections.
+/// The return type of the default `onConnect`. It indicates that the kind does not accept connections.
 public struct NoConnectHandler: Sendable {}
 
 extension DurableActor where ConnectOutput == NoConnectHandler {

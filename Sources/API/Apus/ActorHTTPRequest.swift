@@ -1,9 +1,10 @@
 import ApusProtocol
 import HTTPTypes
 
-/// An HTTP request to a path below an actor, as `DurableActor.onRequest` receives it.
+/// An HTTP request that `DurableActor.onRequest` handles.
 public struct ActorHTTPRequest: Sendable {
-    /// The method, path and headers. The path is relative to the actor's prefix, and includes the query.
+    /// The method, path and headers. The path excludes the URL prefix that identifies the actor, and includes
+    /// the query string.
     public var head: HTTPRequest
     /// The body, exactly as the client sent it.
     public var body: [UInt8]
@@ -41,7 +42,7 @@ public struct ActorHTTPRequest: Sendable {
         return Self.fields(of: Array(query)).first { $0.name == name }?.value
     }
 
-    /// The decoded value of the first field with this name, in a body that is a URL-encoded form.
+    /// Parses the body as a URL-encoded form, and returns the value of the first field with the given name.
     public func form(_ name: String) -> String? { Self.fields(of: body).first { $0.name == name }?.value }
 
     /// Splits a query string or a URL-encoded form into fields. A value with an invalid escape is `nil`.
@@ -79,7 +80,7 @@ public struct ActorHTTPRequest: Sendable {
         let json = try bodyAsJSON()
         do throws(JSONError) {
             _ = try JSONScanner.validate(json.span)
-            // Webhooks skip the duplicate check, because a provider's users can choose any member names.
+            // Reject duplicate JSON keys, except in webhooks, whose keys can come from the provider's users.
             if !isWebhook, let duplicate = DuplicateMembers.first(in: json.span) { throw duplicate }
         } catch {
             throw ActorError.validation("the body is \(UserJSON.explain(error, in: json))", field: "body")
@@ -89,7 +90,7 @@ public struct ActorHTTPRequest: Sendable {
     }
 }
 
-/// Marks a kind without `onRequest`.
+/// The return type of the default `onRequest`. It indicates that the kind does not handle HTTP requests.
 public struct NoRequestHandler: Sendable {}
 
 extension DurableActor where OnRequestOutput == NoRequestHandler {

@@ -90,7 +90,7 @@ public struct ActorHTTPResponse: Sendable {
         return (status, headers, [204, 205, 304].contains(status) ? .complete([]) : body)
     }
 
-    /// Returns the response for a webhook, which cannot stream.
+    /// Converts this response to a webhook response. Throws if it is invalid or has a streamed body.
     func webhookResponse() throws -> WebhookRoute.Response {
         guard case (let status, let headers, .complete(let bytes)) = try validated() else {
             throw InvalidResponse(description: "a webhook's response cannot be streamed")
@@ -144,7 +144,7 @@ public struct ResponseWriter: Sendable {
         bytes += "data: ".utf8
         var previous: UInt8 = 0
         for byte in data.utf8 {
-            // CR, LF and CRLF each end a line.
+            // Start a new `data:` line at each line break (CR, LF or CRLF).
             if byte == 0x0D || (byte == 0x0A && previous != 0x0D) {
                 bytes += "\ndata: ".utf8
             } else if byte != 0x0A {

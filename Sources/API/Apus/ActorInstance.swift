@@ -12,7 +12,7 @@ package protocol ActorInstance: AnyObject, Sendable {
     /// Decodes the stored state. If decoding migrates the state or erases a property, `encodedState` then
     /// differs from `state`.
     func restore(state: [UInt8]?) throws
-    /// The stored properties that the state type does not read.
+    /// The paths of the members in the stored JSON that the state type does not decode.
     var unreadPaths: [String] { get }
     func wake(now: Timestamp) throws -> TurnEffects
     func sleep(now: Timestamp) throws -> TurnEffects
@@ -27,7 +27,7 @@ package protocol ActorInstance: AnyObject, Sendable {
     func perform(
         _ action: String, input: [UInt8], now: Timestamp, scheduledAt: Timestamp?, caller: RequestContext?
     ) throws -> (output: [UInt8], effects: TurnEffects?)
-    /// Performs an asynchronous action.
+    /// Runs an asynchronous action, and returns its output as JSON.
     @concurrent func perform(
         _ action: String, input: [UInt8], _ driver: any ActionDriver
     ) async throws -> [UInt8]
@@ -45,7 +45,7 @@ package protocol ActorKindDefinition: Sendable {
     var name: String { get }
     var storedNames: StoredNames { get }
     var stateCoding: StateCoding { get }
-    /// The stored types that `declaration` omits, keyed by their purpose.
+    /// The persisted types that `declaration` does not describe, keyed by what each type is used for.
     var otherStoredTypes: [String: any (Codable & Sendable).Type] { get }
     /// Throws if the kind's renames or state migrations are inconsistent.
     func checkEvolution() throws
@@ -57,7 +57,7 @@ package protocol ActorKindDefinition: Sendable {
     var asyncActions: Set<String> { get }
     /// The actions that clients cannot call.
     var internalActions: Set<String> { get }
-    /// The actions that return many values.
+    /// The names of the streaming actions.
     var streamActions: Set<String> { get }
     /// Whether the kind declares `onRequest`.
     var handlesRequests: Bool { get }
@@ -236,7 +236,7 @@ final class KindDefinition<Definition: DurableActor>: ActorKindDefinition {
     }
 }
 
-/// A member of `Actions` that can be performed by name.
+/// A type-erased synchronous action or query, which takes and returns JSON.
 protocol ErasedAction<Definition>: Sendable {
     associatedtype Definition: DurableActor
     var isQuery: Bool { get }
@@ -263,7 +263,7 @@ extension ActorAction: ErasedAction {
 
 extension ActorQuery: ErasedAction {
     var isQuery: Bool { true }
-    /// Accepts any input, because this kind of query ignores it.
+    /// Accepts any input, because an `ActorQuery` has no input.
     var validator: KindDefinition<Definition>.Validator { { _ in } }
     var performer: KindDefinition<Definition>.Performer {
         { instance, _, now, _, caller in
@@ -278,7 +278,8 @@ package final class TypedInstance<Definition: DurableActor>: ActorInstance {
         var state: Definition.State
         var memory: Definition.MakeMemoryOutput
         var encoded: [UInt8]
-        /// The encoding cache. It is nil if `encoded` was loaded from storage and may lack newer fields.
+        /// Caches the JSON of the state's collections. It is nil after loading JSON that may differ from the
+        /// current type's encoding.
         var collections: EncodedCollections?
         var unreadValues: UnreadValues?
         /// See `Turn.scheduleNumber`.

@@ -34,7 +34,8 @@ public struct ActorAsyncAction<
 
 extension ActorAsyncAction where Input == NoInput {
     /// Declares an action without an input.
-    // Disfavored so that a body without a result uses the next initializer when the types are explicit.
+    // Disfavored so that a closure returning `Void` selects the next initializer when the generic arguments
+    // are explicit.
     @_disfavoredOverload
     public init(
         name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
@@ -61,7 +62,7 @@ extension ActorAsyncAction where Input == NoInput, Output: EmptyOutput {
 
 extension ActorAsyncAction where Input == NoInput, Output == NoOutput {
     /// Declares an action without an input or an output.
-    // Disfavored so that a body's result is not discarded.
+    // Disfavored so that a single-expression closure selects the overload that returns its value.
     @_disfavoredOverload
     public init(
         name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
@@ -112,7 +113,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
     /// The client that sent the request. See ``Turn/caller``.
     public var caller: RequestContext? { driver.caller }
 
-    /// The actor's state after its latest turn, returned when that turn is committed.
+    /// The actor's state after its latest turn. Reading it suspends until that turn is committed.
     public var state: Definition.State {
         get async throws {
             let state = instance.state
@@ -143,7 +144,7 @@ public struct ActionContext<Definition: DurableActor>: Sendable {
         }
         switch result {
         case .recorded(let bytes): return try PayloadCoding.decode(Value.self, from: bytes)
-        // The body and the caller share the type parameter.
+        // The cast is safe because `body` just returned this value as a `Value`.
         case .fresh(let value): return value as! Value
         }
     }
@@ -176,7 +177,8 @@ extension ActionContext {
         try await call(action(ActionsOf()), at: ActorAddress.of(kind, key))
     }
 
-    /// Calls another actor, and returns `nil` after the timeout. The action can still execute in that case.
+    /// Calls an action of another actor, and returns `nil` if `timeout` elapses first. A call that times out
+    /// may still execute.
     public func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
         _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., within timeout: Duration,
         action: (ActionsOf<Other>) -> ActionCall<Output>
@@ -194,7 +196,7 @@ package protocol ActionDriver: AnyObject, Sendable {
     /// The due time, or nil if the action was not scheduled.
     var scheduledAt: Timestamp? { get }
     var caller: RequestContext? { get }
-    /// The position after which a stream action resumes.
+    /// The position after which a resumed streaming action continues, or nil to start from the beginning.
     var streamPosition: String? { get }
     /// Sends a part of a streamed reply. Suspends until the reader has granted flow-control credit.
     @concurrent func yield(_ part: ReplyPart) async throws
@@ -206,9 +208,10 @@ package protocol ActionDriver: AnyObject, Sendable {
     ) async throws -> OperationResult
     /// Reads the database as of the latest turn, and returns when that turn is committed.
     @concurrent func rows(_ sql: SQL) async throws -> [SQLRow]
-    /// Performs a blob request at an actor, or at the action's actor if the address is nil.
+    /// Sends a blob request to the actor at `address`. If `address` is nil, uses the action's own actor.
     @concurrent func perform(_ request: BlobRequest, at address: ActorAddress?) async throws -> Payload
-    /// Starts to read one of the actor's durable streams. The closure returns the JSON of each event.
+    /// Opens one of the actor's durable streams. Each call of the returned closure returns the next event as
+    /// JSON.
     func readStream(_ request: StreamRequest) -> () async throws -> Payload?
     /// Searches the actors of all partitions.
     @concurrent func search(_ search: ActorSearch) async throws -> SearchResult

@@ -2,10 +2,10 @@ import ApusBase
 import ApusProtocol
 
 extension AttributeCondition {
-    /// Creates a condition that an attribute equals a value.
+    /// Creates a condition that matches if the named attribute equals `value`.
     public init(_ name: String, _ value: some SearchValue) { self.init(name, .equal, value) }
 
-    /// Creates a condition that an attribute equals the raw value of an enumeration.
+    /// Creates a condition that matches if the named attribute equals the raw value of `value`.
     @_disfavoredOverload
     public init<Value: RawRepresentable>(_ name: String, _ value: Value) where Value.RawValue: SearchValue {
         self.init(name, .equal, value.rawValue)
@@ -13,7 +13,7 @@ extension AttributeCondition {
 
     /// Creates a condition that compares an attribute with a value.
     public init<Value: SearchValue>(_ name: String, _ comparison: Comparison, _ value: Value) {
-        // The node rejects a value that cannot be indexed, such as NaN.
+        // A value that cannot be indexed, such as NaN, is sent as its description, and the node rejects it.
         let content = value is any BinaryInteger ? nil : Value.searchEncoding.encode(value)
         self.init(name: name, comparison, text: content?.text ?? "\(value)")
     }

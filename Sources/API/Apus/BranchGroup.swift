@@ -27,8 +27,9 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// Runs the branches, and throws `BranchesFailed` unless enough succeed to satisfy the rule.
-    /// - Parameter order: the position of each branch's outcome in the result.
+    /// Runs the branches, and throws `BranchesFailed` unless enough succeed to satisfy `rule`.
+    ///
+    /// If `order` is not empty, the result of branch `i` is returned at index `order[i]`.
     func run(
         _ branches: [ForkRequest.Branch], isStoppable: Bool = false, items: FanOutItems? = nil,
         order: [Int] = []
@@ -55,7 +56,8 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
         return try reader.value(of: value, as: type)
     }
 
-    /// Runs one branch for each item. In a replay, each item continues the branch that it started.
+    /// Runs one branch for each item. On replay, matches items to recorded branches by identity, so the order
+    /// of `items` may change.
     func runByIdentity<Item: Sendable, Value: Codable & Sendable>(
         _ items: [Item], _ body: @escaping Body<Item, Value>
     ) async throws -> [Value] {
@@ -78,10 +80,9 @@ struct BranchGroup<Definition: DurableActor>: Sendable {
             items, order: order, recording: ItemIdentity.identities(order.map { items[$0] }), body)
     }
 
-    /// Runs one branch for each item.
-    /// - Parameters:
-    ///   - order: the index of each branch's item; nil for the order of `items`.
-    ///   - firstNumber: the name of the first branch.
+    /// Runs one branch for each item. Branches are named with consecutive numbers, starting at `firstNumber`.
+    ///
+    /// Branch `i` processes `items[order[i]]`, or `items[i]` if `order` is nil.
     func runByPosition<Item: Sendable, Value: Codable & Sendable>(
         _ items: [Item], order: [Int]? = nil, recording identities: FanOutItems? = nil, firstNumber: Int = 0,
         _ body: @escaping Body<Item, Value>

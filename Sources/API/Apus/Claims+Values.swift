@@ -4,7 +4,8 @@ extension Claims {
     /// Returns a string claim. Pass several names to read a member of a nested object.
     public func string(_ path: String...) -> String? { value(at: path) }
 
-    /// Returns a claim that is an array of strings or a single string. Any other claim gives an empty array.
+    /// Returns a claim as an array of strings. A single string becomes one element. The array is empty if the
+    /// claim is missing or has another type.
     public func strings(_ path: String...) -> [String] {
         value(at: path) ?? (value(at: path) as String?).map { [$0] } ?? []
     }

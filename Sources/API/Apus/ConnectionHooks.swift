@@ -61,7 +61,7 @@ extension TypedInstance: ConnectionHooks {
         }.effects
     }
 
-    /// Runs the outstanding `onDisconnect` calls in the turn that destroys the actor.
+    /// Ends all connections and runs `onDisconnect` for each, as part of the turn that destroys the actor.
     func disconnectAll(_ turn: inout Turn<Definition>) throws {
         var ended: [ConnectionRecord] = []
         turn.changeConnections { ended = $0.endAll() }

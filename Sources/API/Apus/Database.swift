@@ -21,7 +21,7 @@ public struct Database: SQLPerformer, Sendable {
         turnNumber = source.turnNumber
     }
 
-    /// Runs one statement and returns its rows, as SQLite stores them.
+    /// Runs one statement and returns its rows without decoding them.
     public func rows(_ sql: SQL) throws(DatabaseError) -> [SQLRow] {
         try source.rows(sql, access, in: turnNumber)
     }
@@ -43,7 +43,6 @@ package enum DatabaseAccess: Sendable {
 /// The host's SQL interface for one actor. It is thread-safe, but accepts statements only from the current
 /// turn.
 package protocol DatabaseSource: AnyObject, Sendable {
-    /// The number of the current turn.
     var turnNumber: UInt64 { get }
     /// Runs a query on behalf of `turn`. Throws if that turn has ended.
     func rows(_ sql: SQL, _ access: DatabaseAccess, in turn: UInt64) throws(DatabaseError) -> [SQLRow]
@@ -58,7 +57,7 @@ package protocol DatabaseSource: AnyObject, Sendable {
 public struct ActionDatabase: Sendable {
     let driver: any ActionDriver
 
-    /// Runs one statement and returns its rows, as SQLite stores them.
+    /// Runs one statement and returns its rows without decoding them.
     public func rows(_ sql: SQL) async throws -> [SQLRow] { try await driver.rows(sql) }
 
     /// Runs a query and decodes its rows. See `SQLPerformer.query` for the supported types.

@@ -17,14 +17,15 @@ enum DateCoding {
         (0..<4).map { _ in String(UInt32.random(in: 1 << 31 ... .max), radix: 16) }.joined()
     }()
     private static let quotedPrefixBytes = Array("\"\(placeholderPrefix)".utf8)
-    /// A process-wide count of encoded dates. If it is unchanged, `withDatePlaceholders` can skip its second
-    /// pass.
+    /// The number of dates that this process has encoded. `withDatePlaceholders` skips the search for
+    /// placeholders if the count did not change during encoding.
     private static let encodedDateCount = Atomic<Int>(0)
 
     @Sendable static func write(_ date: Date, _ encoder: any Encoder) throws {
         var container = encoder.singleValueContainer()
         let seconds = date.timeIntervalSinceReferenceDate
-        // Encode a date that `DateMarker` cannot represent as a number, which the encoder may reject.
+        // If `DateMarker` cannot represent the date, fall back to a plain number, which the encoder may
+        // reject.
         guard let json = DateMarker.json(secondsSince2001: seconds) else {
             return try container.encode(seconds)
         }
@@ -107,7 +108,8 @@ extension Date {
 /// A timestamp is encoded as a `Date`. A far-future timestamp that `Date` cannot represent exactly is encoded
 /// as microseconds since 1970.
 extension Timestamp: Codable {
-    /// Numbers of at least this size are microseconds, because no real date has so many seconds.
+    /// The threshold from which a decoded number is read as microseconds instead of seconds. No realistic
+    /// date in seconds is this large.
     private static let microsMin: UInt64 = 1 << 53
 
     public init(from decoder: any Decoder) throws {

@@ -10,7 +10,7 @@ package final class Identity: Sendable {
 package protocol NamedDeclaration: Sendable {
     var identity: Identity { get }
     var explicitName: String? { get }
-    /// The name before a rename, which remains the stored name.
+    /// The declaration's original name, if it was renamed. Its data is still stored under this name.
     var formerName: String? { get }
     var access: ActionAccess { get }
 }
@@ -140,7 +140,8 @@ public struct ActorAction<Definition: DurableActor, Input: Codable & Sendable, O
 
     /// Declares an action with an input and an output. `name` defaults to the property's name.
     ///
-    /// After a rename, pass the old name as `formerly`. Schedules stay stored under it, and both names work.
+    /// If you rename the action, pass the old name as `formerly`. Existing schedules keep working, and
+    /// callers can use either name.
     // Disfavored so that the overload without a result wins when both apply.
     @_disfavoredOverload
     public init(
@@ -154,7 +155,8 @@ public struct ActorAction<Definition: DurableActor, Input: Codable & Sendable, O
 
 extension ActorAction where Input == NoInput {
     /// Declares an action without an input.
-    // Disfavored so that a body without a result uses the next initializer when the types are explicit.
+    // Disfavored so that a closure returning `Void` selects the next initializer when the generic arguments
+    // are explicit.
     @_disfavoredOverload
     public init(
         name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
@@ -181,7 +183,7 @@ extension ActorAction where Input == NoInput, Output: EmptyOutput {
 
 extension ActorAction where Input == NoInput, Output == NoOutput {
     /// Declares an action without an input or an output.
-    // Disfavored so that a body's result is not discarded.
+    // Disfavored so that a single-expression closure selects the overload that returns its value.
     @_disfavoredOverload
     public init(
         name: String? = nil, formerly: String? = nil, access: ActionAccess = .public,
@@ -253,7 +255,7 @@ package struct DeclarationTable<Group: Declarations>: Sendable {
     private let names: [ObjectIdentifier: String]
     /// The members in the order of their declaration, with their stored names.
     package let members: [(name: String, declared: any NamedDeclaration)]
-    /// The stored name of each renamed member, by its current name.
+    /// Maps the current name of each renamed member to its former name, which storage uses.
     let formerNames: [String: String]
 
     init() {

@@ -18,7 +18,8 @@ extension QueueOf: TypedDeclaration {
 extension Event: TypedDeclaration { fileprivate typealias Output = Payload }
 extension Signal: TypedDeclaration { fileprivate typealias Output = Payload }
 
-/// A message that a library sends to its own actor. Its queue is not offered to clients or as an MCP tool.
+/// Marks a message type that a library uses internally. Queues of this type are omitted from the kind's
+/// schema and MCP tools.
 package protocol InternalMessage {}
 
 extension KindDefinition {
@@ -71,7 +72,8 @@ extension KindDefinition {
 }
 
 extension StateCoding {
-    /// Returns the shape with the property names that clients see in the stored state.
+    /// Returns `shape` with each renamed property under its former name, to match the stored JSON that
+    /// clients receive.
     fileprivate func storedShape(_ shape: TypeShape, at path: [String] = []) -> TypeShape {
         switch shape {
         case .optional(let wrapped): .optional(storedShape(wrapped, at: path))

@@ -9,9 +9,9 @@ import Foundation
 /// Decodes a stored value, filling in missing fields from their default values.
 ///
 /// A synthesized `init(from:)` requires every non-optional field, even if it has a default. When a field is
-/// missing, `PayloadCoding` retries with this wrapper, whose containers forward to the real ones. They take a
-/// missing field from `Defaulted.init()` of its own type, or else from the default of an enclosing value. If
-/// neither has it, decoding fails as before.
+/// missing, `PayloadCoding` retries with this wrapper. The wrapper looks for the field in the
+/// `Defaulted.init()` value of the type that declares it, and then in the default values of the enclosing
+/// types. If none has the field, decoding throws the usual missing-key error.
 struct DefaultsOverlay<Value: Decodable>: Decodable {
     let value: Value
 
@@ -20,7 +20,7 @@ struct DefaultsOverlay<Value: Decodable>: Decodable {
     }
 }
 
-/// Decodes a value only to record the members that it reads.
+/// Runs `Value.init(from:)` to record which JSON members it reads, and discards the decoded value.
 struct TracedDecoding<Value: Decodable>: Decodable {
     let trace: DecodingTrace = DecodingTrace()
 
@@ -184,7 +184,7 @@ private struct OverlayElements: UnkeyedDecodingContainer {
     var base: any UnkeyedDecodingContainer
     let trace: DecodingTrace?
 
-    /// The trace of the element that `stored` has just returned.
+    /// The trace of the element that `base` most recently returned.
     private var lastTrace: DecodingTrace? { trace?.recordRead(String(currentIndex - 1)) }
 
     var codingPath: [any CodingKey] { base.codingPath }

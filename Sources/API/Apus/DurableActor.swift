@@ -50,7 +50,7 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     associatedtype ConnectionPresence: Codable & Sendable = NoState
     /// The result type of `onConnect`. It is inferred; declare `onConnect` without a result.
     associatedtype ConnectOutput = NoConnectHandler
-    /// The result type of `makeMemory`.
+    /// The type of the actor's non-durable, in-memory value. It is inferred from `makeMemory`.
     associatedtype MakeMemoryOutput: Sendable = NoState
 
     /// The limits and timeouts of this kind.
@@ -69,7 +69,7 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     /// The former names of this kind and of its schedules.
     var formerNames: [FormerName] { get }
 
-    /// The routes at which other services deliver signed events to this kind's queues.
+    /// The HTTP routes through which external services deliver signed events to this kind's queues.
     var webhooks: [Webhook<Self>] { get }
 
     /// Called once, in the turn that creates the actor. If it throws, no actor is created.
@@ -105,7 +105,8 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     /// Called once when a client opens a connection. A kind without this method accepts no connections.
     ///
     /// Set the connection's user, tags, state and presence, or throw an `ActorError` to reject the client.
-    /// The connection already receives events for `.all` and `.sender`, and is listed after the method.
+    /// Events that this method sends to `.all` or `.sender` reach the new connection, but it appears in the
+    /// actor's list of connections only after the method returns.
     func onConnect(
         _ turn: inout Turn<Self>, _ connection: inout ActorConnection<Self>, parameters: OnConnectParameters
     ) throws -> ConnectOutput
@@ -156,7 +157,8 @@ public protocol DurableActor: Sendable, _AuthorizeNearMisses {
     /// ```
     func authorizeSearch(_ caller: Caller) async throws -> AuthorizeSearchOutput
 
-    // More incorrect signatures to detect. `_AuthorizeNearMisses` cannot refer to `Turn<Self>`.
+    // These requirements detect an `authorize` method that wrongly takes a turn. They are declared here
+    // because `_AuthorizeNearMisses` cannot refer to `Turn<Self>`.
     associatedtype _TurnAuthorizeMiss = NoAuthorization
     @_documentation(visibility: internal)
     func authorize(_: inout Turn<Self>, _: Caller, _: AccessRequest) async throws -> _TurnAuthorizeMiss
@@ -226,9 +228,11 @@ extension DurableActor {
         ActorQueryWithInput<
             Self, Input, Output
         >
-    /// A named entry point that returns many values, and can await other work and run turns between them.
+    /// An action that streams a sequence of values to its caller. It can await other work and run turns
+    /// between values.
     ///
-    /// It has no time limit, and keeps its actor in memory. Its task is cancelled when the caller leaves.
+    /// The action has no time limit, and keeps its actor in memory. Its task is cancelled when the caller
+    /// cancels or disconnects.
     public typealias StreamAction<Input: Codable & Sendable, Value: Codable & Sendable> = ActorStreamAction<
         Self, Input, Value
     >
@@ -250,7 +254,8 @@ extension DurableActor where RunOutput == NoOutput {
     }
 }
 
-/// A type that tolerates added properties: a property that stored data lacks gets its value from `init()`.
+/// A `Codable` type to which you can safely add properties. A property that is missing from stored data gets
+/// its value from `init()`.
 ///
 /// ```swift
 /// struct Job: Defaulted {
@@ -302,7 +307,8 @@ public protocol Declarations: Sendable { init() }
 /// ```
 public protocol Registry: Sendable { init() }
 
-/// Marks a kind without `authorize`.
+/// The return type of the default authorization hooks. It indicates that the kind does not implement the
+/// hook.
 public struct NoAuthorization: Sendable {}
 /// The state of a kind that declares no state.
 public struct NoState: DurableState { public init() {} }
@@ -313,7 +319,7 @@ public struct NoInput: Codable, Sendable { public init() {} }
 
 /// The limits and timeouts of one kind of actor.
 public struct ActorOptions: Sendable {
-    /// The requests that create an actor.
+    /// Determines which requests create an actor that does not exist yet.
     public enum Creation: Sendable {
         /// Any action, query, message, connection or HTTP request creates the actor.
         case onFirstUse
@@ -322,7 +328,7 @@ public struct ActorOptions: Sendable {
         case explicit
     }
 
-    /// The requests that create an actor of this kind.
+    /// Whether actors of this kind are created on first use or only explicitly.
     public var creation: Creation
     /// The idle time after which the actor hibernates.
     public var idle: Duration

@@ -33,7 +33,7 @@ public struct DurableStream<Value: Codable & Sendable>: Sendable {
     }
 }
 
-/// An actor's streams, as the host provides them to turns and queries on any thread.
+/// Gives turns and queries read access to an actor's streams. It can be called from any thread.
 package protocol StreamSource: AnyObject, Sendable {
     /// The current streams, and a function that reads their older events from the state store.
     func snapshot() -> (registry: StreamRegistry, fetch: StreamLog.Fetch)
@@ -80,10 +80,11 @@ extension Turn {
         effects.streams.append(.finish(stream.settings, end))
     }
 
-    /// Returns the events of a stream, including this turn's changes and everything that a reader has seen.
+    /// Returns the events of a stream, including those that this turn has appended.
     /// - Parameters:
-    ///   - stream: The stream. A stream that does not exist has no events.
+    ///   - stream: The stream to read. A stream that does not exist has no events.
     ///   - offset: The offset after which to start, or `nil` for the beginning.
+    /// - Returns: The events, which are at least as recent as any that a reader has received.
     /// - Throws: `stream.expired` if the offset does not belong to the stream, or a `DecodingError`.
     public func read<Value>(
         _ stream: DurableStream<Value>, after offset: StreamOffset? = nil

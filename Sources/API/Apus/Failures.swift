@@ -29,7 +29,7 @@ public struct StepFailure: Error, Sendable, CustomStringConvertible {
     /// }
     /// ```
     public func error<Failure: Error & Codable>(as type: Failure.Type) -> Failure? {
-        // The module is ignored, so that a replay takes the same path after a module is renamed.
+        // Compare type names without the module, so that renaming a module does not change a replay.
         guard let value,
             value.type.drop(while: { $0 != "." }) == String(reflecting: type).drop(while: { $0 != "." })
         else { return nil }
@@ -60,7 +60,7 @@ public struct BranchesFailed: Error, Sendable, CustomStringConvertible {
     public struct Branch: Sendable, Hashable {
         /// The branch's name.
         public var name: String
-        /// The type of the error that it threw.
+        /// The type name of the error that the branch threw.
         public var type: String
         /// The error's message.
         public var message: String
@@ -77,9 +77,9 @@ public struct BranchesFailed: Error, Sendable, CustomStringConvertible {
     }
 }
 
-/// An error's instruction for retrying its step.
+/// Specifies whether and when to retry a step that threw an error.
 public enum RetryAdvice: Hashable, Sendable {
-    /// The step's policy decides.
+    /// The step is retried according to its `RetryPolicy`.
     case byPolicy
     /// The step fails immediately.
     case never
@@ -123,7 +123,7 @@ public struct RunFailure: Error, Hashable, Sendable, CustomStringConvertible {
         case step(String)
         /// The compensation of the step with this path.
         case rollback(of: String)
-        /// The run has ended with an error.
+        /// The run as a whole.
         case run
     }
 
@@ -163,7 +163,7 @@ public struct MessageAlreadyCompleted: Error, Sendable, CustomStringConvertible 
     public var description: String { "message \(number) is already completed" }
 }
 
-/// The error for completing a message that another branch took.
+/// The error for completing a message in a branch other than the one that received it.
 public struct MessageOfAnotherBranch: Error, Sendable, CustomStringConvertible {
     /// The message's sequence number within its actor.
     public var number: UInt64
@@ -187,7 +187,8 @@ package struct RunClosed: Error, Sendable {
 /// }
 /// ```
 public struct StepAttempt: Sendable {
-    /// A class, because the task-local value is copied several times for each attempt.
+    /// The attempt's identifying data. It is boxed in a class to make the task-local `StepAttempt` cheap to
+    /// copy.
     private final class Details: Sendable {
         let runName: [UInt8]
         let digest: InputDigest
@@ -215,7 +216,7 @@ public struct StepAttempt: Sendable {
     /// The maximum duration of the attempt, if it has one.
     package var timeout: Duration?
     private let details: Details
-    /// Connects a running attempt to its host.
+    /// The runtime's handler for this attempt's heartbeats, stream values and blob requests.
     package var control: (any AttemptControl)?
 
     package init(
@@ -229,7 +230,7 @@ public struct StepAttempt: Sendable {
     /// The current attempt, or `nil` outside of a step.
     @TaskLocal public static var current: StepAttempt?
 
-    /// Runs `body` as this attempt.
+    /// Runs `body` with `current` set to `attempt`.
     package static func run<Result>(_ attempt: StepAttempt, _ body: () throws -> Result) rethrows -> Result {
         try $current.withValue(attempt, operation: body)
     }

@@ -4,8 +4,9 @@ import ApusWorkflowCore
 enum ItemIdentity {
     private static let depthMax: Int = 16
 
-    /// Identifies new items by their IDs if those are unique, and otherwise by their values.
-    /// - Returns: nil if there are no items, or more than a fork allows.
+    /// Returns the identities to record for the items: their IDs if those are unique, and otherwise their
+    /// values.
+    /// - Returns: nil if `items` is empty or has more than `BranchRecord.countMax` elements.
     static func identities<Item>(_ items: [Item]) -> FanOutItems? {
         guard 1...BranchRecord.countMax ~= items.count else { return nil }
         let ids: [[UInt8]] = Item.self is any Identifiable.Type ? json(of: items, usesIDs: true) : []

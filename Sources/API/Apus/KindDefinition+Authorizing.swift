@@ -13,7 +13,8 @@ extension DurableActor where AuthorizeSearchOutput == NoAuthorization {
 
 extension KindDefinition {
     var authorizeSearch: (@Sendable (Caller) async throws -> SearchPermission)? {
-        // A method with a wrong signature must not leave the kind's actors searchable.
+        // Install a hook even if the method has the wrong signature, so that searches are denied instead of
+        // unrestricted.
         guard Definition.AuthorizeSearchOutput.self != NoAuthorization.self || hasInvalidSearchHook else {
             return nil
         }
@@ -63,8 +64,8 @@ extension KindDefinition {
         Output.self == Void.self || output as? Bool == true
     }
 
-    /// A warning about a method named `authorize` that mentions neither `Caller` nor `AccessRequest`, and so
-    /// may have another purpose.
+    /// A warning if the kind has an `authorize` method that is not a valid hook. It is not an error, because
+    /// a method without `Caller` or `AccessRequest` parameters may have an unrelated purpose.
     var authorizeWarnings: [String] {
         let exists = TypeMember.all(of: definition).contains { $0.name == "authorize" && $0.isMethod }
         return authorizeRule == nil && exists ? [InvalidAuthorize(kind: name).description] : []
@@ -96,7 +97,7 @@ package struct InvalidAuthorize: Error, Hashable, CustomStringConvertible {
         guard isValidSignature else { throw Self(kind: kind) }
     }
 
-    /// Whether a member is named like `authorize`, and takes a type that only an access check would take.
+    /// Whether a member has a name similar to `authorize`, and uses an access-control type such as `Caller`.
     private static func resemblesAuthorize(_ member: TypeMember) -> Bool {
         ["authorize", "authorise", "onauthorize"].contains(member.name.lowercased())
             && member.mentions(["Caller", "AccessRequest", "AccessScopes", "Claims", "RequestContext"])

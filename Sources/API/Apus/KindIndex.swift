@@ -12,7 +12,7 @@ import ApusProtocol
 ///
 /// A search throws while a partition has no owner, so a step retries it.
 public struct KindIndex: Sendable {
-    /// The keys of some matching actors, in key order.
+    /// One page of search results, sorted by actor key.
     public struct Page: Codable, Hashable, Sendable {
         /// The keys on this page.
         public var keys: [ActorKey]
@@ -60,7 +60,8 @@ public struct KindIndex: Sendable {
 }
 
 extension Workflow {
-    /// Returns the search index of a kind for use in steps, optionally for one key and the keys below it.
+    /// Returns the search index of a kind, for use in steps. If you pass `key`, searches include only actors
+    /// whose key starts with it.
     public func index<R: Registry, Other: DurableActor>(
         of kind: KeyPath<R, Other>, under key: any ActorKeyConvertible...
     ) -> KindIndex {
@@ -72,7 +73,8 @@ extension Workflow {
 }
 
 extension ActionContext {
-    /// Returns the search index of a kind, optionally for one key and the keys below it.
+    /// Returns the search index of a kind. If you pass `key`, searches include only actors whose key starts
+    /// with it.
     public func index<R: Registry, Other: DurableActor>(
         of kind: KeyPath<R, Other>, under key: any ActorKeyConvertible...
     ) -> KindIndex {

@@ -5,9 +5,9 @@ import ApusProtocol
 /// A queue declaration that gives a library its own lifecycle hooks, which run regardless of the hooks that
 /// the actor implements.
 package protocol CleanupHook: Sendable {
-    /// Runs in the turn of `onCancel`.
+    /// Cleans up the library's data after a cancellation. It runs after `onCancel`, in the same turn.
     func cleanUp<Definition>(_ turn: inout Turn<Definition>) throws
-    /// Whether the actor waits for a person's decision, so that retention must not delete it.
+    /// Whether the actor is waiting for human approval. If so, the retention policy does not delete it.
     func awaitsApproval(in db: Database) throws -> Bool
 }
 
@@ -17,7 +17,7 @@ package protocol QueueSource: AnyObject, Sendable {
 }
 
 package protocol ApprovalSource {
-    /// Whether a library in the actor waits for a person's decision. Call this inside a turn.
+    /// Whether any `CleanupHook` of the actor reports a pending human approval. Call this inside a turn.
     func awaitsApproval() throws -> Bool
 }
 
@@ -27,16 +27,17 @@ extension TypedInstance: ApprovalSource {
     }
 }
 
-/// The handling of a workflow turn or commit that exceeds the size limit of the state or of a record.
+/// Controls what happens when a workflow turn or commit exceeds the state or record size limit.
 package enum OversizedTurn {
     /// Whether an oversized turn in the current task throws an error. By default, it stalls the run.
     @TaskLocal package static var shouldFail: Bool = false
 }
 
 extension Workflow {
-    /// Returns the recorded operations of this scope that the replay has not reached, by name.
+    /// Returns the recorded operations of this scope that the replay has not reached yet, keyed by name.
     ///
-    /// A library uses them to skip the operations of a configuration that a deploy has changed.
+    /// A library uses them to skip operations that it no longer performs because a deploy changed its
+    /// configuration.
     package func remainingOperations() async throws -> [String: RemovedOperation] {
         try await driver.remainingOperations(in: scope).compactMapValues { kind in
             RemovedOperation.allCases.first { $0.kind == kind }
@@ -65,10 +66,11 @@ extension ActionContext {
 package enum CountedEvent: Sendable { case answerCompleted, answerFailed, approvalRequested }
 
 extension Turn {
-    /// Counts an event, unless the turn fails.
+    /// Increments the metric for `event` if the turn succeeds.
     package mutating func count(_ event: CountedEvent) { effects.countedEvents.append(event) }
 
-    /// Replaces the reasons for which searches and metrics report that the actor needs attention.
+    /// Sets the reasons why the actor needs attention, replacing any earlier ones. They appear in searches
+    /// and metrics.
     package mutating func report(attention reasons: Set<AttentionReason>) { effects.attention = reasons }
 
     /// Returns the messages in a queue that are not delayed, as they were before this turn.

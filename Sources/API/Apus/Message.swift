@@ -17,7 +17,7 @@ public struct Message<Body: Codable & Sendable, Reply: Codable & Sendable>: Send
     let index: Int
     let driver: any RunDriver
 
-    /// Decodes a message with `record`, the reader of the operation that took it.
+    /// Decodes a received message. `record` reads the history of the operation that received it.
     init(_ taken: TakenMessage, node: WorkflowCore.Node, index: Int, _ record: RecordReader) throws {
         body = try record.read(Body.self, from: taken.body)
         sender = try taken.sender.map(RequestOrigin.decode)?.client

@@ -34,7 +34,7 @@ extension Workflow {
         return try value(taken[0], 0, node, sources, recordReader(for: name))
     }
 
-    /// Takes the oldest message of several queues, or returns `nil` after the timeout.
+    /// Takes the oldest message from any of several queues. Returns `nil` if none arrives within `timeout`.
     public mutating func next<Value: Sendable>(
         _ name: String, from sources: MessageSource<Definition, Value>..., within timeout: Duration
     ) async throws -> Value? {
@@ -43,7 +43,8 @@ extension Workflow {
         return try taken.first.map { try value($0, 0, node, sources, recordReader(for: name)) }
     }
 
-    /// Takes up to `limit` messages of several queues, or returns an empty array after the timeout.
+    /// Takes up to `limit` messages from several queues. Returns an empty array if none arrives within
+    /// `timeout`.
     public mutating func batch<Value: Sendable>(
         _ name: String, from sources: MessageSource<Definition, Value>..., upTo limit: Int,
         within timeout: Duration? = nil

@@ -22,7 +22,8 @@ struct PagedFanOut<Definition: DurableActor, Item: Codable & Sendable, Cursor: C
         try await workflow.loop(name, state: Position(cursor: first, count: 0), keepsIterations: false) {
             (loop, position) -> LoopStep<Int> in
             let cursor = position.cursor
-            // The join records the page, so every replay has the same items in the same order.
+            // Load the page in a single-branch join, which records it, so that every replay sees the same
+            // items in the same order.
             let page = try await BranchGroup("page", in: loop, .all(failFast: false))
                 .runByPosition([cursor], loadPage)[0]
             if !page.items.isEmpty { try await process(page.items, firstNumber: position.count, in: &loop) }

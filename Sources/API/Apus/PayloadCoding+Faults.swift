@@ -12,7 +12,7 @@ extension PayloadCoding {
         } catch { throw .validation("the value cannot be decoded", field: "") }
     }
 
-    /// Decodes the JSON of another service, with the errors of `decodeInput`.
+    /// Decodes JSON from a third-party service. Throws the same errors as `decodeInput`.
     static func decodeForeign<Value: Decodable>(
         _ type: Value.Type, from bytes: [UInt8]
     ) throws(ActorError) -> Value {
@@ -61,7 +61,7 @@ extension PayloadCoding {
     /// Describes the JSON that a type expects, such as "a string".
     private static func expectedTypeDescription(for type: any Any.Type, _ found: String?) -> String {
         if let type = type as? any FixedWidthInteger.Type {
-            // If the value is an integer, it must have been out of range.
+            // An integer that failed to decode must be out of range, so report the valid range.
             let isWhole = found.map { $0.utf8.allSatisfy { 0x30...0x39 ~= $0 || $0 == 0x2D } } ?? false
             return isWhole ? rangeDescription(of: type) : "an integer"
         }
@@ -126,7 +126,8 @@ extension ActorError {
     /// type. It is false if a custom decoder rejected the value, because a deploy would not fix that.
     package var isTypeMismatch: Bool {
         guard typedCode == .validationFailed else { return false }
-        // Swift reports an unknown enumeration case as corrupted data.
+        // An unknown enum case is also a mismatch, although Swift reports it as corrupted data ("Cannot
+        // initialize").
         return !message.contains("cannot be decoded") || message.contains("decoded: Cannot initialize")
     }
 }

@@ -28,15 +28,16 @@ package enum PayloadCoding {
     /// - Throws: An `EncodingError` for a value that JSON cannot represent, such as NaN, or
     ///   `message.too_deep`.
     package static func encode<Value: Encodable>(_ value: Value) throws -> [UInt8] {
-        // The most common step results take a fast path with identical output. It compares types first,
+        // Try the fast path for scalars, the most common step results. It compares types before casting,
         // because a failed cast costs as much as encoding a number.
         var memory: EncodedCollections?
         return try encodeScalar(value) ?? JSONOutput.encode(value, capacity: 64, &memory)
             ?? encodeWithFoundation(value)
     }
 
-    /// Encodes a value that has probably changed little, reusing and updating the cache in `memory`.
-    /// - Returns: Nil if the encoding equals `before`.
+    /// Encodes a value incrementally, reusing the JSON of unchanged collection elements from the cache
+    /// `memory`.
+    /// - Returns: The JSON, or nil if it equals `before`.
     package static func encode<Value: Encodable>(
         _ value: Value, previous before: [UInt8], _ memory: inout EncodedCollections?
     ) throws -> [UInt8]? {
@@ -85,7 +86,8 @@ package enum PayloadCoding {
     }
 
     private static func encodeScalar<Value: Encodable>(_ value: Value) -> [UInt8]? {
-        // Safe: the types are equal. `as?` would cost a runtime call for each step.
+        // Each bit cast is safe because the type was just checked. `as?` would add a runtime call to every
+        // step.
         if Value.self == Int.self { return Array(unsafeBitCast(value, to: Int.self).description.utf8) }
         if Value.self == String.self { return encodeScalar(unsafeBitCast(value, to: String.self)) }
         if Value.self == Bool.self, let flag = value as? Bool { return Array((flag ? "true" : "false").utf8) }
@@ -107,7 +109,7 @@ package enum PayloadCoding {
     }
 
     package static func decode<Value: Decodable>(_ type: Value.Type, from bytes: [UInt8]) throws -> Value {
-        // Safe: the types are equal. `as?` would cost a runtime call for each replayed step.
+        // The bit cast is safe because the type is checked first. `as?` would slow down every replayed step.
         if type == Int.self, let number = parseInt(bytes) { return unsafeBitCast(number, to: type) }
         if type == NoInput.self, let value = NoInput() as? Value { return value }
         if type == NoOutput.self, let value = NoOutput() as? Value { return value }
@@ -131,12 +133,12 @@ package enum PayloadCoding {
     ) throws -> Value {
         let data = Data(bytes)
         do { return try decoder.decode(type, from: data) } catch DecodingError.keyNotFound {
-            // The field may have been added later, with a default value.
+            // Retry with default values, in case the field was added to the type after the JSON was written.
             return try decoder.decode(DefaultsOverlay<Value>.self, from: data).value
         }
     }
 
-    /// Returns the members of the JSON that a type reads.
+    /// Decodes `bytes` as `type`, and returns which JSON members the type's decoder accessed.
     static func trace<Value: Decodable>(_ type: Value.Type, in bytes: [UInt8]) throws -> DecodingTrace {
         try decoder.decode(TracedDecoding<Value>.self, from: Data(bytes)).trace
     }

@@ -14,7 +14,7 @@ struct RecordReader: Sendable {
 
     func value<Value: Decodable & Sendable>(of result: OperationResult, as type: Value.Type) throws -> Value {
         switch result {
-        // The effect and the caller share the type parameter. `as?` would add a metadata lookup.
+        // The cast is safe because the operation just returned a `Value`. `as?` would add a metadata lookup.
         case .fresh(let value): return value as! Value
         case .recorded(let bytes): return try read(type, from: bytes)
         }

@@ -10,7 +10,7 @@
 /// An expired actor is destroyed: `onDestroy` is called, and its state, history and database are deleted. To
 /// exempt one actor, call ``Turn/keep()``.
 public struct RetentionPolicy: Hashable, Sendable {
-    /// The time from which a finished run's period counts.
+    /// The event that starts the retention period of a finished run.
     public enum Start: Sendable {
         /// The end of the run or the actor's last request, whichever is later.
         case lastUse

@@ -1,6 +1,7 @@
 /// Describes a cancelled run. `DurableActor.onCancel` receives it.
 public struct RunCancellation: Hashable, Sendable {
-    /// The operator's name, or the address of the actor whose run cancelled this one; empty if unknown.
+    /// The name of the operator or the address of the actor that requested the cancellation. It is empty if
+    /// unknown.
     public var requestedBy: String
     /// Whether compensations ran before the run ended.
     public var isRolledBack: Bool
@@ -14,7 +15,8 @@ public struct RunCancellation: Hashable, Sendable {
     }
 }
 
-/// Marks a kind without `onCancel`. Its runs can be cancelled without running any of its code.
+/// The return type of the default `onCancel`. It indicates that the kind has no cancellation hook, so its
+/// runs can be cancelled without executing user code.
 public struct NoCancelHandler: Sendable {}
 
 extension DurableActor where CancelOutput == NoCancelHandler {

@@ -15,7 +15,8 @@ package protocol RunDriver: AnyObject, Sendable {
     func inputDigest(in branch: WorkflowCore.Node) -> InputDigest
     /// Stalls the run until compatible code is deployed. No further operation of this execution is performed.
     func stall(_ reason: String, in scope: WorkflowCore.Node)
-    /// Reports a problem that would not stall the run. It is nil outside a deploy check.
+    /// Reports a non-fatal incompatibility to the deploy check that is replaying this run. It is nil in
+    /// normal execution.
     var reportDeployProblem: (@Sendable (String) -> Void)? { get }
 
     /// Searches the actors of all partitions.
@@ -25,15 +26,15 @@ package protocol RunDriver: AnyObject, Sendable {
     @concurrent func waitUntilAllowed(_ request: StepRequest) async throws
     /// Starts a step, and resumes the continuation with its outcome. Callable from any thread.
     func startStep(_ request: StepRequest, _ continuation: UnsafeContinuation<OperationResult, any Error>)
-    /// Waits until the named step could start immediately. Does not wait if the operation `earlier` is
-    /// already recorded.
+    /// Waits until `limit` and the node have capacity for the step `name`. Returns immediately if the
+    /// preceding operation, named `earlier`, is already in the history.
     @concurrent func reserve(
         _ limit: StepLimit?, forStep name: String, after earlier: String, in scope: WorkflowCore.Node
     ) async throws
     /// Adds bytes to the input digest of the scope's branch, and returns the previous digest.
     @concurrent func addToDigest(_ bytes: [UInt8], in scope: WorkflowCore.Node) async throws -> InputDigest
-    /// Restores the input digest that preceded a call of `addToDigest(_:in:)`, unless the branch has taken a
-    /// message since.
+    /// Undoes `addToDigest(_:in:)` by restoring the digest `outer`. Does nothing if the branch has received a
+    /// message since that call.
     @concurrent func revertDigest(
         _ bytes: [UInt8], to outer: InputDigest, in scope: WorkflowCore.Node
     ) async throws
@@ -54,7 +55,7 @@ package protocol RunDriver: AnyObject, Sendable {
         _ loop: WorkflowCore.Node, iteration: UInt64, scope: WorkflowCore.Node, result: [UInt8],
         keepsIterations: Bool
     ) async throws
-    /// Handles the messages that a scope took but did not complete before it threw (W34).
+    /// Redelivers or fails the messages that a scope received but did not complete before it threw (W34).
     @concurrent func failScope(_ scope: WorkflowCore.Node, _ error: any Error) async throws
     @concurrent func complete(
         _ message: TakenMessage, node: WorkflowCore.Node, index: Int, reply: [UInt8]
@@ -93,7 +94,8 @@ package protocol RunDriver: AnyObject, Sendable {
     ) async throws
     /// Returns the items that an earlier execution recorded for a `forEach`.
     @concurrent func recordedItems(of name: String, in scope: WorkflowCore.Node) async throws -> FanOutReplay?
-    /// Completes the run and throws `RunClosed`, unless a message is queued.
+    /// If no message is queued, completes the run with `output` and throws `RunClosed`. Otherwise returns
+    /// normally.
     @concurrent func endIfQueuesAreEmpty(
         _ name: String, in scope: WorkflowCore.Node, output: [UInt8]
     ) async throws
@@ -115,7 +117,7 @@ package enum SleepDeadline: Sendable {
     case at(Timestamp)
 }
 
-/// A value and its recorded form.
+/// An operation's result, together with the JSON that the history stores for it.
 package struct RecordedValue: Sendable {
     package var bytes: [UInt8]
     package var value: any Sendable
@@ -230,7 +232,7 @@ package struct TurnRequest: Sendable {
     package var name: String
     package var scope: WorkflowCore.Node
     package var body: @Sendable (Timestamp) throws -> (RecordedValue, TurnEffects)
-    /// The message that the turn's value completes.
+    /// If set, the turn's result is sent as the reply to this message.
     package var messageToComplete: (message: TakenMessage, node: WorkflowCore.Node, index: Int)?
     package let failsIfOversized: Bool = OversizedTurn.shouldFail
 }
@@ -277,7 +279,7 @@ package struct MessageWaitRequest: Sendable {
     package var batchWindow: Duration?
 }
 
-/// Selects the message that a wait takes. Other messages stay in their queue.
+/// Selects which queued messages a receive operation takes. Other messages stay in their queue.
 package struct MessageFilter: Sendable {
     /// The user's predicate on the encoded message body. If nil, every message matches.
     package var matches: (@Sendable ([UInt8]) -> Bool)?
@@ -294,7 +296,8 @@ package struct MessageFilter: Sendable {
 
 package struct LoopEntryPoint: Sendable {
     package var loop: WorkflowCore.Node
-    /// The scope of the iteration to execute; meaningless if there is a result.
+    /// The scope of the iteration to execute. It is unused if `result` is set, because the loop has already
+    /// finished.
     package var scope: WorkflowCore.Node
     package var iteration: UInt64
     package var state: [UInt8]

@@ -11,14 +11,14 @@ package protocol AttemptControl: AnyObject, Sendable {
     func pauseLimit(for delay: Duration, attempt: Int)
     /// Appends JSON to a stream. Throws if the attempt has ended.
     @concurrent func emit(_ value: [UInt8], to stream: StreamSettings, attempt: Int) async throws
-    /// Performs a blob request at an actor, or at the step's actor if the address is nil.
+    /// Sends a blob request to the actor at `address`. If `address` is nil, uses the step's own actor.
     @concurrent func perform(
         _ request: BlobRequest, at address: ActorAddress?, attempt: Int
     ) async throws -> Payload
 }
 
 extension StepAttempt {
-    /// The longest time for which an attempt can delay a handover.
+    /// The maximum delay that `delayHandover(upTo:)` can request.
     public static let handoverDelayMax = Duration.seconds(120)
 
     /// Restarts the step's timeout, which then limits the time without progress instead of the whole attempt.

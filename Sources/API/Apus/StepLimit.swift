@@ -35,8 +35,8 @@ public struct StepLimit: Hashable, Sendable {
 
     /// Adds a rate limit with the same key: `.concurrency("stripe", 3).rate(100, per: .seconds(1))`.
     ///
-    /// A limit can have four rates, each with its own cost. All of them apply. After ``and(_:)``, the rate
-    /// belongs to the first key.
+    /// A limit can have up to four rates, each with its own cost, and all are enforced. If you call this
+    /// method after ``and(_:)``, the rate applies to the first limit's key.
     public func rate(_ count: Int, per period: Duration, cost: Int = 1) -> StepLimit {
         var limit = self
         let micros = UInt64(clamping: period.wholeMicroseconds)
@@ -73,14 +73,14 @@ public struct StepLimit: Hashable, Sendable {
         return limit
     }
 
-    /// Makes the step wait for a limit with another key too. A step can have four keys, and cannot deadlock.
+    /// Combines this limit with a limit that has a different key. The step starts when both allow it.
     ///
     /// ```swift
     /// .concurrency("mail/\(tenant)", 2).and(.rate("mail", 100, per: .seconds(1)))
     /// ```
     ///
-    /// The last priority and fairness key that you set apply to all keys. A retry delay pauses only the first
-    /// key.
+    /// You can combine up to four keys, in any order, without risk of deadlock. The last priority and
+    /// fairness key that you set apply to all keys. A retry delay pauses only the first key.
     public func and(_ other: StepLimit) -> StepLimit {
         var (limit, added) = (self, other)
         added.additionalLimits = []
@@ -104,7 +104,7 @@ public struct StepLimit: Hashable, Sendable {
         return UInt64(clamping: value)
     }
 
-    /// The demand on each key, in the order of acquisition.
+    /// One request for each limit key, in the order in which the step acquires them.
     package var requests: [LimitRequest] {
         LimitRequest.inAcquisitionOrder(
             ([self] + additionalLimits).map { limit in
@@ -116,8 +116,8 @@ public struct StepLimit: Hashable, Sendable {
 
     package var keys: [String] { additionalLimits.isEmpty ? [key] : requests.map(\.key) }
 
-    /// A description of the feature of this limit that requires format version 4, or nil if it uses no such
-    /// feature.
+    /// Names the feature that makes this limit require format version 4, for error messages. It is nil if
+    /// older formats suffice.
     package var version4Feature: String? {
         if !additionalLimits.isEmpty { return "a step with several limits" }
         return demand.costs.count > 1 ? "a limit with several rates" : nil

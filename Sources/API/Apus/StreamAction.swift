@@ -1,7 +1,7 @@
 import ApusProtocol
 import ApusWorkflowCore
 
-/// A named entry point that returns many values. Inside an actor, write `StreamAction`.
+/// An action that streams a sequence of values to its caller. Inside an actor, write `StreamAction`.
 ///
 /// ```swift
 /// let countdown = StreamAction<Int, Int> { context, start, stream in
@@ -42,7 +42,8 @@ extension ActorStreamAction where Input == NoInput {
 public struct ValueWriter<Value: Codable & Sendable>: Sendable {
     let driver: any ActionDriver
 
-    /// The position of the last value that the caller has, or `nil` if the stream starts at its beginning.
+    /// The position of the last value that the caller received before reconnecting, or `nil` for a new
+    /// stream.
     ///
     /// The caller provides this text, so validate it like any other input.
     public var position: String? { driver.streamPosition }

@@ -28,7 +28,7 @@ public struct StreamEvents<Value: Codable & Sendable>: AsyncSequence, Sendable {
         fileprivate var source: Source?
 
         public mutating func next() async throws -> StreamEvent<Value>? {
-            // The final event or an error drops the source, which ends its request.
+            // Take the source, and put it back only if more events follow. Releasing it ends the request.
             guard let current = source.take() else { return nil }
             while let json = try await current.next() {
                 guard let entry = try StreamEntry.parse(json.bytes) else { continue }

@@ -12,10 +12,11 @@ extension Turn {
         set { if let newValue { update(newValue) } }
     }
 
-    /// The number of open connections, including those whose clients are in their grace period.
+    /// The number of open connections, including disconnected clients that are still within the grace period
+    /// for reconnecting.
     public var connectionCount: Int { currentConnections.count }
 
-    /// The presence of each user.
+    /// The presence value of each connected user, keyed by user identifier.
     public var presence: [String: Definition.ConnectionPresence] { Self.presence(in: currentConnections) }
 
     /// Returns open connections, oldest first.
@@ -88,10 +89,11 @@ extension ActorView {
     /// The connection of the client that sent the query, or `nil` if that client has none.
     public var connection: ActorConnection<Definition>? { connections(.sender).first }
 
-    /// The number of open connections, including those whose clients are in their grace period.
+    /// The number of open connections, including disconnected clients that are still within the grace period
+    /// for reconnecting.
     public var connectionCount: Int { instance.connectionDraft(for: caller).count }
 
-    /// The presence of each user.
+    /// The presence value of each connected user, keyed by user identifier.
     public var presence: [String: Definition.ConnectionPresence] {
         Turn<Definition>.presence(in: instance.connectionDraft(for: caller))
     }

@@ -96,7 +96,8 @@ extension Turn {
 
     /// Cancels the schedule with this name, if there is one.
     public mutating func cancelSchedule(_ name: String) {
-        // A repeating schedule is named after its action by default, so it follows the action's rename.
+        // Also cancel under the former name. Check renamed actions too, because a repeating schedule is named
+        // after its action by default.
         let names = instance.kind.storedNames
         if let former = names.schedules[name] ?? names.actions[name] {
             effects.schedules.append(.cancel(former))
@@ -143,7 +144,8 @@ extension Turn {
                     .scheduleInvalid, "the schedule \(rule.description) would never fire")
             }
             let stored = instance.kind.storedNames.schedules[name] ?? name
-            // A release that did not declare the rename may have stored a second schedule.
+            // Remove any duplicate that an earlier release stored under the new name without declaring the
+            // rename.
             if stored != name { effects.schedules.append(.cancel(name)) }
             effects.schedules.append(
                 .set(

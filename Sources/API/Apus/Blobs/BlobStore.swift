@@ -13,7 +13,7 @@ import ApusProtocol
 /// }
 /// ```
 public struct BlobStore: Sendable {
-    /// Performs a request at an actor. A nil address selects the store's own actor.
+    /// Sends a blob request to the actor at the given address. A nil address selects the store's own actor.
     package typealias Transport = @Sendable (BlobRequest, ActorAddress?) async throws -> Payload
 
     /// Whether the transport supports binary payloads. If not, content is sent as Base64 in JSON.
@@ -43,14 +43,14 @@ public struct BlobStore: Sendable {
             try await body(&writer)
             return try await writer.finish()
         } catch {
-            // The abort runs in a new task, because this one may be cancelled. If it fails, the upload
-            // expires.
+            // Abort the upload in a new task, because the current task may be cancelled. If the abort fails,
+            // the upload expires later.
             if writer.lastPart.end > 0 { Task { [send] in _ = try? await send(.abort(id: id), nil) } }
             throw error
         }
     }
 
-    /// Stores a copy of a blob, which remains when the original or its actor is deleted.
+    /// Copies a blob into this actor. Deleting the original or its actor does not affect the copy.
     public func copy(_ blob: Blob) async throws -> Blob {
         try await store(name: blob.name, contentType: blob.contentType) { writer in
             var chunks = read(blob).makeAsyncIterator()
@@ -94,7 +94,7 @@ public struct BlobStore: Sendable {
 /// Appends to the content of a new blob.
 public struct BlobWriter: ~Copyable, Sendable {
     private let store: BlobStore
-    /// The part that was sent last.
+    /// The most recent write request, from which the next request is derived.
     fileprivate var lastPart: BlobWrite
     private var buffer: [UInt8] = []
     /// The first write error. Later calls rethrow it, because the failed write left a gap in the content.
@@ -160,7 +160,8 @@ public struct BlobChunks: AsyncSequence, Sendable {
             return bytes
         }
 
-        /// Returns the unread range. It uses the stored size, because a client can alter the reference.
+        /// Returns the byte range that is still to be read. The first call fetches the blob's stored size,
+        /// because a client could have altered the size in the `Blob` value.
         fileprivate mutating func remainingRange() async throws -> Range<Int> {
             if let unreadRange { return unreadRange }
             guard let stored = Blob(try await send(.get(id: source.blob.id))) else {

@@ -63,7 +63,7 @@ extension ActorHTTPRequest {
             throw invalid("is not multipart/form-data: its Content-Type has no boundary")
         }
         let delimiter = Array("\r\n--\(boundary)".utf8)
-        // The first delimiter needs no line break before it.
+        // The first delimiter can be at the very start of the body, without a preceding CRLF.
         var start =
             body.starts(with: delimiter.dropFirst(2))
             ? delimiter.count - 2 : endOffset(of: delimiter, from: 0)

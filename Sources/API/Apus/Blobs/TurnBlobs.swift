@@ -31,7 +31,7 @@ public struct TurnBlobs: Sendable {
         return blob
     }
 
-    /// Returns the stored description of one of the actor's blobs. Use it to verify a client's reference.
+    /// Returns the stored metadata of one of the actor's blobs. Use it to verify a `Blob` that a client sent.
     /// - Throws: `blob.not_found` unless the actor has a complete blob with this identifier.
     public func get(_ id: String) throws -> Blob {
         for change in changes {

@@ -9,7 +9,8 @@ public struct WebhookBlobs: Sendable {
     let key: [String]
     var contents: [BlobContent] = []
 
-    /// Adds a blob to the actor that receives the message, and returns the reference for the message's body.
+    /// Stores bytes as a blob in the actor that receives the message. Include the returned `Blob` in the
+    /// message body.
     public mutating func store(
         _ bytes: some Collection<UInt8>, name: String? = nil, contentType: String? = nil
     ) -> Blob {

@@ -3,8 +3,8 @@
 /// `@unchecked Sendable`: it holds only types with a `ValueLayout`, which have value semantics.
 package struct EncodedCollections: @unchecked Sendable {
     fileprivate struct Entry {
-        /// The array that was encoded. Retaining it forces later mutations to copy, so elements with equal
-        /// bytes are unchanged.
+        /// The array that was encoded. Retaining it makes later mutations copy on write, so an element whose
+        /// in-memory bytes still match is unchanged.
         var elements: Any
         var level: Int
         /// The JSON of each element, followed by a comma.
@@ -31,7 +31,8 @@ package struct EncodedCollections: @unchecked Sendable {
         return next
     }
 
-    /// Finds the likely previous entry for a collection. A wrong guess only causes cache misses.
+    /// Returns the next entry of the previous encoding that has this type and nesting level. The entry may
+    /// belong to a different collection, which only causes cache misses.
     fileprivate mutating func takePreviousEntry(_ wanted: Any.Type, level: Int) -> Entry? {
         let found = previousEntries.prefix(Self.skipMax).firstIndex {
             $0.level == level && type(of: $0.elements) == wanted
@@ -129,7 +130,7 @@ extension JSONOutput {
         own?.entries.append(new)
     }
 
-    /// Copies the cached JSON of the leading run of elements that were also consecutive before.
+    /// Copies the cached JSON for the longest prefix of `sources` whose old indices are consecutive.
     private func copy(_ sources: ArraySlice<Int?>, from old: Entry, to new: inout Entry) {
         guard let first = sources.first ?? nil, let end = new.startOffsets.last else { return }
         var next = first
@@ -141,7 +142,8 @@ extension JSONOutput {
         bytes.append(contentsOf: old.json[old.startOffsets[first]..<old.startOffsets[next]])
     }
 
-    /// Rewrites the members in key order, starting from the previous order of the unchanged ones.
+    /// Sorts a dictionary's encoded members by key. Unchanged members start in their previous order, which
+    /// makes the sort faster.
     private func sort(_ new: inout Entry, at offset: Int, _ sources: [Int?], _ old: Entry) {
         var moved = [Int?](repeating: nil, count: old.sortedIndices.count)
         for (index, source) in sources.enumerated() { if let source { moved[source] = index } }

@@ -6,7 +6,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// The conventions of JSON that other services write, in responses and in webhook requests.
+/// Decoding settings for JSON from third-party services, such as API responses and webhook requests.
 package enum ForeignJSON {
     /// A decoder that reads a date as RFC 3339 text or as a Unix time in seconds or milliseconds.
     package static let decoder: JSONDecoder = {

@@ -76,7 +76,8 @@ final class JSONOutput {
         closeContainers(to: start.level)
     }
 
-    /// Writes the most common types, and the types that `JSONEncoder` handles specially.
+    /// Writes `value` directly if its type is common or is a special case in `JSONEncoder`. Returns false for
+    /// other types.
     private func writeIfKnownType<Value>(_ value: Value) -> Bool {
         // Safe: each cast is guarded by a type comparison.
         func cast<Known>(_: Known.Type) -> Known { unsafeBitCast(value, to: Known.self) }
@@ -95,7 +96,7 @@ final class JSONOutput {
         return true
     }
 
-    /// Writes the text verbatim. Nil triggers the fallback.
+    /// Writes the text without quoting or escaping it. If `plain` is nil, sets `needsFallback` instead.
     func write(plain: String?) {
         guard var plain else {
             needsFallback = true
@@ -112,7 +113,8 @@ final class JSONOutput {
     }
 
     func write(text: String, isKey: Bool = false) {
-        // A key with an escaped control character would sort incorrectly.
+        // Fall back to Foundation if a key has an escaped control character, which `keyPrecedes` would sort
+        // incorrectly.
         if JSONWriter.append(string: text, escaping: .foundation, to: &bytes), isKey { needsFallback = true }
     }
 

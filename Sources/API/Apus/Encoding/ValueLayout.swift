@@ -10,8 +10,8 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// The byte ranges that make up a value in memory, for cheap change detection. It exists only for types with
-/// value semantics throughout.
+/// The byte ranges that make up a value in memory, for cheap change detection. A type has a layout only if it
+/// and all its fields have value semantics.
 ///
 /// While the old value is retained, copy-on-write moves any modified string or collection to new storage.
 /// Equal bytes therefore imply equal values, whatever their size. Different bytes do not imply a change.
@@ -72,7 +72,8 @@ struct ValueLayout: Sendable {
         } else if !Self.leafTypes.contains(where: { $0 == type }), !(isPlain && type is any Numeric.Type) {
             // The runtime reports a field's type as `Void` if it cannot resolve the type.
             guard type != Void.self, let fields = Self.fields(of: type) else { return false }
-            // An imported C type may have bit fields, which the runtime does not list.
+            // Compare field by field, except for imported C types, whose bit fields the runtime does not
+            // list.
             if !fields.isEmpty, !String(reflecting: type).hasPrefix("__C") {
                 return fields.allSatisfy { add($0.type, at: offset + $0.offset, &seen) }
             }
@@ -83,7 +84,8 @@ struct ValueLayout: Sendable {
         return true
     }
 
-    /// Returns a class with a mutable property that is encoded as part of a type, if there is one.
+    /// Searches `root` and its `Encodable` fields recursively, and returns the first class that has a `var`
+    /// property.
     static func mutableClass(in root: Any.Type) -> Any.Type? {
         var (open, seen) = ([root], Set<ObjectIdentifier>())
         while let type = open.popLast(), seen.count < 1_000 {

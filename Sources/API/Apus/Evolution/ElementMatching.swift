@@ -1,5 +1,7 @@
-/// Pairs the elements of a JSON array before and after a turn. JSON has no object identity, so the rules
-/// compare contents, from the strongest evidence to the weakest.
+/// Determines which elements of a JSON array after a turn correspond to which elements before it.
+///
+/// JSON has no object identity, so elements are matched by heuristics, most reliable first: equal content,
+/// equal `id`, equal shared properties, similarity, and position.
 struct ElementMatching {
     /// The old index of each new element; nil for an inserted element.
     private(set) var oldIndices: [Int?]
@@ -41,7 +43,8 @@ struct ElementMatching {
         }
     }
 
-    /// Pairs the elements that have the most distinctive members in common, such as a unique name.
+    /// Pairs elements by the number of identical properties that are unique within each array, such as a
+    /// name.
     private mutating func pairBySimilarity(_ before: [JSONContainer?], _ after: [JSONContainer?]) {
         func owners(_ elements: [JSONContainer?]) -> [[UInt8]: [Int]] {
             var owners: [[UInt8]: [Int]] = [:]
@@ -64,7 +67,8 @@ struct ElementMatching {
         for entry in ranked { pair(entry[2], entry[3]) }
     }
 
-    /// Treats an element as edited if it follows the same predecessor as an unmatched old element.
+    /// Pairs each remaining new element with the old element that follows the previous match, if that element
+    /// is unmatched. Such an element is assumed to have been edited in place.
     private mutating func pairByPosition() {
         var next = 0
         for index in oldIndices.indices {

@@ -28,7 +28,8 @@ extension DurableActor {
     /// By default, nothing is renamed.
     public var formerNames: [FormerName] { [] }
 
-    /// Returns the name under which the kind of a registry property is stored.
+    /// Returns the name under which this kind is stored: its former name if it was renamed, or else the
+    /// registry property name `label`.
     func storedKindName(for label: String) -> String {
         formerNames.first { $0.isKind && $0.current == label }?.former ?? label
     }

@@ -15,7 +15,7 @@
 /// a set, and every value of a dictionary.
 public struct PropertyChange: Sendable {
     package let path: [String]
-    /// The stored name; nil for a removal.
+    /// The property's name before the rename, or nil if this change is a removal.
     package let formerName: String?
 
     /// Declares that the property at `path` was renamed from `formerly`.

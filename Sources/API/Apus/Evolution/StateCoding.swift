@@ -1,10 +1,12 @@
 import ApusProtocol
 import Synchronization
 
-/// Converts between a state type and its stored JSON, which also contains former property names, unread
-/// values and the number of applied migrations.
+/// Converts between a state type and its stored JSON.
+///
+/// Unlike the type's `Codable` encoding, the stored JSON uses the former names of renamed properties, keeps
+/// the members that the type does not decode ("unread values"), and records the number of applied migrations.
 package final class StateCoding: Sendable {
-    /// A decoded state.
+    /// A decoded state, with the data needed to store it again.
     struct LoadedState<State> {
         var state: State
         /// The plain `Codable` encoding of `state`, or an empty array if encoding failed.
@@ -36,7 +38,8 @@ package final class StateCoding: Sendable {
     /// Whether the stored form equals the type's own encoding, apart from unread values.
     var storesNativeJSON: Bool { migrations.isEmpty && renames.isEmpty }
 
-    /// Throws if the declarations are inconsistent.
+    /// Throws if the migrations do not form a chain that ends at the state type, or if a property change is
+    /// malformed.
     func validate(kind: String) throws {
         let expected: [any DurableState.Type] = migrations.dropFirst().map { $0.source } + [type]
         for (migration, next) in zip(migrations, expected) where migration.target != next {
@@ -59,7 +62,8 @@ package final class StateCoding: Sendable {
 
     // MARK: Reading
 
-    /// Decodes and migrates a stored state, for code that does not store it again.
+    /// Decodes and migrates a stored state for read-only use. Members that the type does not decode are
+    /// dropped.
     func decode<State: DurableState>(_: State.Type, from stored: [UInt8]) throws -> State {
         guard Self.version(of: stored) >= migrations.count else {
             return try load(State.self, from: stored).state
@@ -67,7 +71,8 @@ package final class StateCoding: Sendable {
         return try PayloadCoding.decode(State.self, from: withCurrentNames(stored))
     }
 
-    /// Converts the state in an actor's description to the type's own encoding.
+    /// Applies migrations and renames to the `state` member of an actor's JSON description, so that it
+    /// decodes as `State`.
     package static func migratingState<State: DurableState>(
         _: State.Type, in description: [UInt8]
     ) throws -> [UInt8] {
@@ -81,7 +86,8 @@ package final class StateCoding: Sendable {
         return document.json
     }
 
-    /// Decodes and migrates a stored state, and finds the values that it does not read.
+    /// Decodes and migrates a stored state, and collects the members that `State` does not decode so that
+    /// they can be preserved.
     func load<State: DurableState>(_: State.Type, from stored: [UInt8]) throws -> LoadedState<State> {
         let version = Self.version(of: stored)
         guard version != migrations.count else { return try read(State.self, from: stored, removals) }
@@ -148,8 +154,8 @@ package final class StateCoding: Sendable {
         return Int(String(decoding: digits, as: UTF8.self)) ?? .max
     }
 
-    // Converts stored JSON to the current property names. An undeclared rename can leave values under both
-    // names, so the members are swapped, which preserves the second value as an unread member.
+    // Converts stored JSON to the current property names. If an earlier release renamed a property without
+    // declaring it, both names can have a value. Swap the two members so that neither value is lost.
     func withCurrentNames(_ stored: [UInt8]) -> [UInt8] {
         var json = stored
         if Self.version(of: stored) > 0 {
@@ -181,7 +187,7 @@ package final class StateCoding: Sendable {
 
     // MARK: Writing
 
-    /// Returns the stored form of a state's JSON.
+    /// Converts a state's JSON for storage: restores former property names and adds the migration version.
     func storedForm(_ json: [UInt8]) throws -> [UInt8] {
         var json = json
         for rename in renames.reversed() {
@@ -201,13 +207,13 @@ package final class StateCoding: Sendable {
 
     // MARK: Reporting
 
-    /// Returns whether this is the first report of an unread path or another problem, so that each is logged
-    /// only once.
+    /// Records that the problem at `path` was reported, and returns whether the caller should log it. Returns
+    /// false for repeats, and after `reportedPathsMax` distinct paths.
     package func markReported(path: String) -> Bool {
         reportedPaths.withLock { $0.count < Self.reportedPathsMax && $0.insert(path).inserted }
     }
 
-    /// Explains how to resolve a stored property that the state does not read.
+    /// Returns advice for the warning about a stored property that the state type does not decode.
     package static func remedy(forUnread path: String, in type: String = "State") -> String {
         """
         add `.renamed("…", formerly: "\(path.split(separator: ".").last ?? "")")` or `.removed("\(path)")` \

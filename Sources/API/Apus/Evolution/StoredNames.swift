@@ -19,7 +19,7 @@ package struct StoredNames: Sendable {
     package func action(_ name: String) -> String { actions[name] ?? name }
     package func queue(_ name: String) -> String { queues[name] ?? name }
 
-    /// Returns the operation with the stored name of its action or queue.
+    /// Replaces the operation's action or queue name with the name that storage uses.
     package func resolve(_ operation: ActorRequest.Operation) -> ActorRequest.Operation {
         switch operation {
         case .action(let name, let input): .action(action(name), input: input)
@@ -55,7 +55,8 @@ package struct StoredNames: Sendable {
 }
 
 extension [String: String] {
-    /// Returns the current name for a stored name, in a table of former names.
+    /// Performs a reverse lookup in a map from current to former names. Returns `stored` if it was not
+    /// renamed.
     func currentName(of stored: String) -> String { first { $0.value == stored }?.key ?? stored }
 }
 

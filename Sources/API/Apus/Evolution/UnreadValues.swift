@@ -5,7 +5,8 @@ final class DecodingTrace {
     /// The traces of the nested values, keyed by member name or element index.
     private(set) var children: [String: DecodingTrace] = [:]
     var isDictionary: Bool = false
-    /// Whether a set has merged elements that were distinct in storage.
+    /// Whether the decoded `Set` has fewer elements than the stored array, because some elements decoded as
+    /// equal.
     var hasMergedElements: Bool = false
 
     @discardableResult
@@ -16,10 +17,11 @@ final class DecodingTrace {
     }
 }
 
-/// The stored members of a JSON value that the current type does not read, at any depth.
+/// The members of stored JSON, at any depth, that the current Swift type does not decode. They are written
+/// back with each new value, so that another release can still read them.
 ///
-/// Each member belongs to the object that contained it. It follows that object when a turn edits or moves the
-/// object, and is deleted with it.
+/// An unread member stays attached to its enclosing object when a turn edits or moves that object, and is
+/// deleted together with the object.
 struct UnreadValues: Sendable {
     /// The value without its unread members.
     private var json: [UInt8]
@@ -62,7 +64,7 @@ struct UnreadValues: Sendable {
         json = container.json
     }
 
-    /// The value with its unread members.
+    /// `json` with the unread members inserted again.
     var mergedJSON: [UInt8] {
         guard !isEmpty, var container = JSONContainer(json) else { return json }
         for (index, child) in children { container.values[index] = child.mergedJSON }
@@ -72,10 +74,12 @@ struct UnreadValues: Sendable {
 
     // MARK: Following changes
 
-    /// The objects that may have moved to another collection or property, by content and by identifier.
+    /// Objects that are no longer at their old position and may have moved elsewhere. Each is keyed by its
+    /// JSON and by `identity(of:)`.
     private struct MovedObjects {
         var objects: [[UInt8]: UnreadValues] = [:]
-        /// Whether this pass places the moved objects. The first pass only collects them.
+        /// False in the first pass, which collects the moved objects. True in the second pass, which finds
+        /// their new positions.
         var isPlacing: Bool = false
 
         mutating func add(_ value: UnreadValues) {
@@ -92,7 +96,7 @@ struct UnreadValues: Sendable {
         object?["id"].map { $0 + [0] + (object?.names ?? []).joined(separator: ",").utf8 }
     }
 
-    /// Returns the unread members, attached to the corresponding objects of a changed value.
+    /// Transfers the unread members to the corresponding objects in `new`, the JSON of the modified value.
     func reattached(_ new: [UInt8]) -> UnreadValues {
         var moves = MovedObjects()
         let result = reattached(new, &moves)
@@ -119,7 +123,7 @@ struct UnreadValues: Sendable {
             }
             if old?.json != value, moves.isPlacing || old?.isEmpty == false {
                 let object = JSONContainer(value)
-                // A different identifier means that the object was replaced.
+                // If the `id` changed, this is a different object. Remember the old object in case it moved.
                 if let replaced = old, let id = JSONContainer(replaced.json)?["id"], id != object?["id"] {
                     moves.add(replaced)
                     old = nil
@@ -135,7 +139,7 @@ struct UnreadValues: Sendable {
         return result
     }
 
-    /// Returns the former position of each value of a container.
+    /// Returns the index in `before` of each value in `after`, or nil for a new value.
     private static func oldIndices(of after: JSONContainer, in before: JSONContainer?) -> [Int?] {
         guard let names = after.names else {
             return ElementMatching(from: before?.values ?? [], to: after.values).oldIndices

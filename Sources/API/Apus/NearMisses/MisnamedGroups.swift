@@ -31,7 +31,7 @@ enum MisnamedGroups {
         #if DEBUG
         _mangledTypeName(type).flatMap { _typeByName("\($0)\(name.utf8.count)\(name)V") }
         #else
-        // A failed lookup scans all types in the program, which would slow down startup.
+        // Skip the lookup, because a miss scans all types in the program and would slow down startup.
         nil
         #endif
     }

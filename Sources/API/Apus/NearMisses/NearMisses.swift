@@ -1,9 +1,10 @@
 import ApusActorCore
 import ApusBase
 
-/// Finds declarations that compile but that Apus ignores. A node logs them, and the deploy checks fail.
+/// Finds "near misses": declarations that compile but that Apus ignores, such as a hook with the wrong
+/// signature. A node logs them as warnings, and they fail the deploy checks.
 package enum NearMisses {
-    /// Returns one message, with its remedy, for each near miss in a registry and its kinds.
+    /// Returns a warning with a suggested fix for each ignored declaration in a registry and its kinds.
     package static func warnings(in registry: some Registry, kinds: [any ActorKindDefinition]) -> [String] {
         let served: [String] = Mirror(reflecting: registry).children.map {
             String(reflecting: type(of: $0.value))
@@ -14,7 +15,7 @@ package enum NearMisses {
         return missing.map { "\(type(of: registry)): \(notStoredWarning($0))" } + kinds.flatMap(\.diagnostics)
     }
 
-    /// Returns the near misses of one kind.
+    /// Returns a warning for each ignored declaration of one kind.
     static func warnings<Definition: DurableActor>(in definition: Definition, named kind: String) -> [String]
     {
         let members = TypeMember.all(of: definition)
@@ -39,7 +40,7 @@ package enum NearMisses {
     /// signature compiles but is never called.
     private struct Hook {
         var name: String
-        /// The beginning of the `TypeMember.shape` of a correct implementation.
+        /// The expected prefix of the method's `TypeMember.shape`.
         var shape: String = "(inout Turn) -> ()"
         var signature: String = "(_ turn: inout Turn<Self>) throws"
 
@@ -85,7 +86,8 @@ package enum NearMisses {
 
     // MARK: Settings
 
-    /// Reports each setting that has its default value although the kind has a member that resembles it.
+    /// Warns about properties that look like a setting, such as `retention`, but have no effect because they
+    /// are static or have the wrong name or type.
     private static func settingWarnings(of definition: some DurableActor, _ members: [TypeMember]) -> [String]
     {
         func check(

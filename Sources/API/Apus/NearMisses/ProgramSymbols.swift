@@ -58,7 +58,8 @@ enum ProgramSymbols {
             guard offset <= file.count - 8 else { return 0 }
             return min(file.count, Int(clamping: file.loadUnaligned(fromByteOffset: offset, as: Value.self)))
         }
-        // The offsets are those of e_shoff, e_shnum, sh_type, sh_link, sh_offset and sh_size.
+        // The numeric offsets below address the ELF fields e_shoff, e_shnum, sh_type, sh_link, sh_offset and
+        // sh_size.
         let (sections, count, headerBytes, symbolTable) = (
             field(40, UInt64.self), field(60, UInt16.self), 64, 2
         )

@@ -23,8 +23,8 @@ package struct TypeMember: Sendable {
         }
     }
 
-    /// Returns the stored properties of a value, and the members in the program's symbols, including those
-    /// from extensions of the user's protocols.
+    /// Returns the members of a value's type. Stored properties come from reflection. Other members,
+    /// including those in extensions of user protocols, come from the executable's symbol table.
     package static func all(of value: Any) -> [TypeMember] {
         let stored: [TypeMember] = Mirror(reflecting: value).children.map {
             TypeMember(name: $0.label ?? "", type: String(reflecting: Swift.type(of: $0.value)))
@@ -47,7 +47,7 @@ package struct TypeMember: Sendable {
         }
     }
 
-    /// Returns the members of a type that have symbols. Private types cannot be looked up by name.
+    /// Looks up a type's members in the executable's symbol table. Finds nothing for a private type.
     static func declaredMembers(in type: String) -> [TypeMember] {
         let owner = withoutGenericArguments(type) + "."
         let extended = "(extension in \(owner.prefix { $0 != "." })):" + owner
