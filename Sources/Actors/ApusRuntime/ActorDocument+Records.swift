@@ -123,7 +123,8 @@ extension EntryDocument {
         switch entry.operation {
         case .step(let state, let count, let failed, let start),
             .rollback(let state, let count, let failed, let start):
-            // Operators use the key to find the step's request in an external service.
+            // Include the idempotency key, so that operators can find the step's request in an external
+            // service.
             idempotencyKey = entry.idempotencyKey(run: run)
             outcome = entry.operation.isOutcomeUnknown ? "unknown" : nil
             (startedAt, attempts) = (start.instant, Int(clamping: count))
@@ -202,7 +203,7 @@ enum BranchCancellation {
         return paths
     }
 
-    /// Whether an operation belongs to one of the branches.
+    /// Whether the entry's path is nested inside any of the given branch paths.
     static func isInside(_ entry: HistoryEntry, of branches: Set<[PathComponent]>) -> Bool {
         guard !branches.isEmpty else { return false }
         let path = entry.path.components

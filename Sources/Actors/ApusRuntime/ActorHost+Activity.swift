@@ -32,7 +32,7 @@ package struct HostActivity: Sendable {
         nextDeadline = [nextDeadline, other.nextDeadline].compactMap { $0 }.min()
     }
 
-    /// Whether the host is idle, apart from exactly `sleeping` step attempts.
+    /// Whether the host is idle, ignoring the `sleeping` step attempts that the test expects to be running.
     package func isQuiescent(exceptAttempts sleeping: Int) -> Bool {
         !isBusy && runningAttemptCount == sleeping
     }

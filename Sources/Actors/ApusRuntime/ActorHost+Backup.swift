@@ -6,8 +6,8 @@ import ApusBase
 /// the first snapshot to the last, both sides agree on which messages were delivered (W60), even though the
 /// actors keep running.
 extension ActorHost {
-    /// Pauses the delivery of incoming messages for the given time. Senders retry.
-    /// - Returns: the last log position of each partition that this node serves.
+    /// Pauses the delivery of messages from other actors for `time`. Their senders retry them later.
+    /// - Returns: The last log position of each partition that this node serves.
     package func pauseIncomingMessages(for time: Duration) async -> [PartitionID: LogPosition] {
         var ends: [PartitionID: LogPosition] = [:]
         for shard in shards {

@@ -26,7 +26,7 @@ extension ActorHost {
         }
     }
 
-    /// Returns the next page of addresses. Some of the actors may have been deleted since.
+    /// Returns the next page of addresses. It may include actors that were recently deleted.
     private func addresses(
         kind: String?, after: ActorAddress?, limit: Int
     ) async throws(ActorError) -> (page: [ActorAddress], hasMore: Bool) {
@@ -44,8 +44,9 @@ extension ActorHost {
         return (Array(found.sorted().prefix(limit)), found.count > limit)
     }
 
-    /// Describes as many actors as fit in a page, and at least one. A deleted actor yields nil.
-    /// - Parameter fields: the members to keep besides the address; empty for all.
+    /// Returns the JSON descriptions of as many actors as fit in a page, and of at least one. The element for
+    /// a deleted actor is nil.
+    /// - Parameter fields: The JSON members to include besides the address. If empty, all are included.
     func describe(_ page: [ActorAddress], fields: Set<String> = []) async throws(ActorError) -> [Payload?] {
         let live = try await descriptions(ofLive: page, fields: fields)
         var texts: [Payload?] = []
@@ -153,7 +154,7 @@ extension Shard {
                 text =
                     isGone ? nil : ActorFilter.project(Payload(encoding: ActorDocument(actor)), to: fields)
             } else if !owned.actors.unreadableActors.isEmpty || !owned.actors.incompatibleActors.isEmpty {
-                // Only the shard knows which hibernated actors this program cannot read.
+                // Describe a hibernated actor here, because only the shard knows whether it failed to load.
                 text = try? store.listing(
                     of: address, in: owned.id, fields: fields, owned.actors.statusOverride)
             } else {

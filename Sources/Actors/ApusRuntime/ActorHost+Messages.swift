@@ -28,7 +28,8 @@ extension ActorHost {
         let shard = shard(of: batch.destination)
         shard.executor.post {
             if let partition = shard.partitions[batch.destination] {
-                // A partition that is not serving yet triggers a resend when it starts.
+                // If the partition is not serving yet, the batch is rejected and resent once it starts
+                // serving.
                 partition.inbox.receive(batch, done)
             } else if let carrier {
                 carrier.sendBatch(batch, done)

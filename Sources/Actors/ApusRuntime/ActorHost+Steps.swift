@@ -10,9 +10,9 @@ extension ActorHost {
     /// Whether a shard has queued work. Timers are not included; see `nextDeadline`.
     package func hasWork(_ shard: Int) -> Bool { shards[shard].executor.hasWork }
 
-    /// Runs one event loop round of each chosen shard, or of all shards. Any order is valid, because real
-    /// shard threads are not ordered either.
-    /// - Returns: whether more work may be ready.
+    /// Runs one event loop round on each shard in `chosen`, or on all shards if `chosen` is nil. Any order is
+    /// valid, because real shard threads run in no fixed order.
+    /// - Returns: Whether more work may be ready.
     @discardableResult
     package func step(_ chosen: [Int]? = nil) -> Bool {
         var isBusy = false

@@ -33,7 +33,7 @@ package final class ActorHost: ActorService {
     private let startedAt: Timestamp
     private let stepStopTimeout: Duration
     private let requestedStopDelay = Mutex(Duration.zero)
-    /// The actor of each subscription, which `unsubscribe` needs to find the shard.
+    /// Maps each subscription to its actor's address, so that `unsubscribe` can find the shard.
     private let subscriptions = Mutex<[SubscriptionID: ActorAddress]>([:])
     /// Routes the calls that asynchronous actions make to other actors. If nil, this host handles them.
     private let service = Mutex<(any ActorService)?>(nil)
@@ -130,12 +130,13 @@ package final class ActorHost: ActorService {
 
     private func router() -> (any ActorService)? { service.withLock { $0 } }
 
-    /// Waits until each shard has processed its startup work. Due actors then wake in small batches.
+    /// Waits until each shard has processed its queued startup work. Does not wait for overdue actors to
+    /// wake.
     package func waitUntilReady() async {
         for shard in shards { await shard.executor.run {} }
     }
 
-    /// Whether partition takeovers, or wakes of actors that were due at startup, are still pending.
+    /// Whether the host is still taking over partitions or waking actors that were overdue at startup.
     package var isStarting: Bool {
         shards.contains { $0.partitions.pendingStartCount.load(ordering: .relaxed) > 0 }
     }
@@ -311,7 +312,7 @@ package final class ActorHost: ActorService {
 }
 
 extension ActorHost {
-    /// The longest time that a step has requested to finish during `stop`.
+    /// The longest grace period that any running step has requested during `stop`.
     package var stopDelay: Duration { requestedStopDelay.withLock { $0 } }
 
     private func endSteps(within limit: Duration) async {
@@ -321,7 +322,7 @@ extension ActorHost {
         let start = ContinuousClock.now
         let watch = Task {
             try await Task.sleep(for: limit)
-            // A shard keeps waiting while one of its steps has requested more time.
+            // After the timeout, poll each shard, and stop waiting unless a step has requested more time.
             while true {
                 let waited = start.duration(to: .now)
                 for shard in shards {

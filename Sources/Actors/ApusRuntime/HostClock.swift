@@ -25,7 +25,7 @@ package struct SystemClock: HostClock {
             monotonic: Self.micros(Self.elapsedTimeClock))
     }
 
-    /// Keeps counting during system suspend, unlike `CLOCK_MONOTONIC` on Linux (clock_gettime(2)).
+    /// A monotonic clock that includes system suspend. On Linux, `CLOCK_MONOTONIC` excludes it.
     #if os(Linux)
     private static let elapsedTimeClock = CLOCK_BOOTTIME
     #else

@@ -41,7 +41,7 @@ package struct HostSettings: Sendable {
     package var pausedKinds: Set<String> = []
     /// Whether one shard and the journal of a single node busy-poll, which trades CPU time for latency.
     package var usesBusyPolling: Bool = false
-    /// Whether the host installs the process-wide signal handlers that confine a trap to its actor.
+    /// Whether to install process-wide signal handlers, so that a trap in user code affects only its actor.
     package var handlesTraps = true
     /// Whether the host changes the process-wide settings of the memory allocator.
     package var tunesAllocator = true
@@ -57,9 +57,11 @@ package struct HostSettings: Sendable {
     package var steppedTraps: SteppedTraps?
     /// If set, runs replay their history without executing new operations, and report incompatibilities here.
     package var replayCheck: ReplayFindings?
-    /// If set, runs replay before each new operation. The closure receives each difference that this reveals.
+    /// If set, each run is replayed before every new operation to detect nondeterminism. The closure receives
+    /// a description of each difference found.
     package var replayAudit: (@Sendable (_ finding: String) -> Void)?
-    /// Whether no other program has written to the store. Only a test can know this.
+    /// Whether all stored data was written by the current code rather than an earlier deployment. Only tests
+    /// set this.
     package var isFirstProgram: Bool = false
     /// A test hook that runs before each step attempt. If it throws, the step's body is skipped.
     package var beforeEffect: (@Sendable () async throws -> Void)?

@@ -12,7 +12,7 @@ package protocol HostStore: AnyObject, Sendable {
     /// Whether an epoch starts with a record even if the log is empty. A cluster needs that record's commit
     /// to emit `.serve`. A single node skips it, so that unused partitions have no files.
     var startsEmptyLogs: Bool { get }
-    /// The newest formats that every node which may store the partitions can read. It never decreases.
+    /// The newest format version that all nodes can read. It never decreases.
     var formatVersion: FormatVersion { get }
     /// Starts accepting records.
     /// - Parameters:
@@ -47,7 +47,7 @@ package protocol HostStore: AnyObject, Sendable {
     func item(
         _ id: [UInt8], of actor: ActorID, in partition: PartitionID, space: ItemSpace
     ) throws(StoreError) -> [UInt8]?
-    /// When the actors of a partition must be woken, earliest first.
+    /// Returns the stored wake times of a partition's actors, earliest first.
     func wakeTimes(in partition: PartitionID) throws(StoreError) -> [(id: ActorID, wakeAt: UInt64)]
     func actors(
         in partition: PartitionID, kind: String?, limit: Int, after: ActorAddress?

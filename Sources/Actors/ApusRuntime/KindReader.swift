@@ -23,7 +23,7 @@ package enum KindReader {
         }
     }
 
-    /// Calls `body` on a thread of its own, with a function that returns `TypeProbe.storedShape`.
+    /// Runs `body` on a dedicated thread, and passes it a function that infers the stored shape of a type.
     package static func withStoredShapes<Result: Sendable>(
         _ body: @escaping @Sendable (_ shape: (any (Codable & Sendable).Type) -> TypeShape) -> Result
     ) async -> Result {

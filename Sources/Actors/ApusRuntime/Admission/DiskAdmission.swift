@@ -9,7 +9,7 @@ import Logging
 struct DiskAdmission {
     let shard: Shard
 
-    /// Checks a request to an existing actor.
+    /// Throws if disk space is low and the request would add data to an existing actor.
     func check(_ request: ShardRequest, to kind: any ActorKindDefinition) throws(ActorError) {
         guard shard.store.isLowOnDisk(request.partition), request.request.operation.addsData(to: kind) else {
             return
@@ -17,7 +17,7 @@ struct DiskAdmission {
         try reject(request)
     }
 
-    /// Checks a request that would create an actor.
+    /// Throws if disk space is too low for the request to create an actor.
     func checkCreation(by request: ShardRequest) throws(ActorError) {
         if shard.store.isLowOnDisk(request.partition) { try reject(request) }
     }

@@ -2,7 +2,7 @@ import ApusActorCore
 import ApusBase
 import ApusProtocol
 
-/// Decides whether a request may use its idempotency key.
+/// The result of checking a request's idempotency key against the keys that the actor has stored.
 enum IdempotencyKeyCheck {
     /// The key is unknown, or the request is a retry of the request that used it.
     case accepted
@@ -49,8 +49,8 @@ extension ActorRequest {
             }
         var input = operation.input
         if case .steer(var steering) = operation {
-            // Ignore the condition. A retried bulk command recomputes it from runs that the first try
-            // restarted.
+            // Exclude the condition, because a retried bulk command recomputes it and may get a different
+            // value.
             steering.condition = CommandCondition()
             input = steering.document
         }

@@ -27,7 +27,7 @@ struct KindAdmission {
         throw error
     }
 
-    /// Throws unless another actor has sent the request. Schedules do not pass through this check.
+    /// Throws unless the caller of an internal action is another actor. Scheduled actions skip this check.
     func checkCaller(ofInternalAction name: String, _ request: ShardRequest) throws(ActorError) {
         guard request.request.context == nil else {
             throw ActorError(
@@ -42,7 +42,7 @@ struct KindAdmission {
 }
 
 extension ActorRequest {
-    /// Whether the gateway has sent this request for a webhook's verified event.
+    /// Whether this request delivers a webhook event that the gateway has verified.
     var isWebhookEvent: Bool {
         guard case .send(_, _, let options) = operation else { return false }
         return options.deduplicationKey?.hasPrefix(WebhookEventKey.prefix) == true

@@ -14,7 +14,7 @@ struct RecordAdmission {
     /// for the deletion of expired idempotency keys.
     static let turnBytesMax = 15 << 20
 
-    /// The groups of formats that version 2 added.
+    /// The categories of stored data that require format version 2.
     enum Feature {
         /// Databases, schedules and state edits. A version 1 node stops when it has to store one of these.
         case storage
@@ -25,11 +25,11 @@ struct RecordAdmission {
 
     /// The format version of the cluster or data directory.
     var version: FormatVersion
-    /// The version 2 formats that the actor already stores. An earlier release wrote them without checking
-    /// the version, and the actor must keep working.
+    /// The version 2 feature that this actor's stored data already uses, if any. It remains allowed at
+    /// version 1, because an earlier release wrote such data without checking the version.
     var storedFeature: Feature?
 
-    /// Whether the feature may be written.
+    /// Whether records that use `feature` may be written for this actor.
     func allows(_ feature: Feature) -> Bool {
         version >= .v2 || storedFeature == .storage || storedFeature == feature
     }
@@ -76,7 +76,8 @@ struct RecordAdmission {
         }
     }
 
-    /// Whether the operation deletes from an item space that the actor cannot have used.
+    /// Whether the operation is a deletion that can be dropped, because the current format version does not
+    /// allow such items to exist.
     private func isRedundant(_ operation: TurnOperation) -> Bool {
         switch operation {
         case .deleteRange(let space, _, _) where space.firstFormatVersion >= .v3:
@@ -172,7 +173,7 @@ extension ActorError {
         return error
     }
 
-    /// The format version that a `cluster.upgrade_pending` error waits for; nil for other errors.
+    /// The required format version if this is a `cluster.upgrade_pending` error; otherwise nil.
     var awaitedVersion: FormatVersion? {
         guard self.is(.upgradePending) else { return nil }
         return metadata["version"].flatMap { UInt8($0) }.map(FormatVersion.init)

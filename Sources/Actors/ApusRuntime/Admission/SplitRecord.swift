@@ -9,7 +9,7 @@ import Logging
 /// the commit point: an owner that takes over the partition applies the remaining parts if the last part is
 /// staged, and deletes them otherwise.
 package enum SplitRecord {
-    /// One staged part.
+    /// One piece of a split change, as stored between staging and application.
     package struct Part: Equatable {
         package static let version: UInt8 = 1
 
@@ -42,7 +42,8 @@ package enum SplitRecord {
         body.byteCount > JournalRecord.bodyBytesMax || body.operationCount > RecordAdmission.operationsMax
     }
 
-    /// The records that replace an oversized record, in order.
+    /// Splits an oversized record. Returns the records that stage its parts, followed by those that apply
+    /// them.
     static func records(replacing body: TurnBody) throws(WireError) -> [TurnBody] {
         let (actor, operations) = try TurnBody.decode(body.bytes)
         var parts = [TurnBody(actor: actor)]

@@ -6,7 +6,7 @@ import ApusWorkflowCore
 ///
 /// The list is not persisted. A new partition owner rebuilds it by retrying the same work.
 struct UpgradeWaitlist {
-    /// The waiting work of one actor.
+    /// The work to retry for one actor after the upgrade.
     struct Entry {
         var address: ActorAddress
         /// Whether the run is stalled and must resume after the upgrade.
@@ -42,7 +42,7 @@ struct UpgradeWaitlist {
         awaitedVersion = min(awaitedVersion ?? version, version)
     }
 
-    /// When the shard must wake: for its next timer, or earlier to check the version.
+    /// Returns the shard's next wake time: `timer`, or the time of the next version check if that is earlier.
     func wakeTime(_ timer: UInt64?, _ reading: ClockReading) -> UInt64? {
         awaitedVersion == nil ? timer : min(timer ?? .max, reading.wall.rawValue + Self.checkInterval)
     }
@@ -61,7 +61,7 @@ struct UpgradeWaitlist {
 }
 
 extension Shard {
-    /// Resumes the waiting work if the format version has risen.
+    /// Retries the work that was blocked on an upgrade, if the required format version is now active.
     func checkUpgradeWaitlist() {
         guard let ready = upgradeWaitlist.takeIfReached(store.formatVersion, at: reading.monotonic) else {
             return

@@ -4,20 +4,21 @@ import ApusProtocol
 import ApusStorage
 import Synchronization
 
-/// The interface of the actor that blob transfers use.
+/// The host that `BlobPart` needs for transfers. It adds access to the actor's partition.
 protocol BlobHost: PartHost {
     var partition: OwnedPartition { get }
 }
 
 extension LiveActor: BlobHost {}
 
-/// Writes and deletes the blobs of one actor. Only pending blobs and recent descriptions are in memory.
+/// Writes and deletes the blobs of one actor. Only the metadata of pending and recently changed blobs is kept
+/// in memory.
 ///
 /// `@unchecked Sendable`: other threads call only `record(of:)`, which reads `sharedState` under its lock.
 final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
     private struct SharedState {
-        /// The items that the state store may lack. A nil record is a deletion, and the position is nil until
-        /// the change is known to be in the log.
+        /// Metadata changes that may not have reached the state store, by item ID. A nil record is a
+        /// deletion. The position is nil until the change is known to be in the log.
         var unappliedItems: [[UInt8]: (record: BlobRecord?, position: LogPosition?)] = [:]
         var storage: (any ActorStorage)?
     }
@@ -73,7 +74,8 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         return try storage?.item(id, in: .blob).map { try BlobRecord.decode($0) }
     }
 
-    /// Whether the state store may lack a change of the blob, or of any blob if `id` is nil.
+    /// Whether a change to the blob may not have reached the state store yet. If `id` is nil, checks all
+    /// blobs.
     func hasUnappliedChange(of id: String?, _ host: any BlobHost) -> Bool {
         scheduleTrim(host)
         return sharedState.withLock { shared in
@@ -160,8 +162,8 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
             ? .object(["offset": record.size]) : Payload(encoding: record.reference(in: host.address))
     }
 
-    /// Returns the holder of the blobs that belong to a webhook's message, or nil if it has none.
-    /// - Throws: If blobs are missing, because the actor was destroyed during the delivery.
+    /// Returns the holder ID under which a webhook uploaded the message's blobs, or nil if it uploaded none.
+    /// - Throws: `lostUpload` if blobs are missing because the actor was destroyed during the delivery.
     func holder(of message: ActorRequest) throws(ActorError) -> String? {
         guard message.isWebhookEvent,
             case .session(let session, let sequence, _)? = message.identity, sequence > 1
@@ -172,7 +174,8 @@ final class BlobPart: ActorPart, BlobSource, @unchecked Sendable {
         return holder
     }
 
-    /// Publishes or deletes the blobs of an attempt or a delivery, in the record that stores its outcome.
+    /// Returns the operations that publish or delete the pending blobs of a step attempt or webhook delivery.
+    /// The caller adds them to the record that stores the outcome. Incomplete uploads are always deleted.
     func release(heldBy holder: String, publishing: Bool, _ host: any PartHost) -> [TurnOperation] {
         pendingRecords { $0.holder == holder }.flatMap {
             publishing && $0.stage == .held ? publish($0, host) : delete($0, host)

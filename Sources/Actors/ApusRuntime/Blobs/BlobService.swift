@@ -9,7 +9,8 @@ import Logging
 struct BlobService {
     typealias Completion = (Result<Payload, ActorError>) -> Void
 
-    /// Above this many unapplied bytes on the node, a write waits for the state store, to bound memory use.
+    /// The size of the node's unapplied records above which blob writes wait for the state store to catch up.
+    /// This bounds memory use.
     private static let backlogBytesMax: Int = 4 << 20
 
     let partition: OwnedPartition
@@ -18,8 +19,9 @@ struct BlobService {
 
     // MARK: Entry points
 
-    /// Serves a read, or validates a change so that an invalid one does not create the actor.
-    /// - Returns: false if the actor must perform the request.
+    /// Serves a blob read without waking the actor. A write is only validated here, so that an invalid write
+    /// does not create the actor.
+    /// - Returns: `false` if the caller must pass the request on to the actor.
     func serve(_ use: BlobRequest, _ request: ShardRequest) throws -> Bool {
         let address = request.request.target
         let options = try shard.kind(address).options
@@ -39,7 +41,7 @@ struct BlobService {
         return true
     }
 
-    /// Performs a change that a client or a webhook requests.
+    /// Writes or deletes a blob for a client or a webhook. Uploads for a duplicate webhook event are ignored.
     static func perform(_ use: BlobRequest, _ request: ShardRequest, _ actor: LiveActor) {
         if case .write(let write) = use, case .webhook(_, let queue, let key) = write.origin,
             actor.parts.deduplication.isKnown(messageKey: key, in: queue)
@@ -49,8 +51,8 @@ struct BlobService {
         Self(partition: actor.partition).applyChange(use, actor) { request.reply($0.map(ActorReply.output)) }
     }
 
-    /// Performs a request of a step or an action. Requests to its own actor bypass the routing, so that they
-    /// continue during a handover and never create a destroyed actor again.
+    /// Performs a blob request from a step or an action. Requests for the actor's own blobs bypass routing,
+    /// so that they work during a handover and cannot recreate a destroyed actor.
     static func perform(
         _ use: BlobRequest, at address: ActorAddress?, for actor: LiveActor, _ call: OpenOperation<Payload>
     ) {
@@ -63,7 +65,8 @@ struct BlobService {
         do throws(ActorError) {
             if case .write(let write) = use {
                 guard actor.admission.version >= .v4 else { throw .blobsNeedUpgrade }
-                // Accepted work may use the disk reserve, but one blob could exhaust it.
+                // Unlike other writes by running code, a blob is rejected on low disk, because it could use
+                // up the reserved space.
                 if actor.shard.store.isLowOnDisk(actor.partition.id) { throw .lowOnDisk }
                 try write.validate(uploadBytesMax: 0)
             }
@@ -143,7 +146,8 @@ struct BlobService {
         return isBinary ? Payload(bytes) : Payload(base64: bytes)
     }
 
-    /// Reads one page. Identifiers are random, so reading by their first two digits bounds each query.
+    /// Returns one page of blobs. Blob IDs are random, so querying one two-digit hex prefix at a time keeps
+    /// each query small.
     private func list(after: String, of actor: ActorID, at address: ActorAddress) throws -> Payload {
         let start = BlobRecord.Prefix.published.itemID(after) + [0]
         var blobs: [Blob] = []
@@ -170,7 +174,7 @@ struct BlobService {
 }
 
 extension BlobRequest {
-    /// The blob that the request reads.
+    /// The blob ID of a `get` or `read` request; nil for other requests.
     fileprivate var readID: String? {
         switch self {
         case .get(let id), .read(let id, _, _): id

@@ -7,7 +7,7 @@ import ApusProtocol
 ///
 /// `@unchecked Sendable`: used only on the shard. Other threads only pass the reference back to it.
 final class ConnectionGroup: @unchecked Sendable {
-    /// The reply to one `connect` request.
+    /// The open response stream of one connected client, created by its `connect` request.
     ///
     /// `@unchecked Sendable`: used only on the shard. Other threads only pass the reference back to it.
     private final class Reader: @unchecked Sendable {
@@ -43,14 +43,15 @@ final class ConnectionGroup: @unchecked Sendable {
     /// The partition that owns the actor, or nil after `close`.
     private var partition: OwnedPartition?
     private var readers: [UInt64: Reader] = [:]
-    /// The readers that receive presence.
+    /// The readers that subscribed to presence updates, by connection ordinal.
     private var presenceReaders: [UInt64: Reader] = [:]
     private var feed: PresenceFeed
     private var gracePeriods = GracePeriods()
     private var signalRates = RateTable<UInt64>()
-    /// The last event that was offered to all of its recipients.
+    /// The number of the last event that `deliver` has processed. Readers without credit may still be behind
+    /// it.
     private var lastDeliveredEvent: UInt64
-    /// The events and bytes since all clients last received their position.
+    /// The number and total size of the events delivered since the last checkpoint was sent to clients.
     private var sinceCheckpoint = (events: 0, bytes: 0)
     private var nextFlush = Timestamp(rawValue: 0)
     private var isFlushPosted = false
@@ -128,7 +129,7 @@ final class ConnectionGroup: @unchecked Sendable {
     private func forEachReader(in recipients: Recipients, _ body: (Reader) -> Void) {
         switch recipients {
         case .all(let excluded):
-            // Consecutive connections are close in memory, so this order is faster than the hash order.
+            // Iterate in ordinal order, which has better memory locality than dictionary order.
             for ordinal in readers.keys.sorted() where ordinal != excluded { readers[ordinal].map(body) }
         case .only(let ordinals): for ordinal in ordinals { readers[ordinal].map(body) }
         }
@@ -174,7 +175,8 @@ final class ConnectionGroup: @unchecked Sendable {
         sinceCheckpoint = (sinceCheckpoint.events + 1, sinceCheckpoint.bytes + event.byteCount)
     }
 
-    /// Advances every client's position, so that an idle client does not resume from a trimmed event.
+    /// Periodically sends every client its current position. Otherwise a client that receives no events could
+    /// try to resume from a position that was trimmed from the replay log.
     private func sendCheckpointsIfDue() {
         guard
             sinceCheckpoint.events > rules.options.replayEventsMax / 4
@@ -263,7 +265,7 @@ final class ConnectionGroup: @unchecked Sendable {
         guard let partition else { return }
         nextExpiry = .distantFuture
         let (shard, expire) = (partition.shard, ConnectionRequest(.expire))
-        // No client has this token, so no client can abandon the request.
+        // Use token 0, which is never issued to a client, so that no client can abandon this request.
         let request = ShardRequest(
             token: RequestToken(rawValue: 0),
             request: ActorRequest(target: address, operation: .connection(expire)), partition: partition.id,

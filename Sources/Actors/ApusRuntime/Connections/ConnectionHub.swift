@@ -14,7 +14,8 @@ import Logging
 final class ConnectionHub {
     private unowned let partition: OwnedPartition
     private var groups: [ActorAddress: ConnectionGroup] = [:]
-    /// Marked actors whose groups have not been loaded in this epoch; nil until the markers are read.
+    /// The actors that have a connection marker but are not yet loaded into `groups`. Nil until the markers
+    /// are read.
     private var unloadedActors: Set<ActorID>?
     private var timers = TimerCore<ActorAddress>()
     private var loadTime: UInt64 = 0
@@ -32,8 +33,8 @@ final class ConnectionHub {
 
     // MARK: Requests
 
-    /// Handles a request that needs no turn.
-    /// - Returns: false if the request must go to its actor.
+    /// Handles a connection request without the actor, if it needs no turn.
+    /// - Returns: `false` if the caller must pass the request on to the actor.
     func serve(_ use: ConnectionRequest, _ request: ShardRequest) throws -> Bool {
         let address = request.request.target
         let rules = try shard.kind(address).connectionRules
@@ -82,7 +83,7 @@ final class ConnectionHub {
         }
     }
 
-    /// Starts the reply to a `connect` whose connection is committed.
+    /// Starts streaming to the client of a `connect` request. The connection must already be committed.
     func attach(_ call: ConnectionCall) {
         guard !call.request.isFinished else { return }
         guard let group = groups[call.request.request.target] else {
@@ -112,7 +113,7 @@ final class ConnectionHub {
         if let group = groups[address], group.actor == id {
             remove(group, DisconnectReason.actorDestroyed.error)
         }
-        // If a crash loses this record, the next owner removes the orphaned marker.
+        // Remove the connection marker. If a crash loses this record, the next owner removes it.
         shard.post { [partition] in
             if partition.isServing { partition.record([Self.marker(of: id, false)]) }
         }
@@ -177,7 +178,8 @@ final class ConnectionHub {
         timerFired()
     }
 
-    /// Loads the connections of up to 64 marked actors. Actors in memory have already added theirs.
+    /// Loads the stored connections of up to 64 actors in `unloadedActors`. Skips actors in memory, whose
+    /// connections are already registered.
     private func loadMarkedActors() throws {
         if unloadedActors == nil {
             let markers =

@@ -2,10 +2,11 @@ import ApusBase
 import ApusStorage
 import Logging
 
-/// Writes a database change that spans many records (see `StagingMarker`), at the pace of the state store.
+/// Writes a database change that spans many records (see `StagingMarker`), no faster than the state store
+/// applies them.
 ///
-/// The actor stays in a turn until the driver is done, but no thread is held. If the epoch ends or the node
-/// stops, the driver simply stops: the next activation finds the marker and cleans up.
+/// The actor stays in a turn until the driver finishes, but no thread is blocked. If the epoch ends or the
+/// node stops first, the next activation finds the marker and cleans up.
 final class StagingDriver {
     /// The number of records in a batch. One batch is written while the state store applies the previous
     /// batch.

@@ -2,11 +2,12 @@ import ApusActorCore
 import ApusBase
 import DequeModule
 
-/// Selects waiting claims to verify with their limits, because a forced promotion can lose a slot request or
-/// its grant.
+/// Selects waiting claims to recheck with their limiter, because the forced promotion of a replica can lose a
+/// slot request or its grant.
 ///
-/// A limit grants each group in order of arrival, so a lost claim becomes the partition's oldest for its key
-/// and group. Only that claim is checked regularly. If it was lost, all claims for the key are checked.
+/// A limiter grants slots within each group in order of arrival, so a lost claim eventually becomes the
+/// partition's oldest for its key and group. Only the oldest claim is checked regularly. If it was lost, all
+/// claims for the key are checked.
 struct ClaimAudit {
     /// The range of the audit interval. It doubles while no claim is lost, so that long waits cost little.
     private static let intervalMicros: ClosedRange<UInt64> = 60_000_000...480_000_000

@@ -10,7 +10,8 @@ import DequeModule
 struct ClaimChanges {
     enum Change {
         case acquire(LimitMessage)
-        /// Requests the next limit, after a grant that arrived while the claim held this many other slots.
+        /// Requests a slot from the claim's next limit. `heldCount` is the number of slots held before the
+        /// latest grant, and is used to ignore duplicate grants.
         case acquireNext(heldCount: Int)
         case redeclare([LimitRequest])
         case store
@@ -19,14 +20,14 @@ struct ClaimChanges {
         case remove(pause: Pause?)
     }
 
-    /// How long a limit must wait before it grants another slot.
+    /// A request that the limit with this key grant no further slots for the duration.
     typealias Pause = (key: String, duration: Duration)
 
     /// The maximum number of changes in a record. They must fit in the space that `RecordAdmission` reserves.
     static let perRecordMax = 128
 
     private var changes: Deque<(claim: StepClaim, change: Change, weight: Int)> = []
-    /// The number of changes. A change counts once for each limit of its claim.
+    /// The total weight of the pending changes. A change's weight is the number of limits in its claim.
     private(set) var count: Int = 0
 
     mutating func add(_ change: Change, of claim: StepClaim) {
@@ -86,7 +87,7 @@ struct ClaimChanges {
         _ outbox: Outbox
     ) -> UInt64 {
         guard let limit = key.flatMap(ActorAddress.init(limit:)) else { return 0 }
-        // All messages of a claim use the flow of its first one, so that they stay in order.
+        // Use the same message flow as the claim's original request, so that its messages stay in order.
         let usesLimitFlow =
             if case .demand = message { true } else { claim.record.number > LimitMessage.flowOffset }
         let action = usesLimitFlow ? LimitMessage.flowAction : LimitMessage.action

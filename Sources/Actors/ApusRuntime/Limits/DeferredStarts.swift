@@ -44,14 +44,14 @@ final class DeferredStarts {
         }
     }
 
-    /// Performs a child's calls in order. Each is a separate job, because the called code may trap.
+    /// Executes the deferred calls to a child in order, each in a separate job because user code may trap.
     func release(_ child: ActorAddress, on shard: Shard) {
         startingCount += 1
         shard.post { [self] in
             startingCount -= 1
             guard let (message, place) = calls[child]?.removeFirst() else { return }
             if calls[child]?.isEmpty == true { calls[child] = nil } else { release(child, on: shard) }
-            // A call that is skipped here is repeated when the partition is served again.
+            // Skip the call if the partition is not serving. It is reloaded when serving resumes.
             if place.partition.isServing, !shard.isStopping { place.partition.calls.execute(message, place) }
         }
     }

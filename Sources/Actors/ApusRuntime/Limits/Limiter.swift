@@ -4,7 +4,8 @@ import ApusProtocol
 import ApusStorage
 import Logging
 
-/// The limits whose keys hash to a partition. It stores their queues, and sends grants through the outbox.
+/// Manages the limits whose keys hash to one partition. It stores their queues and sends grants through the
+/// outbox.
 final class Limiter {
     private unowned let partition: OwnedPartition
     private let shard: Shard
@@ -28,7 +29,7 @@ final class Limiter {
         armTimer()
     }
 
-    /// Processes a `LimitMessage`, and records the stream position with its effect.
+    /// Applies a `LimitMessage`. The changes and the new inbox position are written in the same record.
     func receive(_ message: ActorMessage, at place: InboxPosition) {
         let position = partition.inbox.markApplied(place)
         guard case .call(_, let input) = message.content, let content = try? LimitMessage.decode(input) else {
@@ -74,11 +75,11 @@ final class Limiter {
         }
     }
 
-    /// Handles a `/limits` request and replies with the limit's state. An action first overrides the rule, or
-    /// resets it if the input is null.
+    /// Handles a `/limits` request and replies with the limit's state. If the request is an action, its input
+    /// first overrides the limit's rule; a null input removes the override.
     func perform(_ request: ShardRequest) throws(ActorError) {
         let address = request.request.target
-        // Clients reach limits only through `/limits`, whose requests have no context.
+        // Reject attempts to address a limit as an actor. Unlike `/limits` requests, they have a context.
         guard request.request.context == nil, ActorAddress(limit: address.limitKey) == address else {
             throw .kindNotFound(address.kind.name, known: Array(shard.kinds.keys))
         }
@@ -142,7 +143,7 @@ final class Limiter {
     private func armTimer() {
         guard let next = timers.nextDeadline(), next < timerDeadline ?? .max else { return }
         timerDeadline = next
-        // Partition time can be ahead of this node's clock after a failover.
+        // Convert the deadline to this node's clock, which can be behind partition time after a failover.
         let (now, wall) = (now, shard.reading.wall.rawValue)
         partition.timers.schedule(ComponentTimer.limiter.id, at: wall + (next - min(next, now)))
         if next <= now { shard.checkTimersSoon() }

@@ -21,7 +21,7 @@ enum MemoryMonitor {
                     limit = settings.memory.limitBytes
                 }
                 round += 1
-                // The gap between the two thresholds prevents flapping.
+                // Memory pressure starts at 90% and ends at 85%, to prevent flapping.
                 let isShort = resident > limit / 100 * (wasShort ? 85 : 90)
                 if isShort != wasShort {
                     let usage = "the node uses \(resident >> 20) of \(limit >> 20) MiB of memory"

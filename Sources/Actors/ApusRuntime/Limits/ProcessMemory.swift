@@ -1,6 +1,6 @@
 import Foundation
 
-/// Reads the memory that this process uses and may use.
+/// Reads the memory usage and the memory limit of this process.
 package struct ProcessMemory: Sendable {
     /// Returns the text of a file; nil if it is absent.
     package var readFile: @Sendable (_ path: String) -> String? = { path in
@@ -25,13 +25,13 @@ package struct ProcessMemory: Sendable {
                 paths.append(directory + (fields[1].isEmpty ? "/memory.max" : "/memory.limit_in_bytes"))
             }
         }
-        // Above `memory.high`, which systemd's `MemoryHigh` sets, the kernel throttles the process.
+        // Also respect `memory.high` (systemd's `MemoryHigh`), above which the kernel throttles the process.
         paths += paths.filter { $0.hasSuffix(".max") }.map { String($0.dropLast(3)) + "high" }
         let limits = paths.compactMap { readFile($0).flatMap { Int($0.filter { !$0.isWhitespace }) } }
         return limits.reduce(Int(clamping: ProcessInfo.processInfo.physicalMemory), min)
     }
 
-    /// The resident bytes, without file pages, which the kernel can reclaim; nil on systems other than Linux.
+    /// The resident set size, excluding reclaimable file-backed pages. Nil on systems other than Linux.
     package var residentBytes: Int? {
         let pages = readFile("/proc/self/statm")?.split(separator: " ").prefix(3).compactMap { Int($0) } ?? []
         return pages.count == 3 ? (pages[1] - pages[2]) * Int(getpagesize()) : nil

@@ -38,7 +38,7 @@ final class StepCapacity {
         runningLimit = runningMax
     }
 
-    /// Whether a step can start without overtaking another step.
+    /// Whether capacity is available and no other step is queued for it.
     var hasRoom: Bool { nodeWaiterCount == 0 && runningCount + offeredCount < runningLimit }
     /// Whether there is free capacity and no outstanding offer, so that a step can start without a claim
     /// lookup.
@@ -49,7 +49,7 @@ final class StepCapacity {
 
     var isBacklogFull: Bool { limitWaiterCount + nodeWaiterCount >= waitingMax }
 
-    /// How many more child runs the backlog accepts.
+    /// The number of child runs that can start before the step backlog is full.
     var roomForChildren: Int {
         isShortOfMemory ? 0 : waitingMax - limitWaiterCount - nodeWaiterCount - deferredStarts.startingCount
     }
@@ -106,7 +106,8 @@ final class StepCapacity {
         entryCount = nodeWaiterCount
     }
 
-    /// Called at the end of each round, before the shard sends its records to the journal.
+    /// Offers free capacity to waiting steps, starts deferred child runs and records claim changes. Called at
+    /// the end of each round, before the shard sends its records to the journal.
     func endRound(of shard: Shard) {
         if entryCount > 0, !shard.gracefulStop.defersSteps { offerFreeCapacity() }
         if deferredStarts.count > 0 {

@@ -15,7 +15,7 @@ final class StepClaim {
     }
 
     let partition: OwnedPartition
-    /// The identifier of the stored item, in order of arrival.
+    /// The claim's sequence number, assigned in order of arrival. It is also the ID of the stored item.
     let sequence: UInt64
     var record: ClaimRecord
     /// The current phase. Change it only through `StepCapacity.move`, which counts the claims in each phase.
@@ -24,9 +24,10 @@ final class StepClaim {
     var ticket: RunCore.Ticket?
     /// When the claim was offered, in microseconds since 1970.
     var offeredAt: UInt64 = 0
-    /// Whether the claim is from an earlier epoch, and this node's code has not reached its step yet.
+    /// Whether the claim was loaded from an earlier epoch and the run has not yet replayed up to its step.
     var isInherited: Bool = false
-    /// The step's group within its limits; the default group until this node's code has reached the step.
+    /// The step's group within its limits. A loaded claim has the default group until replay reaches its
+    /// step.
     var group: LimitDemand.Group = LimitDemand.Group()
     /// Whether other steps of the run wait for this claim to leave the backlog.
     var hasFollowers: Bool = false

@@ -50,7 +50,7 @@ final class StepClaims {
         }
     }
 
-    /// Continues the work that waited while the partition was not served.
+    /// Restarts the timers and writes pending changes when the partition resumes serving.
     func resume() {
         inheritedClaims.schedule(in: partition)
         if changes.count > 0 { capacity.dirtyPartitions.append(partition) }
@@ -66,8 +66,9 @@ final class StepClaims {
 
     // MARK: Changes
 
-    /// Queues a step at its limit, or at the node. The next record stores the claim.
-    /// - Returns: nil if the outbox has no room for the request.
+    /// Creates a claim for a step that must wait for `limit`, or for node capacity if `limit` is nil. The
+    /// claim is stored with the partition's next record.
+    /// - Returns: nil if the outbox has no room for the slot request.
     func add(step: String, _ limit: StepLimit?, of actor: ActorID, at address: ActorAddress) -> StepClaim? {
         let requests = limit?.requests ?? []
         let targets = requests.compactMap { ActorAddress(limit: $0.key) }
@@ -139,7 +140,7 @@ final class StepClaims {
         addChange(.remove(pause: pause), of: claim)
     }
 
-    /// Removes the claims of a run that has ended, or that continues only after a command or a deployment.
+    /// Removes an actor's claims if its run has ended, is suspended or is parked.
     func removeIfStopped(_ actor: ActorID, _ run: RunRecord) {
         guard run.status.hasEnded || run.status.isSuspended || run.parking != nil else { return }
         for claim in self[actor] { remove(claim) }
@@ -161,7 +162,7 @@ final class StepClaims {
 
     // MARK: Grants
 
-    /// Records a limit's response together with the stream position.
+    /// Handles a limiter's response to a slot request, and records the result with the new inbox position.
     func receive(_ grant: ActorMessage, at place: InboxPosition) {
         // Flush earlier changes, so that the request for a further limit is stored together with this grant.
         if changes.count >= ClaimChanges.perRecordMax { recordChanges() }
@@ -187,7 +188,7 @@ final class StepClaims {
         }
         guard claim.phase == .waitingForLimit else { return }
         if isLost {
-            // Clear the limit, so that the claim merely wakes the step and the step requests a new slot.
+            // The limiter lost the request. Clear the key and wake the step, so that it requests a new slot.
             claim.record.limitKey = nil
             audit.recordLostClaim(at: key)
             scheduleAudit()
@@ -241,7 +242,7 @@ final class StepClaims {
         guard actor.lifecycle.isActive, actor.turnSite == nil else {
             return actor.afterTurnOrUnload { claim.partition.claims.deliverSoon(claim) }
         }
-        // The actor was loaded without its code, and is about to be unloaded.
+        // Skip an actor that was loaded only for a management command, because it cannot run steps.
         guard !actor.lifecycle.isCommandOnly else { return }
         if let ticket = claim.ticket { return actor.run.permits.resume(ticket) }
         guard actor.run.isStopped || isExpired(claim) else { return actor.run.permits.removeUnreached() }
@@ -277,7 +278,7 @@ final class StepClaims {
             ComponentTimer.claimAudit.id, at: shard.reading.wall.rawValue + audit.delayMicros)
     }
 
-    /// Asks the limits whether they still have the waiting steps.
+    /// Asks the limiters to confirm that the claims selected by `ClaimAudit` are still queued.
     func auditTimerFired() {
         isAuditScheduled = false
         for claim in audit.nextBatch(of: claimsByActor.values.joined()) {
@@ -291,7 +292,7 @@ final class StepClaims {
 
     // MARK: Descriptions
 
-    /// The keys of the limits for which an actor's steps wait, in order.
+    /// Returns the sorted keys of the limits that an actor's steps are waiting for.
     func awaitedLimits(of actor: ActorID) -> [String] {
         Set(self[actor].filter { $0.phase == .waitingForLimit }.compactMap(\.record.limitKey)).sorted()
     }

@@ -20,8 +20,8 @@ struct ActorCommit {
     /// The version 2 feature that the actor's stored data already uses. It is set only while the cluster is
     /// at format version 1.
     var storedFeature: RecordAdmission.Feature?
-    /// Whether a record was rejected. Memory is then ahead of storage, so this activation writes nothing
-    /// more.
+    /// Whether a record was rejected. If so, the in-memory state no longer matches storage, and this
+    /// activation must not write further records.
     var isDiscarded = false
     /// Whether pending work is blocked until compatible code is deployed. If so, records store an immediate
     /// wake time for the next owner, and `wake` applies only to this process.
@@ -107,7 +107,8 @@ struct ActorCommit {
         for part in self.state.operations(for: state, mayEdit: mayEditState) { body.append(part) }
     }
 
-    /// Builds a record for an actor that is not in memory. A history entry also makes it wake immediately.
+    /// Builds a record for an actor that is not in memory. If `entry` is given, the record also schedules an
+    /// immediate wake.
     static func record(of actor: ActorID, _ entry: HistoryEntry?, _ operations: [TurnOperation]) -> TurnBody {
         var body = TurnBody(actor: actor)
         if let entry {

@@ -134,7 +134,7 @@ extension LiveActor: ScheduleHost {
     var originalID: UInt64 { run.record.lineage.origin ?? id.rawValue }
 
     var mayFireSchedules: Bool {
-        // Do not fire for a run that crashed the process (stalled, with no wake time).
+        // A stalled run without a wake time has crashed the process, so its schedules must not fire.
         !isParked && !shard.isStopping && !shard.gracefulStop.defersSteps && !partition.defersSteps
             && shard.settings.replayCheck == nil
             && !(run.record.status == .stalled && run.wakeTime(after: commit.wake) == .never)
@@ -146,7 +146,7 @@ extension LiveActor: ScheduleHost {
     ) -> () -> Void {
         // `unsafe` is acceptable because the closure runs only on the shard.
         nonisolated(unsafe) let done = done
-        // No client has this token, so no client can abandon the request.
+        // Token 0 is never issued to a client, so no client can abandon this request.
         let work = ShardRequest(
             token: RequestToken(rawValue: 0), request: request, partition: partition.id, deadline: nil
         ) { [self] result in shard.executor.perform { self.whenOutsideTurn { done(result) } } }

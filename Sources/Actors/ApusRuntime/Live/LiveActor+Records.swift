@@ -26,8 +26,8 @@ extension LiveActor {
         shard.whenCommitted(partition, release)
     }
 
-    /// Records the run's pending operations now if they are large or would be rejected, so that they cannot
-    /// fail an unrelated request whose record they would share.
+    /// Writes the run's pending operations now if they are large or would be rejected. Otherwise they would
+    /// share a record with an unrelated request and could make it fail.
     func recordPendingIfUnsafe() {
         guard lifecycle.isActive, !commit.isEmpty || run.isChanged else { return }
         guard commit.byteCount <= ActorCommit.pendingBytesMax else { return record([]) {} }
@@ -64,7 +64,7 @@ extension LiveActor {
     ) throws(ActorError) {
         if let wake, wake != commit.wake, !wake.isNow, !run.isClosed, !isParked { updateRunStatus() }
         if commit.awaitsDeploy { compatibility.refreshStatus() }
-        // The record of a plain step has no operations besides its history entry.
+        // Count the record's database commits. Skip the count if there are no operations.
         let changes =
             commit.isEmpty && operations.isEmpty
             ? 0 : parts.database.connection.commitCount(in: commit.operations + operations)
@@ -80,13 +80,13 @@ extension LiveActor {
 
     /// Adds the run's current waits to the next record.
     func updateRunStatus() {
-        // A closed run has no waits in memory, and its last record already describes them.
+        // Keep the stored waits of a closed run, because they are no longer in memory.
         guard !run.isClosed || commit.wake.isNow else { return }
         run.updateStatus()
         if run.record != commit.run { run.markChanged() }
     }
 
-    /// When a restart must wake the actor; nil if the actor no longer exists.
+    /// Returns the wake time to store with the actor, or nil if its row is being deleted.
     private func wakeTime(isLeaving: Bool = false) -> WakeTime? {
         if run.status == .destroyed {
             return parts.deduplication.isEmpty
@@ -96,7 +96,7 @@ extension LiveActor {
             return earliestWakeTime(run.wakeTime(after: commit.wake, isLeaving: isLeaving))
         }
         if lifecycle.isCommandOnly, !run.status.hasEnded {
-            // The command ran no user code, so keep the wake time. Any crash was already counted.
+            // A management command runs no user code, so keep the wake time, minus the crash marker.
             return commit.wake == .interrupted ? .atOnce : commit.wake
         }
         let isOver = (run.status.hasEnded || run.status == .paused) && parts.wakeTime == nil

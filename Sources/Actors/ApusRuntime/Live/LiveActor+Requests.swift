@@ -8,7 +8,7 @@ import Logging
 /// Passes the requests of clients and the messages of other actors to the responsible part.
 extension LiveActor {
     func perform(_ request: ShardRequest) {
-        // Activating the actor has started a migration that spans several records.
+        // Queue the request if a turn is running, such as a large migration started by activation.
         if turnSite != nil { return slot.queue.block(request) }
         touch()
         parts.retention.markUsed(self)

@@ -45,7 +45,7 @@ extension LiveActor {
         if shard.reading.wall.rawValue >= run.progressDeadline { recordProgress() }
         if let horizon = run.endDueWaits(at: time), lifecycle.isActive, nextScheduleTime ?? horizon <= horizon
         {
-            // `ScheduleTable` needs the actual time to detect missed firings.
+            // Pass at least the current time, so that `ScheduleTable` can detect missed firings.
             let due = max(horizon, now)
             if nextScheduleTime != nil { compatibility.reviewPendingWork(at: due) }
             parts.schedules.fireNext(at: due, self)
@@ -63,7 +63,7 @@ extension LiveActor {
         }
     }
 
-    /// Stores the progress of a waiting run, such as the start of a loop iteration, that has no record yet.
+    /// Writes the unrecorded progress of a waiting run, such as the start of a loop iteration.
     func recordProgress() {
         if lifecycle.isActive, turnSite == nil, !commit.isEmpty, run.isWaiting { record([]) {} }
     }

@@ -13,7 +13,7 @@ extension LiveActor {
         (turnSite, turnCaller) = (place, caller)
         defer {
             (turnSite, turnCaller) = (nil, nil)
-            // The shard may have served other callers meanwhile.
+            // Restore the caller, because the shard may have served other actors during a slow turn.
             shard.caller = caller
             if !slot.queue.afterTurn.isEmpty || lifecycle.isActive && slot.queue.hasBlockedRequests {
                 resumeWaitingWork()
@@ -44,7 +44,7 @@ extension LiveActor {
     /// Runs each deferred closure as a separate job, so that a trap in one does not lose the others.
     private func resumeWaitingWork() {
         shard.executor.post { [self] in
-            // If another turn has started, it resumes the deferred work when it ends.
+            // If another turn has started, stop here. The end of that turn resumes the deferred work.
             guard turnSite == nil else { return }
             if let body = slot.queue.afterTurn.popFirst() {
                 resumeWaitingWork()

@@ -28,7 +28,7 @@ final class LiveActor: @unchecked Sendable {
     /// The user's code and state; a `ParkedInstance` until it is loaded, and while the actor is parked.
     var instance: any ActorInstance
 
-    /// The site of the current turn; nil between turns.
+    /// Identifies the code that the current turn runs, such as an action or a hook; nil between turns.
     var turnSite: TurnSite?
     var turnCaller: TurnCaller?
     /// The pending calls from the run and from actions into the runtime.
@@ -40,10 +40,10 @@ final class LiveActor: @unchecked Sendable {
     #endif
     var commit: ActorCommit
     var lastPosition = LogPosition.zero
-    /// The latest log position that the actor has awaited. It may be another actor's record.
+    /// The latest log position whose commit this actor has awaited. It may be another actor's record.
     var awaitedPosition = LogPosition.zero
 
-    /// Whether the run has a history; nil until `rejectsMessages` needs it.
+    /// Caches whether the run has any history entries. Computed lazily by `rejectsMessages`.
     var hasRunHistory: Bool?
     var lastActivity: UInt64
     /// The deadline of the actor's timer, or nil if no timer is set.
@@ -116,8 +116,8 @@ final class LiveActor: @unchecked Sendable {
 
     /// Whether user code is disabled in this activation.
     var isParked: Bool { lifecycle.rejectsCode }
-    /// The parking by an operator or by a quarantine, if any. In format version 1, a quarantine is not
-    /// stored, and lasts only until the upgrade or the next restart.
+    /// Set if an operator has parked the actor or it is quarantined. Format version 1 cannot store a
+    /// quarantine, which then lasts only until the upgrade or the next restart.
     var explicitParking: Parking? { run.record.parking ?? shard.upgradeWaitlist.actors[timerKey]?.quarantine }
     /// Like `explicitParking`, but also set if this process cannot use some of the actor's data.
     var parking: Parking? { explicitParking ?? partition.actors.statusOverride(of: id) }
@@ -136,7 +136,7 @@ final class LiveActor: @unchecked Sendable {
                 || parts.streaming.hasUnstartedReply)
     }
 
-    /// Identifies a run globally: by its cluster, its actor, and how often it was restarted.
+    /// Returns a globally unique run ID, built from the cluster, the actor and the restart count.
     static func runName(
         _ store: StoreIdentity, _ address: ActorAddress, _ id: ActorID, _ lineage: RunLineage = RunLineage()
     ) -> [UInt8] {

@@ -50,7 +50,8 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     private var wasRecentlyUsed = false
     /// Whether the turn has run a statement.
     private var isInTransaction = false
-    /// Whether the open transaction would span several records if the format version allowed it.
+    /// Whether the current bulk transaction must fit in one record, because the format version does not
+    /// support staging.
     private var lacksStaging = false
 
     /// Creates a database without opening it. `isSimulated` disables statement timeouts and makes random
@@ -81,7 +82,7 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
     private func withDatabase<Value: Sendable>(
         _ access: DatabaseAccess, in turn: UInt64, _ body: (ActorDatabase) throws(DatabaseError) -> Value
     ) throws(DatabaseError) -> Value {
-        // An unknown stack size is `SIZE_MAX`, which Swift imports as -1.
+        // Compare as unsigned, because an unknown stack size is `SIZE_MAX`, which Swift imports as -1.
         guard UInt(bitPattern: apus_guest_stack_left()) >= Self.stackBytesMin else {
             throw DatabaseError(.limit, "the thread's stack is almost full; check for infinite recursion")
         }
@@ -205,9 +206,9 @@ final class LiveDatabase: DatabaseSource, @unchecked Sendable {
         }
     }
 
-    /// Runs the turn's transaction as a bulk transaction. Unless it is staged, `endTransaction` returns its
-    /// change.
-    /// - Parameter threshold: the size above which it is staged; nil if it must fit in one record.
+    /// Runs `body` in a bulk transaction. A large change is returned as a `StagedChange`, to be written in
+    /// several records. A smaller change is returned later by `endTransaction`.
+    /// - Parameter threshold: The size above which the change is staged, or nil if it must fit in one record.
     func runBulk<Value: Sendable>(
         _ purpose: BulkOptions.Purpose, stagingOver threshold: Int?,
         _ body: (ActorDatabase) throws(DatabaseError) -> Value

@@ -5,7 +5,7 @@ import ApusProtocol
 /// A placeholder instance for an actor whose user code must not run. It preserves the stored state and
 /// supports destruction.
 final class ParkedInstance: ActorInstance {
-    /// The instance of a new actor until its own instance exists.
+    /// The placeholder that a new actor uses until its real instance is created.
     static let uncreated: ParkedInstance = ParkedInstance(state: [], refusal: .codeTrapped)
 
     let encodedState: [UInt8]

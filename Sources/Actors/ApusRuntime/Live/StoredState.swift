@@ -40,7 +40,8 @@ struct StoredState {
     }
 
     private func edit(to state: [UInt8]) -> ValueEdit? {
-        // Both states must be large, because readers look for deltas only if the stored state is large.
+        // Use a delta only if the old and new states are both large, because readers do not look for deltas
+        // to a small state.
         guard min(bytes.count, state.count) >= StoredActor.editedStateBytesMin, edits.count < Self.editsMax,
             (edits.count + 1) * state.count <= max(Self.copiedBytesMax, 4 * state.count),
             let edit = ValueEdit(from: bytes, to: state),

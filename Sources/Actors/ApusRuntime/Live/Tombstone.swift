@@ -64,7 +64,7 @@ struct Tombstone {
             return isNew ? nil : .success(.accepted(0))
         }
         guard let identity = request.identityInActor else { return nil }
-        // Time zero disables key expiry, because `expire` deletes the keys after the retention period.
+        // Pass time zero so that no key counts as expired. `expire` deletes old keys separately.
         if IdempotencyKeyCheck(request, against: deduplication, at: Timestamp(rawValue: 0)) == .reused {
             return .failure(.idempotencyKeyReused)
         }
@@ -115,7 +115,7 @@ struct Tombstone {
 extension StoredActor {
     /// Whether this row is the tombstone of a destroyed actor.
     var isTombstone: Bool {
-        // The status follows the encoding version, so the record of an existing actor need not be decoded.
+        // Check the status byte first, so that only the run records of destroyed actors are decoded.
         guard let run, run.count > 1, run[1] == StoredRunStatus.destroyed.rawValue else { return false }
         return (try? RunRecord.decode(run)) != nil
     }

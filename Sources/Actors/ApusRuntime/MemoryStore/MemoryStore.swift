@@ -69,12 +69,14 @@ package final class MemoryStore: HostStore {
         }
     }
 
-    /// Returns a copy for a restarted process, with a new crash point.
+    /// Returns a copy of the store that simulates a restart, and crashes after `crashAfter` more turn
+    /// records.
     package func reopened(crashAfter: Int?) -> MemoryStore {
         MemoryStore(copying: mutableState.withLock { $0.tables }, of: self, crashAfter: crashAfter)
     }
 
-    /// Returns a copy for a restarted process. A crash point that was not reached carries over.
+    /// Returns a copy of the store that simulates a restart. If the store has not crashed yet, the copy
+    /// continues the `crashAfter` countdown.
     package func reopened() -> MemoryStore {
         let (tables, left) = mutableState.withLock { live in
             (live.tables, live.isCrashed ? nil : live.crashAfter.map { $0 - live.recordCount })
@@ -108,7 +110,7 @@ package final class MemoryStore: HostStore {
         mutableState.withLock { exchange(&$0.capturedRecords, with: []) ?? [] }
     }
 
-    /// The item spaces of actors that any record has written to or deleted from.
+    /// The actor-level item spaces that have been modified so far.
     package var usedSpaces: Set<ItemSpace> { mutableState.withLock { $0.tables.usedSpaces } }
 
     /// Overwrites every actor's state, to simulate data from another version of the program.

@@ -53,7 +53,6 @@ package final class NodeStore: HostStore {
         }
     }
 
-    /// Commits the pending records.
     package func commitPending() { mutableState.withLock { commit(&$0) } }
 
     private func commit(_ live: inout MutableState) {

@@ -12,7 +12,7 @@ package protocol PartitionCarrier: Sendable {
 /// Tracks which of a shard's outboxes have messages to send, and routes their batches to other partitions.
 final class Courier {
     var sendBatch: (MessageBatch, @escaping @Sendable (BatchResult) -> Void) -> Void = { $1(.unavailable) }
-    /// Returns the service that reaches all partitions; nil once the host is gone.
+    /// Returns the service that routes requests to any partition, or nil if the host was deallocated.
     var service: () -> (any ActorService)? = { nil }
     /// Partitions that may have unacknowledged messages.
     var busyPartitions: Set<PartitionID> = []

@@ -31,10 +31,11 @@ final class Inbox {
     private unowned let partition: OwnedPartition
     private let shard: Shard
     private var core = InboxCore()
-    /// For each blocked stream, the blocking message and the monotonic time in microseconds when it blocked.
+    /// For each blocked source partition, the number of the message that cannot be delivered and the time of
+    /// its first delivery attempt, in monotonic microseconds.
     private var blockedStreams: [PartitionID: (number: UInt64, since: UInt64)] = [:]
-    /// A cache of undelivered messages for actors that cannot be loaded. An entry is needed until the state
-    /// store has applied its position.
+    /// The undelivered messages of actors that cannot be loaded. Each entry is cached until the state store
+    /// has applied the record at `position`.
     private var undeliveredCache: [ActorID: (messages: UndeliveredMessages, position: LogPosition)] = [:]
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
@@ -116,7 +117,8 @@ final class Inbox {
             if message.isOneWay, error.is(.outboxFull), mayBlock(place) { return .held }
             guard !message.isResponse else { return recordResponseWithoutLoading(message, place) }
             if error.awaitedVersion != nil {
-                // A call is stored and repeated after the upgrade. A message stays in the sender's outbox.
+                // Wait for the upgrade: store a call for a later retry, and leave a queue message in its
+                // outbox.
                 guard case .call = message.content else { return .held }
                 partition.calls.begin(message, place)
                 return .performed
@@ -135,8 +137,9 @@ final class Inbox {
         }
     }
 
-    /// Advances the stream past a message.
-    /// - Returns: the operation that must be part of the record of its effect.
+    /// Marks a message as processed.
+    /// - Returns: The operation that stores the new stream position. It must be written in the same record as
+    ///   the message's effects.
     func markApplied(_ place: InboxPosition) -> TurnOperation {
         if place.flow == .request { blockedStreams[place.source] = nil }
         return core.markApplied(place.number, from: place.source, place.flow)
@@ -154,8 +157,8 @@ final class Inbox {
         let kind = try shard.kind(address)
         if waitsForBacklog(message, place) { return .held }
         if message.isOneWay, let actor = partition.actors[address] {
-            // Wait for a busy actor. The sender of a one-way call does not await it, so the sender's next
-            // message could overtake the call.
+            // Block the stream while the actor is busy. Otherwise the sender's next message could overtake
+            // this one-way call.
             guard actor.lifecycle.isActive, actor.turnSite == nil else { return .busy(actor) }
             if actor.overflowTarget != nil, mayBlock(place) { return .held }
         }
@@ -228,7 +231,7 @@ final class Inbox {
     /// messages behind it.
     private func waitsForBacklog(_ message: ActorMessage, _ place: InboxPosition) -> Bool {
         guard shard.liveActors.capacity.roomForChildren <= 0, !message.destroysTarget else { return false }
-        // The start of a child run waits in `DeferredStarts` instead.
+        // Do not block the stream for a call that starts a child run. `DeferredStarts` queues such calls.
         if !message.isOneWay, case .call(let action, _) = message.content,
             ActorRequest.Operation.isCallableByRuns(action) || action == ChildCall.action
         {
@@ -237,7 +240,7 @@ final class Inbox {
         return !partition.calls.exists(message.target) && mayBlock(place)
     }
 
-    /// Whether the message has blocked its stream for less than `fullQueueTimeout`.
+    /// Whether the message may keep blocking its stream. The first call starts the `fullQueueTimeout` period.
     private func mayBlock(_ place: InboxPosition) -> Bool {
         let now = shard.reading.monotonic
         guard let first = blockedStreams[place.source], first.number == place.number else {

@@ -8,8 +8,8 @@ import Logging
 /// The messages from a partition's actors to other actors. A message is stored in its turn's record, sent
 /// after the commit (R17), and resent until the destination acknowledges it (W60).
 final class Outbox {
-    /// The number of acknowledged messages that triggers a record just to delete them. Otherwise they are
-    /// deleted with the partition's next record, or after `trimMicros`.
+    /// The number of acknowledged messages at which a separate record is written to delete them. Below it,
+    /// they are deleted with the partition's next record, or after `trimMicros`.
     private static let trimThreshold: UInt64 = 256
     private static let trimMicros: UInt64 = 1_000_000
 
@@ -50,8 +50,8 @@ final class Outbox {
         }
     }
 
-    /// Returns the target of a message that the actor sent beyond the outbox limit; nil once there is room
-    /// again.
+    /// If the actor has exceeded the outbox limit and the outbox is still full, returns the target of one
+    /// excess message. Otherwise returns nil.
     func overflowTarget(of actor: ActorID) -> ActorAddress? {
         for (destination, senders) in overflows where !core.hasRoom(for: 1, 0, to: destination) {
             if let target = senders[actor] { return target }
@@ -134,7 +134,7 @@ final class Outbox {
         guard let due = [core.nextDue, trimAt].compactMap({ $0 }).min() else {
             return partition.timers.cancel(.partition)
         }
-        // The delay is measured on the monotonic clock, but timers use wall time.
+        // Convert the monotonic deadline to wall time, which timers use.
         partition.timers.schedule(.partition, at: shard.reading.wall.rawValue + (due > now ? due - now : 0))
     }
 

@@ -17,8 +17,8 @@ final class StoredCalls {
 
     private unowned let partition: OwnedPartition
     private let shard: Shard
-    /// For each parked actor, the number of calls that wait for its release, and a position by which all of
-    /// them are stored.
+    /// For each parked actor, the number of suspended calls and the log position up to which the state store
+    /// must be applied before they can be reloaded.
     private var suspendedCalls: [ActorAddress: (count: Int, position: LogPosition)] = [:]
     /// The actors whose stored calls could not be read and are reread when the timer fires. A nil element
     /// means all actors.
@@ -27,7 +27,7 @@ final class StoredCalls {
     private var undeliverableIDs: Set<[UInt8]> = []
     /// Calls that failed with a temporary error, and are retried when the timer fires.
     private var retries: [(message: ActorMessage, source: PartitionID, number: UInt64)] = []
-    /// The number of stored messages whose delivery is posted to the shard.
+    /// The number of stored messages that are scheduled for redelivery but have not been processed yet.
     private var postedMessageCount: Int = 0
 
     init(_ partition: OwnedPartition) { (self.partition, shard) = (partition, partition.shard) }
@@ -51,7 +51,8 @@ final class StoredCalls {
     /// - Returns: false if nothing was stored, and the sender must receive the error.
     func storeIfIncompatible(_ message: ActorMessage, _ place: InboxPosition, after error: ActorError) -> Bool
     {
-        // Earlier releases neither deliver stored messages nor mark unregistered targets.
+        // Require format version 4, because older nodes do not redeliver stored messages or set
+        // `hasUnregisteredTarget`.
         guard shard.store.formatVersion >= .v4,
             deferIfUndeclared(message, place, because: incompatibility(of: message, after: error))
         else { return false }
@@ -72,7 +73,7 @@ final class StoredCalls {
 
     func hasSuspended(to address: ActorAddress) -> Bool { suspendedCalls[address] != nil }
 
-    /// Repeats the unfinished calls to one actor, or to all actors.
+    /// Retries the stored calls to the actor at `address`. If `address` is nil, retries all stored calls.
     func resume(to address: ActorAddress? = nil) {
         let last =
             if let address {
@@ -84,7 +85,8 @@ final class StoredCalls {
     }
 
     private func repeatStoredCalls(to address: ActorAddress?) {
-        // Drop only the retries of calls that are repeated here. The state store may not have the others yet.
+        // Remove reloaded calls from `retries`, so that they do not run twice. Keep the other retries, which
+        // may not be in the state store yet.
         var repeated: Set<[UInt8]> = []
         defer { retries.removeAll { repeated.contains(inboxPosition(from: $0.source, $0.number).id) } }
         do {
@@ -94,7 +96,7 @@ final class StoredCalls {
                 let place = try InboxPosition(id: item.id, in: partition)
                 repeated.insert(item.id)
                 if message.isSend { postedMessageCount += 1 }
-                // One job for each call, because the called code may trap.
+                // Run each call in a separate job, because user code may trap.
                 shard.post {
                     if message.isSend { place.partition.calls.postedMessageCount -= 1 }
                     place.partition.calls.perform(message, place)
@@ -127,7 +129,7 @@ final class StoredCalls {
         let (capacity, child) = (shard.liveActors.capacity, message.target)
         if capacity.deferredStarts.contains(child) {
             capacity.deferredStarts.add(message, at: place)
-            // A cancellation must neither overtake the start nor wait for the backlog.
+            // For any other call, such as a cancellation, run the child's deferred calls now, in order.
             if !message.startsRun { capacity.deferredStarts.release(child, on: shard) }
         } else if capacity.deferredStarts.count > 0 || capacity.roomForChildren <= 0, message.startsRun,
             !exists(child)
@@ -179,7 +181,7 @@ final class StoredCalls {
         // A call that awaits a run passes its optional timeout as the input.
         let isWait = action == OperationDefinition.awaitRun.action
         let limit = isWait ? UInt64(String(decoding: input, as: UTF8.self)) : nil
-        // No client has this token, so no client can abandon the request.
+        // Token 0 is never issued to a client, so no client can abandon this request.
         let work = ShardRequest(
             token: RequestToken(rawValue: 0), request: request, partition: partition.id,
             deadline: limit.map { ShardRequest.deadline(in: $0, from: shard.reading.monotonic) },
@@ -204,8 +206,8 @@ final class StoredCalls {
             return message.hasUnregisteredTarget ? nil : ReplayChecker.missingKindMessage(kind: name)
         }
         guard error.isTypeMismatch else { return nil }
-        // Decode the input again, because the action itself may have thrown the error. This needs no trap
-        // handling, because the same decoder has just returned.
+        // Decode the input again to tell an incompatible input from an error that the action threw. No trap
+        // handling is needed, because this decoder has just run without trapping.
         return PendingWork(message)?.problem(in: kind)
     }
 
@@ -226,7 +228,8 @@ final class StoredCalls {
 
     private static let childStartedReply = ActorReply.output(Payload("true"))
 
-    /// Converts a parent's call to an operation; nil if this call has already started the child.
+    /// Returns the operation that starts, restarts or cancels a child run for its parent. Returns nil if the
+    /// call is a duplicate that has already started the child.
     private func operation(for call: ChildCall, _ message: ActorMessage) throws -> ActorRequest.Operation? {
         let sender = message.sender.description
         guard case .start(let bytes) = call.request else {
@@ -245,7 +248,8 @@ final class StoredCalls {
     private func end(
         _ message: ActorMessage, _ place: InboxPosition, _ result: Result<ActorReply, ActorError>
     ) {
-        // The call is repeated when the partition is served again, here or on another node.
+        // If the partition is not serving, leave the call stored. It is retried when serving resumes on any
+        // node.
         guard partition.isServing, !shard.isStopping else { return }
         if case .failure(let error) = result, let version = error.awaitedVersion {
             return shard.upgradeWaitlist.add(until: version) {

@@ -28,14 +28,14 @@ struct ChangeReport {
     private static let entryBytesMin = 64 << 10
 
     var view: ActorView
-    /// Entries that are always included, because cancelling their branch changed their reported status.
+    /// Unmodified entries that must be resent because their branch was cancelled.
     var cancelledEntries: [HistoryEntry] = []
     /// The changed entries, oldest change first.
     var entries: [HistoryEntry]
     var cancelledBranches: Set<[PathComponent]>
     /// The sequence numbers that are still in the history.
     var retainedSequences: RangeSet<UInt64>
-    /// The observer's cursor after the complete report.
+    /// The cursor that the observer has after it receives the whole report.
     var endCursor: ChangeCursor
 
     /// - Parameters:

@@ -19,7 +19,7 @@ struct EventCursor: Hashable, LosslessStringConvertible {
     var description: String { "\(actorID).\(number)" }
 }
 
-/// An observer's cursor in the changes of an actor and its run's history.
+/// The position up to which an observer has received the changes of an actor and its run's history.
 ///
 /// Entries are updated in place and partition time is monotonic, so an entry's modification time shows
 /// whether the observer has seen it.

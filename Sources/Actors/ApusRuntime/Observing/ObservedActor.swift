@@ -6,9 +6,10 @@ import ApusWorkflowCore
 final class ObservedActor {
     enum Phase {
         case idle
-        /// A change is waiting for its commit, and is reported then.
+        /// A change is not yet committed. Observers are notified after it commits.
         case due
-        /// A notification was just sent. Further changes are batched into the next one.
+        /// A notification was sent recently. `hasChanged` is true if another one is needed after the throttle
+        /// interval.
         case throttled(hasChanged: Bool)
     }
 

@@ -14,7 +14,7 @@ final class Observers {
     private let shard: Shard
     private var observedActors: [ActorAddress: ObservedActor] = [:]
     private var addresses: [ActorID: ActorAddress] = [:]
-    /// The history of a hibernated actor that an observer is reading in parts.
+    /// The history of a hibernated actor, cached while an observer fetches it page by page.
     private var cachedHistory: (id: ActorID, history: [HistoryEntry])?
     private var cacheVersion = 0
 
@@ -77,8 +77,8 @@ final class Observers {
     private func send(_ delivery: EventDelivery, to observers: [Subscriber]) {
         let release = Release.callback { isCommitted in
             for observer in observers {
-                // When the epoch ends, `Subscriptions` notifies its observers. The recipient of a partial
-                // delivery is not among them.
+                // If the epoch ended, notify only recipients of a partial delivery. All other observers are
+                // registered with `Subscriptions`, which notifies them.
                 if isCommitted {
                     observer.deliver(delivery)
                 } else if delivery.isPartial {
@@ -91,7 +91,7 @@ final class Observers {
 
     // MARK: Changes
 
-    /// Reports that an actor may have changed without a record.
+    /// Schedules a check for changes if the actor is observed. Also used for changes that write no record.
     func markChanged(of address: ActorAddress) {
         guard !observedActors.isEmpty, let actor = observedActors[address] else { return }
         switch actor.phase {
@@ -144,7 +144,7 @@ final class Observers {
             return throttle(address, for: .milliseconds(10))
         }
         do {
-            // The phase stays `due` during this call, because the view can append a record itself.
+            // Keep the phase `due` until this call returns, because building the view can append a record.
             let isSent = try sendChanges(of: actor, at: address)
             observedActors[address]?.phase = isSent ? .throttled(hasChanged: false) : .idle
             if isSent { throttle(address, for: shard.settings.observerThrottleInterval) }
@@ -175,7 +175,7 @@ final class Observers {
             actor.document = view.document
         }
         let (delivery, list) = (report.delivery(of: address), partition.subscriptions)
-        // An observer that receives a partial delivery subscribes again for the rest.
+        // After a partial delivery, unregister the observers. They resubscribe to fetch the rest.
         send(delivery, to: delivery.isPartial ? list.takeObservers(of: address) : list.observers(of: address))
         return true
     }
@@ -229,7 +229,7 @@ final class Observers {
         return view
     }
 
-    /// The history without the entries that wait for the next record.
+    /// Returns the in-memory history, excluding entries that have not been written to a record yet.
     private static func recordedHistory(of actor: LiveActor) -> [HistoryEntry] {
         let pending = Set(
             actor.commit.operations.compactMap { if case .put(.history, let id, _) = $0 { id } else { nil } })

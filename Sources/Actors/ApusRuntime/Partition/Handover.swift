@@ -1,10 +1,12 @@
 /// A command that controls the graceful handover of a partition to a new owner.
 package enum HandoverRequest: Sendable {
-    /// Stop gracefully, then call the closure once. It is never called if the epoch ends first.
+    /// Starts the handover, and calls the closure when the actors are unloaded and their records are
+    /// committed. The closure is not called if the epoch ends first.
     case begin(@Sendable () -> Void)
-    /// After `begin`, call the closure whenever the extra time that running steps request changes.
+    /// Registers a closure that receives the grace period requested by running steps, whenever it changes.
+    /// Valid only after `begin`.
     case watchDelay(@Sendable (Duration) -> Void)
-    /// Interrupt the work that is still running.
+    /// Unloads the actors immediately, interrupting any work that is still running.
     case insist
     case cancel
 }

@@ -50,7 +50,8 @@ final class OwnedPartition: @unchecked Sendable {
     private(set) lazy var handover = Handover(self)
     private(set) lazy var sweeper = Sweeper(self)
 
-    /// The end of the log before the epoch, or the position at which a cancelled handover stopped.
+    /// The position that the state store must apply before serving starts: the end of the log when the epoch
+    /// began, or when a handover was cancelled.
     private(set) var startPosition: LogPosition
     private(set) var position: LogPosition
     private var hash: UInt64
@@ -62,8 +63,8 @@ final class OwnedPartition: @unchecked Sendable {
     private var splitRecords: [ClosedRange<UInt64>] = []
     /// Output that waits for the commit of a position, in the order of the positions.
     private var outputGate: Deque<Release> = []
-    /// The position of each entry of `outputGate`. Reading it from a pair would retain the release, which
-    /// usually costs a cache miss.
+    /// The log position that each entry of `outputGate` waits for. Stored separately, because reading it from
+    /// a tuple would retain the `Release` and usually cause a cache miss.
     private var gatePositions: Deque<LogPosition> = []
     var meter = PartitionMeter()
     /// The requests that have not received a response yet.
@@ -80,7 +81,7 @@ final class OwnedPartition: @unchecked Sendable {
     /// Starts an epoch, and appends its first record.
     init(id: PartitionID, end: LogEnd, epoch: Epoch, shard: Shard) {
         (self.id, self.epoch, self.shard) = (id, epoch, shard)
-        // Nothing runs before `serve`, and by then the whole log is committed.
+        // Treat the existing log as committed. It will be by the time that `serve` allows turns to run.
         (startPosition, position, committedPosition, hash) = (
             end.position, end.position, end.position, end.hash
         )
@@ -202,11 +203,12 @@ final class OwnedPartition: @unchecked Sendable {
         catchUp()
     }
 
-    /// Starts to serve once the state store has all earlier records, because turns read from it.
+    /// Starts serving once the state store has applied all earlier records, so that turns read current data.
     func catchUp() {
         guard phase == .catchingUp else { return }
         guard shard.store.appliedPosition(of: id) >= startPosition else { return requestApply() }
-        // Timers and messages are read only once in an epoch, so a temporary error must delay the start.
+        // Check that the store is readable, and retry after a transient error. Timers and messages are loaded
+        // only once per epoch, so a failed load would lose them.
         do { _ = try shard.store.items(of: .partition, in: id, space: .inbox) } catch {
             if error.isTransient { return retryRead(of: .partition, after: error) }
         }
@@ -292,7 +294,8 @@ final class OwnedPartition: @unchecked Sendable {
         }
     }
 
-    /// Ends the epoch, and notifies everything that waits for it.
+    /// Ends the epoch: aborts the actors, discards uncommitted output, and fails open requests and
+    /// subscriptions.
     func endEpoch() {
         (phase, applyCallbacks) = (.over, [])
         let starts = exchange(&overdueActors, with: []).count + (hasServed ? 0 : 1)

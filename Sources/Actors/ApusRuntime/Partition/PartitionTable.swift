@@ -5,7 +5,7 @@ import Synchronization
 
 /// The partitions that a shard owns. Creates an `OwnedPartition` for each epoch, and drops it afterwards.
 final class PartitionTable {
-    /// The number of unloaded actors after which `didApply` lets other work run.
+    /// The number of actors that `didApply` may unload before it yields to the next round.
     private static let unloadsPerRound: UInt64 = 128
 
     /// The partitions, indexed by their numbers.
@@ -63,7 +63,7 @@ final class PartitionTable {
         partition?.endEpoch()
     }
 
-    /// Performs the responses, events and effects whose records are committed (R17).
+    /// Releases the responses, events and effects whose records are committed (R17).
     private func performReleases() {
         while let partition = partitionWithOutput {
             while let release = partition.popReleased() { release.perform() }
@@ -73,7 +73,8 @@ final class PartitionTable {
     }
 
     /// Notifies partitions that the state store has applied their records. This can unload thousands of
-    /// actors, so it may take several rounds. A mark that a newer one overtakes is harmless.
+    /// actors, so the work may span several rounds. Marks can therefore be processed out of order, which is
+    /// safe.
     func didApply(_ marks: ArraySlice<DurableMark>, on shard: Shard) {
         var (marks, limit) = (marks, shard.counters.hibernations + Self.unloadsPerRound)
         while shard.counters.hibernations < limit, let mark = marks.popFirst() {

@@ -10,14 +10,14 @@ protocol ActionHost: TurnHost {
     func launch(_ action: RunningAction, input: [UInt8]) -> any ActionTask
 }
 
-/// Performs actions. A synchronous action is one turn. An asynchronous action is a task with any number of
-/// turns, whose results are stored until it succeeds, so that a repeated request does not repeat them (A13).
+/// Executes actions. A synchronous action is one turn. An asynchronous action is a task with any number of
+/// turns. Their results are stored until the action succeeds, so that a retried request does not execute
+/// committed turns again (A13).
 final class ActionPart: ActorPart, ActionOwner {
     /// The running asynchronous actions, in start order, which is also deadline order.
     private(set) var runningActions: [RunningAction] = []
     private var startCount: UInt64 = 0
-    /// The results of the turns of unfinished actions, by request and by identifier; nil until they are read
-    /// from storage.
+    /// The stored turn results of unfinished actions, keyed by request ID and then by turn ID. Loaded lazily.
     private var turnResults: [[UInt8]: [[UInt8]: ActionTurn]]?
     private let deduplication: DeduplicationPart
 
@@ -88,7 +88,7 @@ final class ActionPart: ActorPart, ActionOwner {
         runningActions.append(action)
         host.touch()
         host.deadlinesChanged()
-        // The action has external side effects, so like a response it waits for earlier commits.
+        // Launch only after earlier records are committed, because the action can have external side effects.
         host.whenCommitted { if !action.hasEnded { action.task = host.launch(action, input: input.bytes) } }
     }
 
@@ -97,8 +97,8 @@ final class ActionPart: ActorPart, ActionOwner {
         return startCount
     }
 
-    /// Prepares the turns of an action and binds its idempotency key.
-    /// - Returns: false if the request was rejected.
+    /// Loads stored turn results, validates the input and binds the idempotency key before an action starts.
+    /// - Returns: `false` if the request was rejected.
     func admit(_ action: RunningAction, _ input: Payload, _ host: any TurnHost) -> Bool {
         let request = action.requests[0]
         do {
@@ -211,7 +211,8 @@ final class ActionPart: ActorPart, ActionOwner {
             }
             var extra: [TurnOperation] = []
             if let key {
-                // The result expires with the request's idempotency key.
+                // Use the time at which the idempotency key was bound, so that the result expires with the
+                // key.
                 let time = action.identity.flatMap(deduplication.bindingTime) ?? host.now.rawValue
                 let result = ActionTurn(time: time, value: value.bytes)
                 turnResults?[key.request, default: [:]][key.id] = result
@@ -272,8 +273,8 @@ private struct TurnNameReused: Error, CustomStringConvertible {
 }
 
 extension ActorError {
-    /// This error, marked as thrown by the action if it is a node error. Without the mark, a stored call
-    /// would mistake a nested call's failure for a local rejection and be retried.
+    /// A copy of this error in which a `node` error is marked as thrown by the action. Without the mark,
+    /// `StoredCalls` would mistake the failure of a nested call for a local rejection, and retry the action.
     fileprivate var markedAsThrownByAction: ActorError {
         guard group == "node" else { return self }
         var error = self

@@ -19,8 +19,8 @@ protocol ActorPart: AnyObject {
     /// Applies effects that all parts have checked, and adds the operations that store them to `turn`.
     func apply(_ effects: TurnEffects, to turn: inout RecordableTurn, _ host: any TurnHost)
 
-    /// When the part needs the actor in memory. The time is stored with the part's next operations, so it
-    /// survives hibernation and failover.
+    /// The next time at which the actor must be woken for this part. It is stored with the part's next
+    /// operations, so it survives hibernation and failover.
     var wakeTime: Timestamp? { get }
     /// The time at which `timerFired` must be called. Call `PartHost.deadlinesChanged` after changing it.
     var deadline: Timestamp? { get }

@@ -2,8 +2,8 @@ import Apus
 import ApusBase
 import ApusStorage
 
-/// Stores an actor's search attributes and reasons for attention in the record of each turn
-/// that changes them.
+/// Stores an actor's search attributes and the reasons why it needs an operator's attention. Both are written
+/// in the record of the turn that changes them.
 final class AttributePart: ActorPart {
     /// The encoded `AttributeRecord` as it is stored.
     private var storedRecord: [UInt8]?
@@ -30,8 +30,8 @@ final class AttributePart: ActorPart {
     @discardableResult
     func refresh(_ host: any TurnHost, hasNewState: Bool = false) -> Bool {
         let schema = host.kind.attributeSchema
-        // Deriving attributes from this state trapped before. Skip it, so that an action can repair the
-        // state.
+        // Do not retry a derivation that has trapped on this state, so that the actor can still load and be
+        // repaired.
         if record?.signature == schema.trapSignature, !hasNewState { return false }
         guard host.admission.version >= .v3,
             hasNewState || record?.signature != (schema.isEmpty ? nil : schema.signature)

@@ -78,7 +78,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
 
     // MARK: Requests
 
-    /// Performs a request that the hub could not serve from committed data.
+    /// Handles a request that changes the stored connections: a new connection, a disconnect or an expiry.
     func perform(_ use: ConnectionRequest, _ request: ShardRequest, _ host: any ConnectionHost) {
         do {
             if use.command == .expire {
@@ -100,7 +100,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
         }
         guard call.position == nil else { throw table.closureReason(for: call.key).error }
         if table.openRecords[call.key.id] != nil { end([call.key.id], .replaced, host) }
-        // `onDisconnect` may have destroyed the actor.
+        // Check that the actor is still active, because `onDisconnect` may have destroyed it.
         guard host.isActive, let hooks = host.instance as? any ConnectionHooks else { throw ActorError.moved }
         guard table.openRecords.count < rules.options.connectionsMax else {
             throw ActorError.tooManyConnections(limit: rules.options.connectionsMax)
@@ -124,7 +124,7 @@ final class ConnectionPart: ActorPart, ConnectionSource, @unchecked Sendable {
     // MARK: Ending
 
     private func end(_ ids: [ConnectionID], _ reason: DisconnectReason, _ host: any ConnectionHost) {
-        // Release the draft before changing the table, to avoid a copy-on-write.
+        // Scope the draft to this function, so that it is freed before the table changes and causes no copy.
         func changes() -> [ConnectionChange] {
             var draft = ConnectionDraft(table)
             for id in ids { draft.end(id, reason) }

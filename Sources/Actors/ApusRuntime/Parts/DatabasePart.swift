@@ -9,7 +9,7 @@ protocol DatabaseHost: TurnHost {
     var isParked: Bool { get }
     /// The position of the actor's last record.
     var lastPosition: LogPosition { get }
-    /// Makes all other work of the actor wait, as during a turn, without holding a thread.
+    /// Begins a turn that blocks the actor's other work but does not occupy a thread.
     func beginTurnWithoutThread(_ place: TurnSite)
     func endTurnWithoutThread(_ first: () -> Void)
     /// Writes a record. Unlike `record`, this leaves the actor usable if the record is rejected.
@@ -79,7 +79,7 @@ final class DatabasePart: ActorPart {
         isInterrupted: Bool, isRetry: Bool = false, _ host: any DatabaseHost,
         done: @escaping (_ failure: (any Error)?) -> Void
     ) {
-        // A deploy check cannot store the records of a large change.
+        // In a replay check, skip multi-record changes, because their records cannot be stored.
         let isCheck = host.settings.replayCheck != nil
         guard !isInterrupted else {
             if isCheck { return done(nil) }
@@ -115,7 +115,7 @@ final class DatabasePart: ActorPart {
     /// Performs a request in its own turn, which runs none of the actor's code.
     func perform(_ use: DatabaseRequest, _ request: ShardRequest, _ host: any DatabaseHost) {
         do {
-            // Activation recovers the database only if the actor's code is going to run.
+            // Recover an interrupted change first. Activation skips this for a parked actor.
             if host.isParked, try pages.stagingMarker() != nil {
                 return StagingDriver(self, host) { failure in
                     if let failure { Self.reject(request, failure, host) } else { host.retry(request) }

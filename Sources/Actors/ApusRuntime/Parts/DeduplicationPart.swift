@@ -13,7 +13,7 @@ final class DeduplicationPart: ActorPart {
     enum DuplicateCheck: Equatable {
         case new
         case answered
-        /// The request has queued this message before, and the message is not completed yet.
+        /// The request is a duplicate whose queued message is not completed yet. The caller must wait for it.
         case awaits(message: UInt64, timeoutMillis: UInt64?)
     }
 
@@ -72,8 +72,8 @@ final class DeduplicationPart: ActorPart {
         return inherited.changes.map(TurnOperation.init)
     }
 
-    /// Deletes the keys of schedule firings, and of messages whose effects a restore removes. Otherwise
-    /// reused firing numbers and redelivered messages would be dropped as duplicates.
+    /// Deletes the keys of schedule firings, and of messages that are lost when the actor is restored from a
+    /// backup. Otherwise reused firing numbers and redelivered messages would be dropped as duplicates.
     func forgetRestoredWork(isLost: (_ message: UInt64) -> Bool) -> [TurnOperation] {
         let messages = core.removeKeys { identity, entry in
             guard case .message = identity else { return false }
@@ -173,7 +173,7 @@ final class DeduplicationPart: ActorPart {
 
     // MARK: Storing responses
 
-    /// Returns the operations that store an outcome. They belong in the record of the request's effect.
+    /// Returns the operations that store a request's outcome. Write them in the same record as its effects.
     func storeOutcome(
         _ identity: RequestIdentityID, _ outcome: DeduplicationCore.Outcome, _ host: any PartHost
     ) -> [TurnOperation] {
@@ -204,7 +204,8 @@ final class DeduplicationPart: ActorPart {
         }
     }
 
-    /// Binds the request's idempotency key without storing a response under it.
+    /// Returns the operations that reserve the request's idempotency key, so that no different request can
+    /// use it. No response is stored.
     func bindKey(of request: ActorRequest, _ host: any PartHost) -> [TurnOperation] {
         guard let key = request.clientKey, let fingerprint = storableFingerprint(of: request, host) else {
             return []
@@ -234,8 +235,8 @@ extension DeduplicationCore.Outcome {
 }
 
 extension ActorRequest {
-    /// Identifies the request within its actor. A message's deduplication key takes precedence over the
-    /// identity of its sender.
+    /// The ID under which the actor deduplicates this request: the message's deduplication key if it has one,
+    /// and otherwise the idempotency key or session sequence number.
     package var identityInActor: RequestIdentityID? {
         switch operation {
         case .send(let queue, _, let options):

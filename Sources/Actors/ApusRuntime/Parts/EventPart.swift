@@ -3,7 +3,8 @@ import ApusActorCore
 import ApusBase
 import ApusStorage
 
-/// Retains an actor's latest events for later subscribers, as the events' declarations specify (A40).
+/// Stores an actor's latest events for future subscribers. Each event's declaration sets how many are kept
+/// (A40).
 final class EventPart: ActorPart {
     private(set) var retainedEvents = RetainedEvents()
 

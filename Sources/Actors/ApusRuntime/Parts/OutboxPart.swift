@@ -31,7 +31,7 @@ final class OutboxPart: ActorPart {
         turn.posts = effects.posts
     }
 
-    /// Checks the messages of one record against every limit.
+    /// Throws if the messages of one record exceed the count or size limits, or do not fit in the outbox.
     func check(_ posts: [OutgoingPost], _ host: any TurnHost) throws(ActorError) {
         try checkSizes(of: posts)
         try checkRoom(for: posts, mayExceedLimit: false, host)
@@ -104,7 +104,8 @@ extension TurnHost {
     func message(_ post: OutgoingPost) -> ActorMessage {
         if post.isCall {
             var call = message(.call(action: post.queue, input: post.body), to: post.target, in: post.trace)
-            // A restore reuses message numbers, so the time keeps the idempotency keys of new calls distinct.
+            // Include the time in the call's idempotency keys, because message numbers are reused after a
+            // restore.
             (call.isOneWay, call.workHash) = (true, now.rawValue)
             return call
         }
@@ -117,7 +118,7 @@ extension TurnHost {
     func message(
         _ content: ActorMessage.Content, to target: ActorAddress, in trace: TraceContext?
     ) -> ActorMessage {
-        // A new actor's identifier is the position of the record that creates it.
+        // An actor that is being created has no ID yet. Its ID will be the position of the next record.
         let actorID = id == .partition ? ActorID(rawValue: logPosition.next.rawValue) : id
         var message = ActorMessage(sender: address, target: target, actorID: actorID, content: content)
         if let trace, admission.version >= .v3 { message.encodedTrace = trace.encodedItem() }

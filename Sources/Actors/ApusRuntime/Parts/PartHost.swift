@@ -24,7 +24,7 @@ protocol PartHost: AnyObject {
     var settings: HostSettings { get }
     var logger: Logger { get }
     var now: Timestamp { get }
-    /// The formats that may be written.
+    /// The size and format checks for this actor's records, including the current format version.
     var admission: RecordAdmission { get }
     /// Whether the actor can accept work. It is false once the actor is being unloaded or its node is
     /// stopping.
@@ -44,7 +44,7 @@ protocol PartHost: AnyObject {
     /// Replies to a read-only request, once the state that it read is committed.
     func replyToRead(_ request: ShardRequest, with result: Result<ActorReply, ActorError>)
 
-    /// Postpones hibernation.
+    /// Resets the actor's idle time, which postpones hibernation.
     func touch()
     /// Sets the actor's timer after a change to the `deadline` of a part.
     func deadlinesChanged()
@@ -75,9 +75,9 @@ protocol TurnHost: PartHost {
     var turns: TurnRunner { get }
     /// The position of the partition's last record.
     var logPosition: LogPosition { get }
-    /// Whether the run has ended, so that a queued message would never be taken.
+    /// Whether new messages are rejected because the run has ended and would never receive them.
     var rejectsMessages: Bool { get throws(ActorError) }
-    /// The target of a message that the actor sent beyond the outbox limit; nil once there is room again.
+    /// The target of a message with which the actor exceeded the outbox limit, or nil if the outbox has room.
     var overflowTarget: ActorAddress? { get }
 
     /// Runs synchronous user code. Until it returns, all other work of the actor waits.
