@@ -38,13 +38,14 @@ extension Raft {
         package var snapshot: Snapshot?
         /// Entries from this index on are removed, before `entries` are added.
         package var removeFrom: Index?
-        /// Entries up to this index are removed.
+        /// Entries up to and including this index are removed.
         package var removeThrough: Index?
         /// The consecutive entries to store. Each replaces any stored entry with the same index.
         package var entries: [Entry] = []
     }
 
-    /// The state on disk. `apply` defines the semantics of a write, which a store must reproduce.
+    /// A replica's Raft state on disk. Storage implementations must apply a `Write` with the same result as
+    /// `apply(_:)`.
     package struct PersistentState: Hashable, Sendable {
         package var hardState = HardState()
         package var snapshot = Snapshot.empty

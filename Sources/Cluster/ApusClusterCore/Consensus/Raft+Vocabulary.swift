@@ -69,7 +69,8 @@ extension Raft {
     /// A replica's current role.
     package enum Role: Hashable, Sendable {
         case follower
-        /// Runs a pre-vote, which checks whether it could win an election without changing any term.
+        /// The replica is running a pre-vote, which checks whether it could win an election before it
+        /// increments its term.
         case preCandidate
         case candidate
         case leader

@@ -88,7 +88,7 @@ package struct Raft: Sendable {
 
     package var term: Term { hardState.term }
 
-    /// The members as of the end of the log.
+    /// The latest membership configuration in the log, even if it is not yet committed.
     package var configuration: Configuration { log.configuration }
 
     /// The last index that the local snapshot includes.

@@ -17,7 +17,7 @@ struct HandoverProgress {
         case draining
         /// The grace period has ended, and the remaining steps are being interrupted.
         case interrupting
-        /// The grant to the successor has been proposed.
+        /// The command that grants ownership to the successor has been sent to the leader.
         case proposed
     }
 
@@ -44,13 +44,14 @@ extension ControlClient {
 
     package var isHandingOver: Bool { !handovers.isEmpty }
 
-    /// Whether steps have extended a grace period, so that the leader must not force the change yet.
+    /// Whether running steps have extended the grace period of any handover. Heartbeats report this flag so
+    /// that the leader does not force the change of owner.
     package var isDelayingHandover: Bool {
         handovers.values.contains { $0.delayTicks > Self.gracePeriodTicks }
     }
 
-    /// Extends a handover's grace period. Ignored before format version 3, because an older leader would not
-    /// wait.
+    /// Extends a handover's grace period. Does nothing before format version 3, because a leader on an older
+    /// release would force the change of owner anyway.
     mutating func delayHandover(_ partition: PartitionID, _ epoch: Epoch, _ ticks: Int) {
         guard let map, map.formatVersion >= .v3, let progress = handovers[partition],
             progress.handover.epoch == epoch, progress.state == .draining
@@ -96,8 +97,9 @@ extension ControlClient {
         }
     }
 
-    /// Updates the handovers after a map change. A handover is complete once its epoch has ended. Any other
-    /// change to the partition invalidates the leader's request and cancels it.
+    /// Updates the handovers after a map change. Removes a handover as complete if its epoch has ended.
+    /// Cancels a handover if its partition changed in any other way, because the leader's request is then
+    /// outdated.
     mutating func updateHandovers(_ effects: inout [Effect]) {
         for partition in handovers.keys.sorted() {
             guard let handover = handovers[partition]?.handover, let entry = map?[partition] else { continue }

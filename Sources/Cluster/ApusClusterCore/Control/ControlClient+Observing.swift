@@ -8,10 +8,9 @@ extension ControlClient {
     /// Collects this process's observations of other nodes for the next heartbeat.
     ///
     /// - Parameters:
-    ///   - silences: The nodes whose heartbeats this node, as a voter, is missing.
+    ///   - silences: The nodes whose heartbeats are overdue. Empty unless this node is a voter.
     ///   - isLinked: Returns whether a node is connected.
-    ///   - seemsDown: Returns whether the failure detector suspects a process. This detects a stalled
-    ///     process, whose connections stay open.
+    ///   - seemsDown: Returns whether the failure detector suspects a process, even if it is still connected.
     package mutating func observe(
         silences: [Heartbeat.OverdueNode], isLinked: (NodeID) -> Bool,
         seemsDown: (NodeID, Incarnation) -> Bool

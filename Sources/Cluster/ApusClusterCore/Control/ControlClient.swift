@@ -11,8 +11,8 @@ package struct ControlClient: Sendable {
     package enum Event: Sendable {
         case tick
         case reply(ControlReply, from: ControlPeer)
-        /// The local Raft member has applied this map. A voter thus learns of changes early, in particular
-        /// which incarnations to reject (R15).
+        /// The local Raft member has applied this map. Voters use it instead of waiting for a map reply, so
+        /// that they reject outdated incarnations promptly (R15).
         case applied(ClusterMap)
         /// The local Raft member has learned of a new leader.
         case elected(NodeID)
@@ -56,7 +56,8 @@ package struct ControlClient: Sendable {
         case registering
         case persisting(NodeIncarnation, MapVersion)
         case confirming(NodeIncarnation, MapVersion)
-        /// Waits for a map in which the process is up.
+        /// The incarnation is confirmed. The client waits for the local map to reach the given version, which
+        /// shows the process as up.
         case waiting(NodeIncarnation, MapVersion)
         case up(NodeIncarnation)
         case stopped
@@ -65,7 +66,8 @@ package struct ControlClient: Sendable {
     enum Purpose: Hashable {
         case register, confirm, map
         case command(UInt64)
-        /// An empty request that tests the round trip to the leader. The commands are sent after its reply.
+        /// An empty request that verifies that this node can receive replies from the leader. Holds the token
+        /// and commands to propose after the reply arrives.
         case leaderCheck(UInt64, [Command])
         case voters(UInt64)
         case handover(PartitionID)
@@ -92,22 +94,23 @@ package struct ControlClient: Sendable {
     private var nextID: UInt64
     private var pendingRequests: [UInt64: PendingRequest] = [:]
 
-    /// The process's condition, as reported in heartbeats. The start of a shutdown is reported at the next
-    /// tick.
+    /// The health and shutdown status that heartbeats report. Setting `isLeaving` triggers a heartbeat at the
+    /// next tick.
     package var condition = Heartbeat.Condition() {
         didSet { if condition.isLeaving, !oldValue.isLeaving { isHeartbeatUrgent = true } }
     }
-    /// Whether the process is stalled. A stalled process sends no heartbeats (D35).
+    /// Whether the disk has stopped responding. If so, the client sends no heartbeats, so that the leader
+    /// declares this node down (D35).
     package var isStalled = false
     /// The nodes that this node cannot reach, for the next heartbeat.
     package var unreachableNodes: [Heartbeat.UnreachableNode] = []
-    /// The nodes whose heartbeats this voter is missing, for the next heartbeat.
+    /// The nodes whose heartbeats to this voter are overdue. Reported in this node's next heartbeat.
     package var overdueNodes: [Heartbeat.OverdueNode] = []
     var ticks: UInt64 = 0
     /// The ticks since the last successful reply from the leader, or from a voter in contact with it.
     package private(set) var silentTicks = 0
     private var isHeartbeatUrgent = false
-    /// Partitions that this process is about to hand over.
+    /// The handovers in progress for partitions that this process owns.
     var handovers: [PartitionID: HandoverProgress] = [:]
     /// The disconnected nodes, with the tick at which each disconnection was first observed.
     var disconnectedSince: [NodeID: UInt64] = [:]
@@ -256,10 +259,11 @@ package struct ControlClient: Sendable {
         effects.append(.send(request, to: peer))
     }
 
-    /// Resends a request after `notLeader`, which guarantees that it was not executed.
+    /// Resends a request after a `notLeader` reply, which guarantees that the request was not executed.
     ///
-    /// It goes to the hinted leader immediately, or else to the next voter at the next tick. Only the first
-    /// hint is followed, because removed voters with outdated hints could redirect it in a loop.
+    /// If the reply names a leader, sends the request there immediately. Otherwise tries the next voter at
+    /// the next tick. Only the first redirect is followed, because removed voters with outdated information
+    /// could cause a redirect loop.
     private mutating func redirect(_ id: UInt64, to leader: NodeID?, _ effects: inout [Effect]) {
         let isFirst = pendingRequests[id]?.wasRedirected == false
         let followsHint = isFirst && leader.map { voterSelector.choose($0) } == true
@@ -283,8 +287,8 @@ package struct ControlClient: Sendable {
         }
     }
 
-    /// The voters that the map shows as down, except for the leader, which still responds after it is
-    /// declared down.
+    /// The voters that the map shows as down. Excludes the Raft leader, which can still process requests
+    /// after it is declared down.
     private var downVoters: [ControlPeer] {
         voterSelector.voters.filter {
             $0 != voterSelector.leader && map?[NodeID(rawValue: $0.rawValue)]?.liveness == .down
@@ -295,8 +299,8 @@ package struct ControlClient: Sendable {
         switch purpose {
         case .command(let token), .leaderCheck(let token, _), .voters(let token):
             effects.append(.unknown(token: token))
-        // `tick` repeats registration, confirmation and map requests. A handover ends with a map change or a
-        // timeout.
+        // There is no caller to notify. `tick` repeats registration, confirmation and map requests, and a
+        // handover ends with a map change or a timeout.
         case .register, .confirm, .map, .handover: break
         }
     }

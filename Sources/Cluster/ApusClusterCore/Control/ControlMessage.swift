@@ -12,7 +12,8 @@ package struct ControlRequest: Hashable, Sendable {
     package enum Body: Hashable, Sendable {
         /// Commands to apply in one log entry. Each succeeds or fails independently.
         case commands([Command])
-        /// Long-polls for the map changes after a version.
+        /// Requests the map changes after the given version. If there are none yet, the voter delays its
+        /// reply (long polling).
         case map(after: MapVersion)
         /// Changes the Raft membership.
         case voters(Raft.Change)

@@ -44,7 +44,8 @@ package struct ControlServer: Sendable {
 
     package private(set) var raft: Raft
     package private(set) var state: ClusterState
-    /// Whether to check that a sender may issue its commands. Only simulations disable it.
+    /// Whether to verify that the sending node is permitted to issue each command. Only simulations disable
+    /// this check.
     package var checksSenders = true
     private var log = MapLog()
     private var nextToken: UInt64 = 1
@@ -74,7 +75,8 @@ package struct ControlServer: Sendable {
     /// The nodes that should not own partitions, because they report that they are shutting down or
     /// unhealthy.
     package var unfitNodes: Set<NodeID> { sessions.unfitNodes }
-    /// The owners that wait for long steps before they hand a partition over.
+    /// The nodes that are delaying a partition handover because running steps requested a longer grace
+    /// period.
     package var nodesDelayingHandover: Set<NodeID> { sessions.nodesDelayingHandover }
 
     /// Returns this voter's evidence that nodes have failed.
@@ -84,8 +86,8 @@ package struct ControlServer: Sendable {
             reportLifetimeTicks: Self.reportLifetimeTicks)
     }
 
-    /// Whether this node is the leader or is in contact with it. Only then does it learn of map changes and
-    /// accept long polls for the map.
+    /// Whether this node is the leader or is in contact with the leader. Without contact its map cannot
+    /// advance, so it rejects long polls for the map.
     private var hasLeaderContact: Bool { isLeader || raft.hasActiveLeader }
 
     /// Disables safety rules, for simulations.
@@ -217,7 +219,8 @@ package struct ControlServer: Sendable {
         let isOurs = place?.term == entry.term
         var outcome = ControlReply.Body.votersChanged
         if case .command(let bytes) = entry.payload {
-            // A newer format is proposed only after all voters support it, so a decoding failure is fatal.
+            // Treat a decoding failure as fatal: the leader uses a newer entry format only after all voters
+            // support it.
             let commands: ClusterEntry
             do throws(WireError) { commands = try ClusterEntry.decode(bytes) } catch {
                 if error.isUnknownFormat { output.unknownFormat = error }

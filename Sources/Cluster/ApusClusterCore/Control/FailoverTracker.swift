@@ -38,14 +38,14 @@ package struct FailoverTracker: Sendable {
     /// How long a failover report is delayed so that it can include more partitions of the same failed owner.
     private static let reportDelay = Duration.seconds(1)
 
-    /// A node that sent a frame within this time counts as responding. Failure detection needs a longer
-    /// silence.
+    /// A lost owner counts as still responding if it sent a frame within this interval. The interval is
+    /// shorter than the silence after which a connected node is declared down.
     private static let responsiveWindow = Duration.seconds(1)
 
     private let localNode: NodeID
     private var owners: [NodeIncarnation?] = []
     private var lastContacts: [NodeID: Duration] = [:]
-    /// The last contact before each node's latest disconnection.
+    /// For each node, the time of the last frame received before its most recent disconnection.
     private var lastContactOnClosedLink: [NodeID: Duration] = [:]
     /// Partitions that have lost their owner, and that this node may still take over.
     private var ownerFailures: [PartitionID: OwnerFailure] = [:]

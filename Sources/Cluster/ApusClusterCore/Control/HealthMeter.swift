@@ -9,7 +9,8 @@ package struct HealthMeter: Sendable {
     static let latencyThresholds: [Duration] = [50, 100, 200, 300, 400, 500, 1_000, 2_000].map {
         .milliseconds($0)
     }
-    /// The divisor of the moving averages, which keeps a single slow sync from dominating.
+    /// Each sample moves an average by `1 / smoothingDivisor` of the difference, so that one slow sync has
+    /// little effect.
     static let smoothingDivisor = 8
 
     /// The divisor by which the average sync latency decays in each idle tick. The decay is fast enough that

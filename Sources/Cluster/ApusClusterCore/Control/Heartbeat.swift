@@ -5,7 +5,7 @@ import ApusBase
 /// Each voter keeps its own view of liveness, so a new leader has one immediately
 /// (`docs/internals/decisions/0015-who-is-down.md`).
 package struct Heartbeat: Hashable, Sendable {
-    /// The maximum number of nodes in each list.
+    /// The maximum length of `unreachableNodes` and of `overdueNodes`.
     package static let nodesMax = ClusterMap.nodesMax
 
     /// An incarnation that the sender cannot reach.
@@ -19,7 +19,7 @@ package struct Heartbeat: Hashable, Sendable {
         }
     }
 
-    /// An incarnation whose heartbeats are overdue at the sending voter.
+    /// A process from which the sender, a voter, has not received a heartbeat recently.
     package struct OverdueNode: Hashable, Sendable {
         package var node: NodeID
         package var incarnation: Incarnation

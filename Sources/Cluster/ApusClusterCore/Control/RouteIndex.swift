@@ -10,7 +10,7 @@ package struct RouteIndex {
     package private(set) var lastChangeVersion = MapVersion(rawValue: 0)
     /// The first version that is tracked. Clients with an older version get the full map.
     private var firstTrackedVersion = MapVersion(rawValue: 0)
-    /// The version of the last change, indexed by partition.
+    /// For each partition, the map version in which its owner or epoch last changed.
     private var changedAt: [MapVersion] = []
     private var nodes: [RoutingMap.Node] = []
 
@@ -59,8 +59,9 @@ package struct RouteIndex {
             ring: map.constants.ring, nodes: nodes, entries: entries)
     }
 
-    /// Returns the current owner for a client that assumes an older epoch. Returns nil unless this node knows
-    /// a newer epoch with another owner.
+    /// Returns the routing entry and client address of the partition's owner, for redirecting a client that
+    /// assumed `epoch`. Returns nil unless the map has a newer epoch whose owner is a live node other than
+    /// `me`.
     package func redirection(
         of partition: PartitionID, from epoch: Epoch, at me: NodeID
     ) -> (entry: RoutingMap.Entry, address: String)? {

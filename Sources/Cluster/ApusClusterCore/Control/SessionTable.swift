@@ -24,7 +24,8 @@ struct SessionTable: Sendable {
     }
 
     private var now: UInt64 = 0
-    /// The sessions of the nodes that are up. A new session starts as if a heartbeat had just arrived.
+    /// The heartbeat state of each node that is up. A newly added node counts as having just sent a
+    /// heartbeat.
     private var sessions: [NodeID: Session] = [:]
     private var version: MapVersion?
 

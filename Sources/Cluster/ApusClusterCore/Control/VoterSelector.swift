@@ -2,8 +2,8 @@ import ApusBase
 
 /// Chooses the voter that receives a node's next control plane request.
 ///
-/// A request to an unresponsive voter ends only by timeout, which would delay a failover. The choice
-/// therefore follows elections instead of waiting for a request to fail.
+/// It switches to a new leader as soon as one is elected. Waiting for a request to the failed leader to time
+/// out would delay a failover.
 struct VoterSelector: Sendable {
     private(set) var voters: [ControlPeer]
     /// The latest leader known to the local Raft member.
@@ -14,7 +14,8 @@ struct VoterSelector: Sendable {
 
     var current: ControlPeer? { voters.isEmpty ? nil : voters[index] }
 
-    /// Replaces the voters and selects the leader, or else the first voter. An empty list is ignored.
+    /// Replaces the voter list. Selects the leader if it is listed, and the first voter otherwise. Ignores an
+    /// empty list.
     mutating func replace(with peers: [ControlPeer]) {
         guard !peers.isEmpty, peers != voters else { return }
         voters = peers

@@ -27,7 +27,8 @@ struct BroadcastQueue: Sendable {
 
     mutating func remove(_ node: NodeID) { entries[node] = nil }
 
-    /// Returns the updates for one message. An update is removed after `transmissionsMax` transmissions.
+    /// Returns up to `count` updates to attach to a message, excluding any update about `node`. Removes an
+    /// update once it has been sent `transmissionsMax` times.
     mutating func take(_ count: Int, transmissionsMax: Int, besides node: NodeID) -> [GossipUpdate] {
         guard !entries.isEmpty, count > 0 else { return [] }
         // Select the first `count` entries without sorting the queue, which can have one entry per node.

@@ -52,7 +52,6 @@ package struct MemberStatus: Hashable, Comparable, Sendable {
 
 /// The failure detector's record of another node.
 package struct Member: Hashable, Sendable {
-    /// The maximum number of accusers recorded per member.
     static let accusersMax = 8
 
     package internal(set) var status: MemberStatus
@@ -67,10 +66,10 @@ package struct Member: Hashable, Sendable {
 
     package var state: MemberState { status.state }
     package var incarnation: Incarnation { status.incarnation }
-    /// Whether the member is alive or only suspected.
     var isAliveOrSuspect: Bool { state <= .suspect }
 
-    /// Records an accuser, and returns whether it was added.
+    /// Records that `accuser` suspects this member. Returns false if it is already recorded or the list is
+    /// full.
     mutating func add(_ accuser: NodeID) -> Bool {
         guard !accusers.contains(accuser), accusers.count < Self.accusersMax else { return false }
         accusers.append(accuser)

@@ -21,8 +21,8 @@ package struct NodeMeta: Hashable, Sendable {
         self.backlogKiB = backlog
     }
 
-    /// Returns whether the change should be broadcast. Other changes spread only with the node's own
-    /// messages.
+    /// Returns whether health or isolation differs from `other`. Such changes are gossiped to all nodes,
+    /// while other changes reach only the recipients of this node's own messages.
     func needsBroadcast(after other: NodeMeta) -> Bool {
         health != other.health || isIsolated != other.isIsolated
     }

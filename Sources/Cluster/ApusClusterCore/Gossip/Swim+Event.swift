@@ -46,7 +46,7 @@ extension Swim {
         /// The process was suspended for this long. Peers are not suspected for missing responses during that
         /// time.
         case stalled(Duration)
-        /// A peer reports a later incarnation of this node.
+        /// A peer reports that a newer process, with the given incarnation, has replaced this one.
         case succeeded(by: Incarnation)
     }
 }

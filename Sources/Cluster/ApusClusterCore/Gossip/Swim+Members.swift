@@ -20,11 +20,12 @@ extension Swim {
     }
 
     private mutating func updateMember(_ entry: ListedNode) {
-        // This status is not gossiped, because every node follows the map.
+        // Do not gossip this status, because every node gets it from the partition map.
         let status = MemberStatus(entry.isUp ? .alive : .unreachable, entry.incarnation, 0)
         guard let member = members[entry.node] else {
             members[entry.node] = Member(status: status, changedAt: now, isListed: true)
-            // An initial status is not reported as a change.
+            // Do not call `setStatus` for a new member, because its initial status must not be reported as a
+            // change.
             if !entry.isUp { unreachableNodes.append(entry.node) }
             return
         }

@@ -17,7 +17,8 @@ extension Swim {
         var target: NodeID
         /// The incarnation to suspect if the probe fails.
         var incarnation: Incarnation
-        /// The time at which indirect probes through helpers start.
+        /// The deadline for a direct response. After it, other nodes (`helpers`) are asked to ping the
+        /// target.
         var directDeadline: Duration
         var deadline: Duration
         var purpose: Purpose
@@ -64,7 +65,8 @@ extension Swim {
         if members[node]?.state == .unreachable { probe(node, .recheck) }
     }
 
-    /// Probes a node after a connection change, which alone does not show whether its process is alive.
+    /// Probes a node after its connection opened or closed. A connection change alone does not show whether
+    /// the process is alive.
     mutating func probeAfterLinkChange(at node: NodeID) {
         guard !isLeaving, let member = members[node], member.isListed, member.state != .left else { return }
         if let sequence = probes.keys.sorted().first(where: { probes[$0]?.target == node }) {
@@ -119,7 +121,8 @@ extension Swim {
             guard member.state == .suspect else { return }
         } else {
             failuresSinceReply += 1
-            // Helpers that did not even send a nack indicate a local problem.
+            // Worsen the local health score for each helper node that did not respond at all, because that
+            // suggests a problem on this node.
             let helpers = probe.helpers ?? []
             changeLocalHealth(by: helpers.isEmpty ? 1 : helpers.count - probe.nacks.count)
         }

@@ -70,7 +70,8 @@ extension Swim {
         else { return }
         let needsBroadcast = meta.needsBroadcast(after: member.meta)
         member.meta = meta
-        // `apply` already forwards an update that supersedes the current status.
+        // Queue the metadata change for gossip, unless the status is also newer. In that case `apply` queues
+        // the update.
         guard needsBroadcast, rumour.status <= member.status, member.state == .alive else { return }
         queue.add(
             GossipUpdate(
@@ -78,7 +79,7 @@ extension Swim {
                 swimIncarnation: member.status.swimIncarnation, content: .alive(meta)))
     }
 
-    /// Records a node that is not, or not yet, in the partition map.
+    /// Records a node that is known from gossip but is missing from the local partition map.
     private mutating func addUnlistedMember(_ rumour: GossipUpdate) {
         guard unlistedNodes.count < settings.unlistedMax else { return }
         var member = Member(status: rumour.status, changedAt: now, isListed: false)
@@ -162,7 +163,8 @@ extension Swim {
                 }
                 continue
             }
-            // Confirmations can shorten the deadline, but the final probe always gets a full period.
+            // Always give the final probe a full period to be answered, even if confirmations have shortened
+            // the deadline.
             guard now >= max(suspicion.deadline, finalProbeSentAt + settings.probePeriod) else { continue }
             var status = member.status
             status.state = .unreachable

@@ -15,8 +15,8 @@ package struct Swim: Sendable {
     package internal(set) var presence: Presence
     /// All other known nodes.
     package internal(set) var members: [NodeID: Member] = [:]
-    /// An estimate of this node's own degradation, from 0 to `localHealthMax`. Probe timeouts are multiplied
-    /// by this value plus one (Lifeguard, 4.1: "LHA-Probe").
+    /// A score for how slow or poorly connected this node appears to be, from 0 (healthy) to
+    /// `localHealthMax`. Probe timeouts are multiplied by this value plus one (Lifeguard, 4.1: "LHA-Probe").
     package internal(set) var localHealth = 0
 
     var random: SplitMix64
@@ -28,7 +28,8 @@ package struct Swim: Sendable {
     var roster: [NodeID] = []
     /// The nodes to which gossip is sent.
     package internal(set) var activeView: [NodeID] = []
-    /// The listed nodes that are unreachable or have left, in the order in which they are rechecked.
+    /// The nodes in the partition map that are unreachable or have left, in the order in which they will be
+    /// probed again.
     var unreachableNodes: [NodeID] = []
     var unlistedNodes: [NodeID] = []
 
@@ -87,8 +88,9 @@ package struct Swim: Sendable {
         return effects
     }
 
-    /// Advances the clock. Events arrive at least once per tick, so a long gap means that this process was
-    /// suspended. Deadlines that passed meanwhile are void, because the responses may still be unread (D33).
+    /// Advances the clock, and detects whether this process was suspended. After a gap longer than
+    /// `stallThreshold`, discards the probes and extends the suspicion deadlines, because responses may be
+    /// waiting unread (D33).
     private mutating func advance(to moment: Duration) {
         let silence = moment - now
         now = max(now, moment)

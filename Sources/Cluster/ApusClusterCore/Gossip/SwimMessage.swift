@@ -60,14 +60,16 @@ package struct SwimMessage: Hashable, Sendable {
 
     package enum Body: Hashable, Sendable {
         case ping(UInt64)
-        /// Acknowledges a ping, either directly or through a helper.
+        /// Acknowledges the ping with the given sequence number. Sent by the target, or by the node that
+        /// relayed the ping.
         case ack(UInt64)
-        /// Asks a helper to ping the target.
+        /// Asks the receiver to ping `target` on the sender's behalf. The response repeats the given sequence
+        /// number.
         case pingRequest(UInt64, target: NodeID)
-        /// Reports that the target did not respond to the helper (Dadgar, Phillips and Currey, "Lifeguard",
-        /// 2018, 4.1).
+        /// Reports that the target of the `pingRequest` with this sequence number did not respond (Dadgar,
+        /// Phillips and Currey, "Lifeguard", 2018, 4.1).
         case nack(UInt64)
-        /// Carries only updates.
+        /// A message that only delivers `updates` and needs no response.
         case gossip
         /// Carries the sender's full state and requests the receiver's.
         case pull

@@ -8,7 +8,7 @@ package struct SwimSettings: Hashable, Sendable {
     package var directTimeout: Duration = .milliseconds(300)
     /// The number of nodes that are asked to probe indirectly.
     package var indirectProbeCount = 3
-    /// The minimum suspicion timeout, in probe periods. It is multiplied by max(1, log10(cluster size)).
+    /// The minimum suspicion timeout is `suspicionMultiplier * max(1, log10(cluster size))` probe periods.
     package var suspicionMultiplier = 4
     /// The ratio of the maximum suspicion timeout to the minimum. The maximum applies until another node
     /// confirms the suspicion.
@@ -16,7 +16,7 @@ package struct SwimSettings: Hashable, Sendable {
     /// The interval at which pending updates are sent to `gossipFanOut` nodes.
     package var gossipPeriod: Duration = .milliseconds(200)
     package var gossipFanOut = 3
-    /// The number of transmissions per update. It is multiplied by ceil(log10(cluster size + 1)).
+    /// Each update is sent `retransmitMultiplier * ceil(log10(cluster size + 1))` times.
     package var retransmitMultiplier = 4
     /// The maximum number of queued updates to piggyback on one message.
     package var updatesPerMessage = 16

@@ -12,7 +12,7 @@ package struct Backoff: Hashable, Sendable {
 
     package init(_ settings: Settings) { self.settings = settings }
 
-    /// Returns to the shortest delay.
+    /// Resets the backoff to its initial delay.
     package mutating func reset() { failureCount = 0 }
 
     /// Returns the next retry delay: a random value between 50% and 100% of a base delay that doubles with

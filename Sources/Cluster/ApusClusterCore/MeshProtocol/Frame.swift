@@ -10,7 +10,7 @@ package struct FrameKind: RawRepresentable, Hashable, Comparable, Sendable {
     package static let firstUnreserved = FrameKind(rawValue: 16)
     package var isReserved: Bool { self < Self.firstUnreserved }
 
-    /// Identifies the sender.
+    /// The first handshake frame, which identifies the sender.
     static let hello = FrameKind(rawValue: 1)
     /// Accepts the peer's hello.
     static let accept = FrameKind(rawValue: 2)

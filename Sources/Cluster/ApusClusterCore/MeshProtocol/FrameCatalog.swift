@@ -12,7 +12,8 @@ package struct FrameCatalog: Hashable, Sendable {
         package var lanes: Set<MeshLane>
         /// The first protocol version with this kind. The mesh does not send it to older peers.
         package var firstVersion: UInt32
-        /// Whether its payload may exceed `Frame.payloadBytesMax`, if the peer accepts large frames.
+        /// Whether payloads of this kind may exceed `Frame.payloadBytesMax` when the peer supports large
+        /// frames.
         package var mayBeLarge: Bool
 
         package init(

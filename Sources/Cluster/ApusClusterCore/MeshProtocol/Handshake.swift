@@ -36,7 +36,8 @@ package struct Handshake: Sendable {
     private let local: NodeIdentity
     private let role: Role
     private let certificate: CertificateIdentity?
-    /// Whether to compare the map constants (R16). Only tests disable it.
+    /// Whether to reject a peer with a different partition count or hash seed (R16). Only tests disable this
+    /// check.
     package var comparesConstants = true
     /// Whether to compare the cluster IDs. Only simulations disable it.
     package var comparesClusters = true
@@ -53,7 +54,7 @@ package struct Handshake: Sendable {
     /// The peer's identity, once its hello has been received.
     package private(set) var peer: MeshPeer?
 
-    /// The frames to send first.
+    /// The frames that start the handshake: `hello` for the dialing side, and none for the accepting side.
     package var initialFrames: [Frame] {
         guard case .dialler(let lane, _) = role else { return [] }
         return [Frame(.hello, Hello(local, lane: lane).payload)]
@@ -118,7 +119,7 @@ package struct Handshake: Sendable {
         guard let version = try? reader.fixed(UInt32.self), version == peer.version else {
             return .refuse(.malformed("the nodes have no protocol version in common"))
         }
-        // Check again, because the directory may have changed during the handshake.
+        // Validate the peer's identity again, because the peer directory may have changed since its `hello`.
         if let refusal = staleIdentityRejection(peer.node, peer.store, peer.incarnation, directory) {
             return .refuse(refusal)
         }

@@ -48,8 +48,8 @@ package struct NodeIdentity: Hashable, Sendable {
     package var store: StoreID
     package var constants: MapConstants
     package var versions: ProtocolVersions
-    /// A random ID that distinguishes processes that use the same data directory or a copy of it (D30), or 0
-    /// if the node sends no such ID.
+    /// A random per-process ID, used to detect a second process that runs from a copy of this node's data
+    /// directory (D30). It is 0 if the node does not send one.
     package var process: UInt64
 
     package init(

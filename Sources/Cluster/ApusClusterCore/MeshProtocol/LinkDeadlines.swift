@@ -18,8 +18,9 @@ package struct DeadlineSettings: Hashable, Sendable {
 
 /// Tracks the timeouts of one connection.
 ///
-/// Times are `Duration` values since an arbitrary origin. Progress in reading or writing only postpones
-/// deadlines, so it does not reschedule the timer. A timer that fires early reads `nextDeadline` again.
+/// Times are `Duration` values since an arbitrary origin. Reads and writes only move deadlines later, so the
+/// caller need not reschedule its timer for them. If the timer fires early, the caller sets it again from
+/// `nextDeadline`.
 struct LinkDeadlines: Hashable, Sendable {
     enum Phase: Hashable, Sendable {
         case connecting, handshaking, open, closing
@@ -49,8 +50,8 @@ struct LinkDeadlines: Hashable, Sendable {
         timerStart = now
     }
 
-    /// Resets the idle timer. It does not extend the handshake timeout, which a slow peer could otherwise
-    /// prolong forever.
+    /// Resets the idle timer after data arrives on an open connection. Does nothing during the handshake,
+    /// which a slow peer could otherwise prolong forever.
     mutating func recordRead(now: Duration) {
         guard phase == .open else { return }
         timerStart = now

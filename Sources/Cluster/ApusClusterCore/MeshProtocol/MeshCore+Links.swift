@@ -130,7 +130,8 @@ extension MeshCore {
         effects.append(.report(.connected(peer)))
     }
 
-    /// Aborts a redundant dial without a close frame. The peer has not yet treated it as established.
+    /// Aborts a redundant outgoing connection attempt. No close frame is needed, because the peer does not
+    /// consider the connection established yet.
     private mutating func cancelDial(_ id: LinkID) {
         guard let link = links[id], link.peer == nil else { return }
         remove(id, link)
@@ -167,8 +168,8 @@ extension MeshCore {
 
     // MARK: Closing
 
-    /// Closes a link. It first sends `refusal` in a close frame, if one is given and the handshake has
-    /// started.
+    /// Closes a link after sending `refusal` in a close frame. If `refusal` is nil or the handshake has not
+    /// started, aborts the link immediately.
     mutating func closeLink(
         _ id: LinkID, _ reason: LinkCloseReason, sending refusal: HandshakeRejection?, _ now: Duration
     ) {
@@ -182,7 +183,7 @@ extension MeshCore {
         push(refusal.frame, on: id, now)
     }
 
-    /// Aborts a link immediately.
+    /// Closes a link immediately, without sending a close frame.
     private mutating func abortLink(_ id: LinkID, _ reason: LinkCloseReason) {
         guard let link = links[id] else { return }
         retire(id, link, reason)

@@ -22,7 +22,8 @@ extension MeshCore {
         if let rejectionReason = catalog.rejectionReason(for: frame, to: peer) {
             return (.invalid(rejectionReason), [])
         }
-        // A non-empty queue is already being flushed, and the driver drains it completely.
+        // Request a flush only if the queue is empty. Otherwise a flush is already in progress and will also
+        // write this frame.
         let flush = links[id]?.queue.hasQueuedBytes == false ? [MeshEffect.flush(id)] : []
         switch links[id]?.queue.offer(frame) {
         case .taken: return (.queued, flush)

@@ -5,7 +5,7 @@ struct Target: Sendable {
     struct DialState: Sendable {
         var backoff: Backoff
         var retryAt: Duration
-        /// The number of dials so far, which selects the next address.
+        /// The number of connection attempts so far, used to rotate through `addresses`.
         var dialCount = 0
         /// The dial in progress, or the established connection.
         var link: LinkID?
@@ -36,7 +36,7 @@ extension MeshCore {
             var attempts = target.lanes[index] ?? fresh
             // Try a new address immediately, regardless of the old address's backoff.
             if haveAddressesChanged { (attempts.retryAt, attempts.backoff) = (now, fresh.backoff) }
-            // The node may already have opened a connection to this node.
+            // Reuse the connection if the peer has already opened one to this node.
             attempts.link = attempts.link ?? establishedLinks[LinkKey(node: node, lane: lane)]
             target.lanes[index] = attempts
         }

@@ -10,17 +10,18 @@ package enum MeshInput: Hashable, Sendable {
     case introduce(MeshAddress)
     /// Update a node's store and incarnation from the partition map.
     case learn(NodeID, PeerDirectory.Record)
-    /// Set the cluster's members. Former members are rejected from now on.
+    /// Set the cluster's members. `issued` is the highest node ID assigned so far. Non-members with an ID up
+    /// to `issued` have been removed, and are rejected.
     case members([NodeID], issued: NodeID? = nil)
     /// Adopt a new incarnation, and reconnect to all peers with it.
     case become(Incarnation)
-    /// Pause or resume reading from a peer.
+    /// Pause (`true`) or resume (`false`) reading from a peer on one lane.
     case pauseReading(NodeID, MeshLane, Bool)
     /// An outgoing TCP connection is established.
     case connected(LinkID)
     /// The TLS handshake is complete. The identity is nil on a connection without TLS.
     case secured(LinkID, CertificateIdentity?)
-    /// The socket has accepted bytes that `fill` returned.
+    /// The socket has accepted this many of the bytes that `fill` provided.
     case wrote(LinkID, Int)
     /// The connection has closed. `failure` is nil if the peer closed it.
     case ended(LinkID, failure: String?)
@@ -58,7 +59,8 @@ package struct MeshCore: Sendable {
     private(set) var isStopping = false
     private var hasReportedStop = false
     private var isDeadlinePast = false
-    /// When to send the next `tick`. It may be earlier than necessary.
+    /// The time at which the driver must send the next `tick`. It may be earlier than the next actual
+    /// timeout.
     package internal(set) var nextDeadline: Duration?
 
     package init(_ identity: NodeIdentity, catalog: FrameCatalog, settings: MeshSettings = MeshSettings()) {

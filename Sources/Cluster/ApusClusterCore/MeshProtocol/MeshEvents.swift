@@ -46,7 +46,8 @@ package enum MeshEffect: Hashable, Sendable {
     /// Call `fill` and write until it returns no bytes. Continue after each write that completes
     /// asynchronously.
     case flush(LinkID)
-    /// Everything was written: close the sending half, and keep reading until the peer closes.
+    /// Half-close the socket, because all queued bytes have been written. Keep reading until the peer closes
+    /// its side.
     case finish(LinkID)
     /// Close the connection immediately. The link has already been removed.
     case abort(LinkID)

@@ -77,8 +77,8 @@ package struct OutgoingQueue: Sendable {
         return .takenToHighMark
     }
 
-    /// Appends a frame without checking the limits. The mesh's own frames use this, because they are few and
-    /// small.
+    /// Appends a frame without checking the limits. Used directly for handshake, ping and close frames, which
+    /// are few and small.
     mutating func push(_ frame: Frame) {
         entries.append(Entry(header: FrameHeader(of: frame, on: lane), payload: frame.payload))
         queuedBytes += frame.byteCount

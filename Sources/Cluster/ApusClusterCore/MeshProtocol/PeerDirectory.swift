@@ -21,8 +21,7 @@ package struct PeerDirectory: Sendable {
 
     package subscript(node: NodeID) -> Record? { records[node] }
 
-    /// Updates a node's record. A different store replaces it; for the same store, the incarnation never
-    /// decreases (R15).
+    /// Stores a node's record, unless the existing record has the same store and a higher incarnation (R15).
     package mutating func update(_ node: NodeID, _ record: Record) {
         if let old = records[node], old.store == record.store, old.incarnation > record.incarnation { return }
         records[node] = record

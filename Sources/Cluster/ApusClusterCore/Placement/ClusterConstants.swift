@@ -1,7 +1,7 @@
 import ApusBase
 
-/// The values that are set when a cluster is bootstrapped. The ID and the ring never change, and every
-/// handshake compares them (R16). An upgrade raises `formats`.
+/// The values that are set when a cluster is bootstrapped. `cluster` and `ring` never change, and every
+/// handshake compares them (R16). Only `formats` can change, through a format upgrade.
 package struct ClusterConstants: Hashable, Sendable {
     package var cluster: ClusterID
     /// Partition count and hash seed.
@@ -48,7 +48,7 @@ package struct ClusterSettings: Hashable, Sendable {
 
     /// The desired number of replicas of each partition.
     package var replicationFactor: Int
-    /// The minimum size of the in-sync set. Below it, an owner commits nothing.
+    /// The minimum number of in-sync replicas that a partition needs to commit records.
     package var inSyncMin: Int
     /// How many voters the control plane should have: an odd number up to `VoterList.votersMax`.
     package var voterTarget: Int
@@ -65,8 +65,8 @@ package struct ClusterSettings: Hashable, Sendable {
     }
 }
 
-/// The map's record of the Raft membership. A voter is identified by its disk, because a node with a wiped
-/// disk could otherwise vote twice in a term.
+/// The Raft membership as recorded in the partition map. Voters are identified by node and store ID, because
+/// a node with a wiped disk could otherwise vote twice in a term.
 package struct VoterList: Hashable, Sendable {
     package static let votersMax = 5
     package static let learnersMax = 5

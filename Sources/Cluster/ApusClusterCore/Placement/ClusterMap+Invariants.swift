@@ -1,12 +1,11 @@
 import ApusBase
 
 extension ClusterMap {
-    /// The largest valid counter value. Commands never reach it, and it leaves enough room to prevent
-    /// overflow.
+    /// The largest valid map version, epoch or revision. It is never reached in practice, and prevents a
+    /// decoded value from overflowing when incremented.
     static let counterMax: UInt64 = 1 << 62
 
-    /// Describes the first invariant that the map violates. Returns nil for every map that commands can
-    /// produce.
+    /// Returns a description of the first invariant that the map violates, or nil if the map is valid.
     package func firstViolation() -> String? {
         guard version.rawValue <= Self.counterMax else {
             return "version \(version.rawValue) is out of range"

@@ -20,7 +20,7 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         case reply(Caller, Result<ActorReply, ActorError>)
     }
 
-    /// The probe state of a route on which calls are waiting.
+    /// Tracks the liveness probes for one partition and owner while calls to that owner are slow.
     private struct RouteProbeState {
         /// The call ID of the probe in progress.
         var probe: UInt64?
@@ -36,7 +36,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     /// Calls without an owner, in arrival order. May contain abandoned calls until the next `retry`.
     private var waitingCalls: [UInt64] = []
     private var probeStates: [CallRoute: RouteProbeState] = [:]
-    /// Attempts that were abandoned before the driver reported their handles.
+    /// Attempts that were cancelled before `attemptStarted` supplied their handles. The `abandon` effect is
+    /// emitted when the handle arrives.
     private var abandonedAttempts: Set<CallAttempt> = []
     private var lastID: UInt64 = 0
     private var nextSweep = Duration.zero
@@ -82,8 +83,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         }
     }
 
-    /// Replies to the caller or retries after an attempt has ended. `progress` is how much of a streamed
-    /// reply all attempts have delivered.
+    /// Replies to the caller or retries the call after an attempt has ended. `progress` indicates whether
+    /// part of a streamed reply was already delivered, and whether the stream can resume.
     package mutating func attemptEnded(
         _ attempt: CallAttempt, _ outcome: CallOutcome, progress: StreamProgress = .none, now: Duration,
         _ effects: inout [Effect]
@@ -116,7 +117,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
             call.mayHaveExecuted = true
             call.routingDeadline = now + timeout
         } else if !error.isOwnedElsewhere {
-            // An earlier attempt may have been executed, even though this one was rejected.
+            // If an earlier attempt may have executed, report `moved` (unknown outcome) instead of
+            // `overloaded`, which would imply that nothing was executed.
             let isUnknown = call.mayHaveExecuted && !call.isReadOnly && error.is(.nodeOverloaded)
             return effects.append(.reply(caller, .failure(isUnknown ? .moved : error)))
         }
@@ -162,7 +164,8 @@ package struct CallRouter<Caller: Sendable>: Sendable {
         return lastID
     }
 
-    /// Sends a call that is not in `calls` to its owner, queues it until there is one, or fails it.
+    /// Sends a call to `owner`. If `owner` is nil, queues the call, or fails it if it cannot wait. The call
+    /// must not already be in `calls`.
     private mutating func route(
         _ call: RoutedCall<Caller>, _ id: UInt64, to owner: NodeID?, _ now: Duration,
         _ effects: inout [Effect]
@@ -194,9 +197,9 @@ package struct CallRouter<Caller: Sendable>: Sendable {
     /// 10 s, a route is probed every 2 s once a call has waited for 1 s. A call fails after 10 s if no probe
     /// has succeeded for 8 s.
     private mutating func sweep(_ now: Duration, _ effects: inout [Effect]) {
-        // Choose one call per route, and probe its actor. Prefer an actor in memory, because reading it also
-        // waits for the partition's commits. Only an `awaitRun` call can wait on an actor that is not in
-        // memory.
+        // For each route, pick one slow call and probe its actor. Avoid `awaitRun` calls, whose actor may be
+        // hibernated: reading an actor in memory is a better probe, because it waits for the partition's
+        // commits.
         var probed: [CallRoute: (rank: Int, id: UInt64)] = [:]
         var failed: [UInt64] = []
         for (id, call) in calls where call.caller != nil {

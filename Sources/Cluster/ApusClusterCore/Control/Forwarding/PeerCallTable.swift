@@ -7,7 +7,7 @@ package struct PeerCallTable<Caller> {
     package struct InterruptedCalls {
         /// Calls to the node, in the order in which they were sent. Their outcome is unknown.
         package var outgoing: [Caller]
-        /// Calls from the node, to be abandoned at the host.
+        /// Calls received from the node. The driver must cancel them on the local actor host.
         package var incoming: [(id: UInt64, token: RequestToken)]
     }
 
@@ -17,7 +17,8 @@ package struct PeerCallTable<Caller> {
     private var outgoing: [UInt64: (node: NodeID, caller: Caller)] = [:]
     private var outgoingCounts: [NodeID: Int] = [:]
     private var incoming: [NodeID: [UInt64: RequestToken]] = [:]
-    /// The calls that carry clients' connections. They last for hours, so they have their own limit.
+    /// The IDs of the calls that forward client connections, by node. These calls can last for hours, so
+    /// `connectionsMax` limits them separately.
     private var outgoingConnections: [NodeID: Set<UInt64>] = [:]
     private var incomingConnections: [NodeID: Set<UInt64>] = [:]
     private var lastID: UInt64

@@ -1,9 +1,8 @@
 import ApusBase
 import ApusProtocol
 
-/// A request on its way to the owner of its actor.
+/// The state that `CallRouter` keeps for one request until it replies.
 struct RoutedCall<Caller: Sendable>: Sendable {
-    /// The attempt that is in progress.
     struct ActiveAttempt {
         var attempt: UInt64
         var node: NodeID
@@ -20,7 +19,8 @@ struct RoutedCall<Caller: Sendable>: Sendable {
     var deadline: Duration?
     /// The time at which the call fails if its partition still has no owner.
     var routingDeadline: Duration
-    /// Whether an attempt with an unknown outcome may have been executed.
+    /// Whether an earlier attempt ended with an unknown outcome, so the request may already have been
+    /// executed.
     var mayHaveExecuted = false
     /// The current attempt, or nil while the call waits for an owner.
     var activeAttempt: ActiveAttempt?
