@@ -5,13 +5,13 @@ import NIOCore
 import NIOSSL
 import NIOTLS
 
-/// Secures connections to nodes with swift-nio-ssl. `NodeDialer` finds this class by its name.
+/// Secures connections to nodes with swift-nio-ssl. `NodeDialer` looks up this class by name at run time.
 package final class NIOSSLClientTLS: ClientTLS {
     private let context: NIOSSLContext
 
     package init(caFile: String?) throws(HTTPFailure) {
         var configuration = TLSConfiguration.client(caFile: caFile)
-        // `close()` must not wait long for a node that has failed.
+        // Use a short timeout, so that `close()` does not wait long for a node that has failed.
         configuration.shutdownTimeout = .milliseconds(250)
         do { context = try NIOSSLContext(configuration: configuration) } catch {
             throw .tls(TLSProblem.unreadableCAMessage(caFile))

@@ -67,7 +67,7 @@ struct ActorRouteParser {
             }
             return .actor(address, .request, ["method": method, "target": target])
         case ("blobs", 1) where method == "POST" || method == "PUT":
-            // `URLSearchParams` and curl encode a space as a plus sign.
+            // Decode plus signs as spaces, because `URLSearchParams` and curl encode spaces that way.
             let values = HTTPRoute.parameters(query.replacing("+", with: " "))
             if let unknown = values.keys.sorted().first(where: { $0 != "name" && $0 != "access_token" }) {
                 throw .init(error: .badRequest("unknown parameter \"\(unknown.prefix(64))\"; expected name"))
@@ -82,7 +82,7 @@ struct ActorRouteParser {
         case ("blobs", 1) where !isRead: throw HTTPRoute.notAllowed(method, ["GET", "HEAD", "POST", "PUT"])
         case ("blobs", 2) where method != "DELETE":
             throw HTTPRoute.notAllowed(method, ["GET", "HEAD", "DELETE"])
-        // Released nodes also accept this route.
+        // Accept `POST …/database/describe` for compatibility with earlier releases.
         case ("database", 2) where route.last == "describe" && method == "POST":
             return .actor(address, DatabaseRequest(.describe).definition)
         default: break
@@ -93,7 +93,8 @@ struct ActorRouteParser {
         return .actor(address, definition, values)
     }
 
-    /// Returns the operation for the request's method and route. A matching selector takes precedence.
+    /// Returns the operation that matches the request's method and path. If several match, prefers the
+    /// operation whose selector matches a query parameter.
     private func definition(
         of route: Segments, _ values: [String: String]
     ) throws(HTTPRoute.Rejection) -> OperationDefinition {
@@ -116,7 +117,7 @@ struct ActorRouteParser {
             }
         }
         if let match { return match }
-        // This throws the error that lists the allowed methods.
+        // No operation matches. `choose` throws an error that lists the methods that the path supports.
         return try HTTPRoute.choose(otherMethods, method)
     }
 

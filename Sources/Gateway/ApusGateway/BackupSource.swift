@@ -11,7 +11,7 @@ package enum BackupOperation: Hashable, Sendable {
     case flow
     /// Renews the backup's lease.
     case renew
-    /// Unfreezes the state stores.
+    /// Ends the backup without marking it complete, and unfreezes the state stores.
     case end
     /// Unfreezes the state stores after a complete backup.
     case done
@@ -38,7 +38,7 @@ package enum BackupOperation: Hashable, Sendable {
 
 /// Implements the `/backup` routes for a gateway.
 package protocol BackupSource: Sendable {
-    /// Returns JSON, or file contents for `read` and `tokens`.
+    /// Performs a backup step. The result is binary for `read` and `tokens`, and JSON for the other steps.
     func perform(_ operation: BackupOperation) async throws(ActorError) -> Payload
     /// Performs a backup step for the client that `session` identifies. `session` is JSON `null` if the
     /// client has no lease.

@@ -17,9 +17,9 @@ import Darwin
 /// A node starts one gateway, which runs on its own NIO event loops and passes requests to an `ActorService`.
 /// Malformed input fails only the affected request or connection.
 package final class ClientGateway: Sendable {
-    /// The plain-text port, or the TLS port if that is the only one.
+    /// The bound plain-text port, or the TLS port if the gateway serves only TLS.
     package let port: Int
-    /// The TLS port, if there is one.
+    /// The bound TLS port, or `nil` if TLS is disabled.
     package let securePort: Int?
     private let servers: [any Channel]
     private let group: MultiThreadedEventLoopGroup
@@ -61,7 +61,7 @@ package final class ClientGateway: Sendable {
         host: String, port: Int,
         configuration: GatewayConfiguration = .init(), logger: Logger
     ) async throws -> ClientGateway {
-        // Reserve file descriptors for the node itself, regardless of the number of clients.
+        // Cap client connections so that 512 file descriptors remain for the node's own use.
         let limit = max(64, OpenFiles.raiseLimit() - 512)
         let connections = ConnectionRegistry(limit: min(configuration.connectionsMax, limit))
         let group = MultiThreadedEventLoopGroup(numberOfThreads: max(1, configuration.threadCount))
@@ -75,7 +75,7 @@ package final class ClientGateway: Sendable {
                 .serverChannelOption(.backlog, value: configuration.backlog)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
                 .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
-                // Detects a dead client even while it waits for a reply without a timeout.
+                // TCP keep-alive detects a dead client whose request has no timeout.
                 .childChannelOption(.socketOption(.so_keepalive), value: 1)
                 .childChannelOption(.allowRemoteHalfClosure, value: true)
                 .childChannelOption(.writeBufferWaterMark, value: .init(low: 32 << 10, high: 64 << 10))
@@ -260,7 +260,7 @@ final class ConnectionRegistry: Sendable {
 
     var all: [any Channel] { state.withLock { Array($0.channels.values) } }
 
-    /// Completes when there is no connection left.
+    /// Returns a future that succeeds when all connections have closed.
     func whenEmpty(on loop: any EventLoop) -> EventLoopFuture<Void> {
         let promise = loop.makePromise(of: Void.self)
         let isEmpty = state.withLock { state in

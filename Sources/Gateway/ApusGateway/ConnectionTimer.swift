@@ -1,11 +1,13 @@
 import NIOCore
 
-/// Drives the `ConnectionDeadlines` of one connection with timers. Used only on the connection's event loop.
+/// Enforces the timeouts of one connection, as computed by `ConnectionDeadlines`. Used only on the
+/// connection's event loop.
 ///
-/// A new timer is scheduled only if it is due before the current one, so traffic causes no timer work. Stale
-/// timers fire and do nothing, because cancelling one makes NIO search all timers of the loop.
+/// A new timer is scheduled only if it is due before the current timer, so ordinary traffic schedules none.
+/// Outdated timers are left to fire without effect, because cancellation in NIO searches all of the event
+/// loop's timers.
 final class ConnectionTimer {
-    /// Called when a deadline has passed.
+    /// Called to close the connection after a timeout.
     var onClose: (CloseReason) -> Void = { _ in }
     /// Called when an idle WebSocket or event stream needs a keep-alive message.
     var onPing: () -> Void = {}
@@ -54,8 +56,8 @@ final class ConnectionTimer {
         onPing = {}
     }
 
-    /// Acts on a deadline that has passed. Only the timer calls this, because closing the connection during a
-    /// read or write would invalidate the state of its handlers.
+    /// Sends a ping or closes the connection if a deadline has passed. Call this only from the timer: closing
+    /// during a read or write would invalidate the state of the connection's handlers.
     private func checkDeadlines() {
         guard !isEnded else { return }
         switch deadlines.check(now: Self.now(loop)) {
@@ -101,7 +103,8 @@ final class ActivityHandler: ChannelInboundHandler {
     /// Returns the connection's current activity. The active protocol handler sets this closure.
     var activity: (_ hasUnfinishedBytes: Bool) -> ConnectionDeadlines.Activity = { _ in .handshake }
     let timer: ConnectionTimer
-    /// The context for writing encoded bytes, which bypass the protocol handlers but not TLS.
+    /// This handler's context. Bytes written through it skip the HTTP and WebSocket encoders, but still pass
+    /// through TLS.
     private(set) var context: ChannelHandlerContext?
 
     init(watch: ConnectionTimer) { self.timer = watch }
@@ -120,8 +123,8 @@ final class ActivityHandler: ChannelInboundHandler {
         context.fireChannelReadComplete()
         let now = activity(hasUnfinishedBytes)
         timer.record(now)
-        // NIO pauses reading until the response is sent, which costs two system calls per request. One extra
-        // read avoids that for a waiting client. A client that sends more is paused after that read.
+        // Request one more read while the response is pending. Otherwise, pausing and resuming reads would
+        // cost two system calls per request. Backpressure still applies if the client sends more data.
         if now == .answering, !hasUnfinishedBytes { context.read() }
     }
 

@@ -2,9 +2,11 @@ import ApusBase
 import ApusProtocol
 import Synchronization
 
-/// A placeholder that rejects all requests until the real service is available, and then forwards them.
+/// A proxy that rejects all requests until the real `ActorService` is set, and forwards all later requests to
+/// it.
 ///
-/// A node needs a gateway before it is a cluster member, because operators join it through the gateway.
+/// The proxy allows the gateway to start before the node is a cluster member, so that the node can receive
+/// the operator's join command.
 package final class DeferredActorService: ActorService {
     private struct State {
         var service: (any ActorService)?
@@ -42,7 +44,7 @@ package final class DeferredActorService: ActorService {
     ) -> RequestToken {
         if let service { return service.submit(request, reply: reply) }
         reply(.failure(reason))
-        // This token cannot collide with a token of the real service.
+        // Return a placeholder token that the real service never issues.
         return RequestToken(rawValue: .max)
     }
 

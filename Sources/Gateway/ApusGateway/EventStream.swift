@@ -8,13 +8,14 @@ import NIOCore
 final class EventStream: StreamedBody {
     /// The reason why the stream ends.
     enum EndReason {
-        /// The host ended the subscription. The client receives the error when it reconnects.
+        /// The actor host ended the subscription. If the cause persists, the client receives an error when it
+        /// reconnects.
         case over
         /// The client does not read fast enough.
         case tooSlow
     }
 
-    /// An empty comment, which keeps proxies from closing an idle connection.
+    /// An empty server-sent events comment line, which keeps proxies from closing an idle connection.
     static let keepAliveComment = ByteBuffer(string: ":\n\n")
 
     private let gateway: GatewayContext
@@ -59,7 +60,8 @@ final class EventStream: StreamedBody {
         subscriptions = SubscriptionTable()
     }
 
-    /// Handles an event from the host. Returns `nil` if the stream continues.
+    /// Buffers an event for the client, subject to backpressure. Returns the reason to end the stream, or
+    /// `nil` if the stream continues.
     func handle(_ event: EventDelivery, id: UInt64, pauses: Int) -> EndReason? {
         guard event.ending == nil else {
             guard let subscription = subscriptions.removeEnded(id: id, pauses: pauses) else { return nil }

@@ -37,7 +37,7 @@ package struct GatewayConfiguration: Sendable {
     /// Generated documents, keyed by their paths under `/api/`.
     package var documents: [String: GatewayDocument] = [:]
     package var kindAliases: KindAliases = KindAliases()
-    /// The routes below `/webhooks`.
+    /// The webhooks that are served under `/webhooks`.
     package var webhooks: [WebhookRoute] = []
     /// The server for `/mcp`, or `nil` if MCP is disabled.
     package var mcp: MCPServer?
@@ -58,7 +58,7 @@ package struct GatewayConfiguration: Sendable {
         /// The port number, or 0 to use any free port.
         package var port: Int
         package var certificate: any ListenerCertificate
-        /// Whether the gateway opens no plain-text port.
+        /// Whether the gateway serves only TLS, without a plain-text port.
         package var isOnlyPort: Bool
 
         package init(host: String, port: Int, certificate: any ListenerCertificate, isOnlyPort: Bool = false)

@@ -33,7 +33,7 @@ extension HTTPConnectionHandler {
     private func route(_ exchange: HTTPExchange) {
         if let refusal = authenticationError(for: exchange) { return respond(GatewayResponse(refusal)) }
         switch exchange.route {
-        // Monitoring requests must not prolong draining.
+        // Do not count monitoring requests as traffic, because they would prolong draining.
         case .success(.health), .success(.readiness), .success(.status), .success(.metrics),
             .success(.cluster):
             break
@@ -155,8 +155,8 @@ extension HTTPConnectionHandler {
         }
     }
 
-    /// Ends a request whose token has expired or been revoked. The first failed check only marks the request,
-    /// which gives a short request time to finish.
+    /// Fails a pending request whose token has expired or been revoked. The request fails on the second
+    /// periodic check that rejects the token, so that a short request can still finish.
     func checkToken(of exchange: HTTPExchange) {
         guard authenticationError(for: exchange)?.is(.unauthenticated) == true else { return }
         guard exchange.hasOutlivedToken else {
@@ -181,7 +181,7 @@ extension HTTPConnectionHandler {
         } catch { outcome = .response(MCPCall().failure(.parseError, error.message)) }
         switch outcome {
         case .response(let response):
-            // Charge this request to the caller's rate limit. For a tool call, `submit` does so.
+            // Count this request toward the caller's rate limit. Tool calls are counted in `submit`.
             try gateway.access.admit(exchange.credentials, for: [])
             respond(response)
         case .call(let call, var request, let timeout):
@@ -231,7 +231,6 @@ extension HTTPConnectionHandler {
         }
     }
 
-    /// Handles the administrative routes.
     private func serveAdminRoute(_ exchange: HTTPExchange) {
         switch exchange.route {
         case .success(.access(let operation)):

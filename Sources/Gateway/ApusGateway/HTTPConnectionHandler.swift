@@ -40,7 +40,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
     private(set) var context: ChannelHandlerContext?
     private var phase = Phase.idle
     private var exchangeCount: UInt64 = 0
-    /// The client's network origin, without a token.
+    /// Credentials with only the client's address. Each request adds its token to a copy.
     private var peer = ClientAuth(from: nil, token: nil)
     private(set) var isStopping = false
     var pendingDeliveries: Int = 0
@@ -110,7 +110,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             }
             let before = exchange.body.readableBytes
             exchange.body.writeImmutableBuffer(part)
-            // A chunked body declares no length, so authenticate when it crosses the threshold.
+            // Authenticate once the body exceeds `anonymousBodyMax`. Chunked bodies declare no length.
             if before <= Self.anonymousBodyMax, before + part.readableBytes > Self.anonymousBodyMax,
                 let refusal = authenticationError(for: exchange)
             {
@@ -144,7 +144,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
             return respond(GatewayResponse(exchange.oversizedBodyError), closing: true)
         }
         guard exchange.expectsContinue else { return }
-        // The client has not sent its body yet, so reject an invalid request now.
+        // The client is waiting for `100 Continue`, so reject an invalid request before it sends the body.
         if case .failure(let refusal) = exchange.route {
             return respond(GatewayResponse(refusal), closing: true)
         }
@@ -204,7 +204,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
                 [inbox] result in inbox.post(.reply(id: number, result), to: receiver)
             }
         } catch {
-            // The path is ambiguous, and the caller may be authorized for its other interpretation.
+            // If the path ends in `/database`, retry it as the database route, which may be authorized.
             guard case .success(.databaseUnlessActor(let owner, _)) = exchange.route,
                 !exchange.isDatabaseRoute
             else { return respond(GatewayResponse(error)) }
@@ -288,12 +288,12 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         finishResponse(after: socket.writeAndFlush(NIOAny(rest)))
     }
 
-    /// Starts the next request only after the last write, so that unread responses cannot accumulate.
+    /// Waits for the final write before starting the next request, so that responses cannot pile up.
     private func finishResponse(after write: EventLoopFuture<Void>) {
         write.assumeIsolated().whenComplete { result in
             if case .success = result { self.responseWritten() } else { self.context?.close(promise: nil) }
         }
-        // Most writes complete immediately, and need no timeout.
+        // Start the write timeout only if the write did not complete immediately.
         if case .finishing = phase { activity.timer.setWriteState(pending: true) }
     }
 
@@ -304,7 +304,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         if policy.keepAlive, !isStopping {
             phase = .idle
             sequencer.resume()
-            // A pipelined request may have upgraded the connection.
+            // `resume()` may have processed a WebSocket upgrade, which removes this handler.
             if self.context != nil { activity.timer.record(currentActivity(activity.hasUnfinishedBytes)) }
             return
         }
@@ -326,8 +326,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     // MARK: Events
 
-    /// Starts an event stream. If the kind has no such event, responds with the description of `other`, the
-    /// actor that the ambiguous path may also name.
+    /// Starts an event stream. A path that ends in `/events/{name}` may instead be the key of the actor
+    /// `other`. If the kind has no such event, this responds with the description of `other`.
     func startEventStream(
         _ exchange: HTTPExchange, _ asked: SubscriptionTable.SubscriptionRequest,
         unlessActor other: ActorAddress?
@@ -364,7 +364,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
         context?.write(wrapOutboundOut(.head(head)), promise: nil)
         if exchange.method == .HEAD { return endStream() }
         if isStopping, !body.hasKnownLength { return endStream(.moved) }
-        // Some clients report the head only together with the first bytes of the body.
+        // Write a keep-alive comment, because some clients report the headers only once body data arrives.
         write(body.acceptsComment ? EventStream.keepAliveComment : ByteBuffer(), units: 0)
     }
 
@@ -471,8 +471,8 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
                 phase = .finishing(ending)
                 return
             }
-            // A half-closed client can still read its response. But close now if the request waits for a run,
-            // which could take days.
+            // Keep serving a half-closed client, which can still read its response, unless the request waits
+            // for a run or a queued message. That wait could take days.
             guard case .answering(let exchange) = phase, !exchange.awaitsCompletion else {
                 return context.close(promise: nil)
             }
@@ -483,7 +483,7 @@ final class HTTPConnectionHandler: ChannelInboundHandler, RemovableChannelHandle
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         guard let failure = error as? HTTPParserError else {
-            // A failed upgrade also arrives here. It is then served as an ordinary request.
+            // Close only on I/O errors. A failed WebSocket upgrade is served as an ordinary request.
             if error is IOError || error is ChannelError { context.close(promise: nil) }
             return
         }

@@ -4,7 +4,8 @@ import NIOCore
 import NIOHTTP1
 import Synchronization
 
-/// The state of one HTTP request until its response ends. The handler's phases share it by reference.
+/// The state of one HTTP request, from the arrival of its head to the end of its response. Used by
+/// `HTTPConnectionHandler` on the connection's event loop.
 final class HTTPExchange {
     /// The body limit for `/cluster` requests, which are always small.
     static let clusterBodyBytesMax = 64 << 10
@@ -22,10 +23,10 @@ final class HTTPExchange {
     let expectsContinue: Bool
     /// Whether the request has the method and `Accept` header of a browser's `EventSource`.
     let isEventSource: Bool
-    /// The client's credentials, from the `Authorization` header or from the `access_token` query parameter,
-    /// because `EventSource` cannot set headers.
+    /// The client's credentials. The token comes from the `Authorization` header or, for clients such as
+    /// `EventSource` that cannot set headers, from the `access_token` query parameter.
     let credentials: ClientAuth
-    /// The request's origin, if it is allowed.
+    /// The `Origin` header, or `nil` if the header is missing or the origin is not allowed.
     let origin: String?
     /// Whether this is a CORS preflight request.
     let isPreflight: Bool
@@ -37,7 +38,7 @@ final class HTTPExchange {
     var hasOutlivedToken = false
     /// The raw request data for `onRequest`, a webhook or a download, or `nil` for other routes.
     private(set) var raw: RawExchange?
-    /// Consumes `body` while it arrives, if the request uploads a blob.
+    /// The blob upload that consumes `body` as it arrives, or `nil` for other routes.
     private(set) var upload: BlobUpload?
     /// The request headers for `/mcp`. Empty for other routes.
     private(set) var mcpHeaders = HTTPHeaders()
@@ -46,15 +47,16 @@ final class HTTPExchange {
     var keepAlive: Bool
     var isHTTP10: Bool
     var body = ByteBuffer()
-    /// Identifies the request to abandon if the client disconnects.
+    /// The handle of the submitted actor request, used to abandon it if the client disconnects.
     var token: RequestToken?
-    /// Receives the parts of a streamed reply; nil if the operation never has one.
+    /// Receives the parts of a streamed reply. `nil` if the operation does not support streaming.
     var channel: ReplyChannel?
     /// Whether the request is waiting for a queued message or a workflow run to complete.
     var awaitsCompletion = false
     /// Whether a trailing `/database` is now treated as a route instead of as part of the key.
     var isDatabaseRoute = false
-    /// The error to return if the fallback interpretation of an ambiguous path finds no actor.
+    /// The error from subscribing to `/events/{name}`. The whole path is then retried as an actor key, and
+    /// this error is returned if that actor does not exist.
     var fallbackError: ActorError?
 
     init(
@@ -135,7 +137,7 @@ final class HTTPExchange {
     /// `Last-Event-ID` itself.
     var streamPosition: String? { raw == nil && lastEventID?.isEmpty == false ? lastEventID : nil }
 
-    /// Tells the service that the client no longer waits for the reply.
+    /// Notifies the service that the client is no longer waiting for the reply.
     func abandon(at service: any ActorService) {
         channel.take()?.close()
         if let token = token.take() { service.abandon(token) }
@@ -157,8 +159,8 @@ final class HTTPExchange {
             .flatMap { $0.dropFirst(13).percentDecoded }
     }
 
-    /// Returns the client's request ID or generates one. The ID must be short and printable, to prevent log
-    /// injection.
+    /// Returns the client's request ID if it is short and printable, which prevents log injection. Otherwise,
+    /// generates a new ID.
     private static func requestID(_ given: String?) -> String {
         if let given, 1...128 ~= given.utf8.count, given.utf8.allSatisfy({ 0x21...0x7E ~= $0 }) {
             return given
@@ -173,7 +175,8 @@ final class HTTPExchange {
         }
     }
 
-    /// Generates request IDs. They need not be unpredictable, so this avoids a system call per request.
+    /// Generates request IDs. The IDs are not secret, so a seeded generator is used to avoid a system call
+    /// per request.
     private static let generator = Mutex(SplitMix64(seed: .random(in: .min ... .max)))
 
     /// Returns the body, converted from any Unicode encoding to UTF-8. Rejects multipart forms.
@@ -182,12 +185,13 @@ final class HTTPExchange {
             throw .badRequest("the body is multipart form data (curl -F); send JSON instead (curl --json)")
         }
         let text = UserJSON.utf8(body.withUnsafeReadableBytes { [UInt8]($0) })
-        // The conversion can make the body longer.
+        // Check the size again, because converting to UTF-8 can make the body longer.
         guard text.count <= bodyBytesMax else { throw .tooLarge("the body", limit: bodyBytesMax) }
         return text
     }
 
-    /// The body as one JSON value; nil if there is none.
+    /// Returns the body as validated JSON, or `nil` if the body is empty. `field` names the body in
+    /// validation errors.
     func payload(field: String) throws(ActorError) -> Payload? {
         let bytes = try utf8Body()
         guard !bytes.isEmpty else { return nil }
@@ -251,12 +255,13 @@ final class HTTPExchange {
             timeLeftMillis: timeLeftMillis)
     }
 
-    /// Converts a reply into a response. The output of an operator command is not wrapped in an object.
+    /// Converts an actor's reply into an HTTP response. The output of an operator command is returned as is,
+    /// without the `{"output": …}` wrapper.
     func response(for reply: ActorReply) -> GatewayResponse {
         var definition = isDatabaseRoute ? DatabaseRequest(.describe).definition : nil
         if case .success(.actor(_, let routed, _)) = route { definition = routed }
-        // A stream read ends without any parts only if the client already has the final event. Status 204
-        // stops an `EventSource` from reconnecting.
+        // A stream read reaches this point only if the client already has the final event. Respond with 204,
+        // which stops an `EventSource` from reconnecting.
         if definition == .readStream { return GatewayResponse(status: .noContent, body: []) }
         var answer = GatewayResponse(reply)
         if definition?.reply != .verbatim {
@@ -352,7 +357,7 @@ struct GatewayResponse {
         exchange.raw?.allowPreflight(in: &headers)
     }
 
-    /// Encodes the head and the body into one buffer, which takes one write.
+    /// Encodes the head and the body into one buffer, so that the response can be sent with a single write.
     func encoded(for exchange: HTTPExchange?, keepAlive: Bool) -> ByteBuffer {
         var buffer = ByteBufferAllocator().buffer(capacity: 192 + body.count)
         buffer.writeString(

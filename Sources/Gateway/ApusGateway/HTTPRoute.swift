@@ -11,22 +11,23 @@ package enum HTTPRoute: Hashable, Sendable {
     case busiest(limit: Int)
     /// Metrics in the Prometheus format.
     case metrics
-    /// A page of actors, or their counts.
+    /// An actor search, which returns a page of actors or, at `/actors/count`, the number of matches.
     indirect case search(ActorSearch)
     /// The search attributes of all kinds.
     case attributes
-    /// A management command that applies to one page of search results.
+    /// Applies the management command with the given name to one page of search results.
     indirect case bulkCommand(String, ActorSearch)
-    /// An operation on an actor, with the values from the path and the query.
+    /// An operation on an actor. The dictionary contains the path and query parameters by name.
     case actor(ActorAddress, OperationDefinition, [String: String] = [:])
-    /// An ambiguous path that ends with `/database`. It refers to the second actor, whose key includes that
-    /// segment, if that actor exists. Otherwise it refers to the database of the first actor.
+    /// An ambiguous path that ends with `/database`. The first address excludes that segment from its key,
+    /// and the second address includes it. The request describes the second actor if it exists, and otherwise
+    /// the first actor's database.
     case databaseUnlessActor(ActorAddress, ActorAddress)
     /// A subscription to server-sent events, from a path that ends with `/events/{name}`. `after` is the
     /// position of the last event that the client received. If the kind has no such event, the path instead
     /// refers to `unlessActor`, whose key includes those two segments.
     case events(ActorAddress, String, after: String?, unlessActor: ActorAddress?)
-    /// A request whose body becomes a blob.
+    /// Stores the request body as a blob of the actor, with an optional file name.
     case upload(ActorAddress, name: String?)
     case download(BlobDownload)
     case cluster(ClusterOperation)
@@ -35,9 +36,9 @@ package enum HTTPRoute: Hashable, Sendable {
     case limits(LimitRoute)
     /// The latest entries of the audit log.
     case audit(limit: Int)
-    /// A page of the inspector, by its path.
+    /// The static inspector file at the given URL path.
     case page(String)
-    /// A generated API description, by its path.
+    /// The generated API description at the given URL path under `/api/`.
     case document(String)
     /// A request for the WebSocket path without a valid upgrade.
     case connect
@@ -114,7 +115,8 @@ package enum HTTPRoute: Hashable, Sendable {
         "cluster/settings": ["POST": .cluster(.settings)], "cluster/upgrade": ["POST": .cluster(.upgrade)],
     ]
 
-    /// Selects one of the routes of a path by the request's method.
+    /// Returns the entry of `routes` for the HTTP method, treating HEAD as GET. Throws a 404 error if
+    /// `routes` is empty, and a 405 error if the method has no entry.
     static func choose<Route>(_ routes: [String: Route], _ method: String) throws(Rejection) -> Route {
         if let route = routes[method == "HEAD" ? "GET" : method] { return route }
         let allow = ["GET", "HEAD", "POST", "PUT", "DELETE"].filter {
@@ -123,8 +125,8 @@ package enum HTTPRoute: Hashable, Sendable {
         throw allow.isEmpty ? notFoundRejection : notAllowed(method, allow)
     }
 
-    /// Whether the route needs no token and accepts any host, because it reveals nothing or authenticates
-    /// requests itself.
+    /// Whether the route is exempt from the token and `Host` checks. Such routes either return no sensitive
+    /// data or do their own authentication.
     var isPublic: Bool {
         switch self {
         case .health, .readiness, .webhook, .cluster(.admit), .cluster(.describe): true
@@ -151,7 +153,8 @@ package enum HTTPRoute: Hashable, Sendable {
         Int(try integer("limit", query, in: 1...UInt64(ActorSearch.limitMax)) ?? standard)
     }
 
-    /// Splits a path. A trailing slash is ignored, except in a key, whose parts may be empty.
+    /// Splits a path into segments. Drops a trailing slash unless it belongs to an actor key, where it
+    /// denotes an empty last part.
     private static func segments(of path: String, _ method: String) -> [String] {
         var segments = path.split(atByte: UInt8(ascii: "/"))
         segments.removeFirst()
@@ -251,6 +254,6 @@ extension String {
         }
     }
 
-    /// The text without its percent escapes; nil for an invalid escape or invalid UTF-8.
+    /// The percent-decoded string, or `nil` if it contains an invalid escape or decodes to invalid UTF-8.
     var percentDecoded: String? { utf8.contains(UInt8(ascii: "%")) ? self[...].percentDecoded : self }
 }

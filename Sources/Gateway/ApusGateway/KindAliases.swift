@@ -1,8 +1,8 @@
 import ApusBase
 import ApusProtocol
 
-/// Replaces the current name of a renamed kind with its stored name. This happens directly after parsing, so
-/// that access checks and routing see only one name.
+/// Maps the new name of a renamed actor kind to the name under which its actors are stored. The gateway
+/// applies the mapping right after parsing a request, so access checks and routing see only the stored name.
 package struct KindAliases: Sendable {
     package var storedNames: [String: ActorKind] = [:]
 

@@ -1,9 +1,10 @@
 import ApusBase
 import ApusProtocol
 
-/// Extends an actor's description with the current holders of each limit that its run is waiting for.
+/// Adds limit details to an actor's description: for each flow control limit that the run is waiting for, the
+/// steps that currently hold its slots.
 ///
-/// This happens in the gateway because the holders are other actors, which not every caller may see.
+/// The gateway adds these details because they name other actors, which not every caller may see.
 enum LimitHolders {
     typealias Reply = @Sendable (Result<ActorReply, ActorError>) -> Void
 

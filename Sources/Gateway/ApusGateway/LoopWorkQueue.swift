@@ -7,7 +7,8 @@ enum Delivery: Sendable {
     case reply(id: UInt64, Result<ActorReply, ActorError>)
     /// A part of the streamed reply to a request.
     case part(id: UInt64, ReplyPart)
-    /// An event. `pauses` is the pause count at the time of subscribing, and is used to detect stale events.
+    /// An event for subscription `id`. `pauses` is the subscription's pause count when it last started, which
+    /// is used to drop events from before a pause.
     case event(id: UInt64, pauses: Int, EventDelivery)
     case verdict(KindDecision, then: NIOLoopBound<(KindDecision) -> Void>)
     case result(Result<ActorReply, ActorError>, then: NIOLoopBound<(Result<ActorReply, ActorError>) -> Void>)
@@ -21,7 +22,8 @@ protocol DeliveryReceiver: AnyObject {
     func receive(_ delivery: Delivery)
     /// Called after the receiver's last delivery of a batch, so that it can flush its output once.
     func batchEnded()
-    /// The receiver's remaining deliveries in the current batch. Only `LoopWorkQueue` uses this.
+    /// The number of deliveries that remain for this receiver in the current batch. Maintained by
+    /// `LoopWorkQueue`.
     var pendingDeliveries: Int { get set }
 }
 
@@ -55,7 +57,8 @@ final class LoopWorkQueue: Sendable {
         if isFirst { loop.execute { self.drain() } }
     }
 
-    /// Wraps a loop-bound callback so that any thread can call it. Call this method on the loop.
+    /// Returns a closure that any thread can call to run `then` on the event loop with an authorization
+    /// decision. Call this method on the event loop.
     func authCallback(
         for receiver: any DeliveryReceiver, _ then: @escaping (KindDecision) -> Void
     ) -> @Sendable (KindDecision) -> Void {
@@ -63,7 +66,8 @@ final class LoopWorkQueue: Sendable {
         return { self.post(.verdict($0, then: then), to: receiver) }
     }
 
-    /// Like `authCallback`, for the reply to a request that is only a part of an HTTP exchange.
+    /// Returns a closure that any thread can call to run `then` on the event loop with an actor's reply. Used
+    /// for intermediate requests, such as the parts of an upload.
     func replyCallback(
         for receiver: any DeliveryReceiver, _ then: @escaping (Result<ActorReply, ActorError>) -> Void
     ) -> @Sendable (Result<ActorReply, ActorError>) -> Void {
@@ -74,7 +78,7 @@ final class LoopWorkQueue: Sendable {
     /// Drops all further deliveries. Called after the connections have closed, before the loop shuts down.
     func close() async {
         state.withLock { $0.isClosed = true }
-        // Wait for a drain that is already scheduled.
+        // Wait for any `drain()` call that is already scheduled to finish.
         try? await loop.submit {}.get()
     }
 
@@ -92,7 +96,7 @@ final class LoopWorkQueue: Sendable {
             let receiver = receivers[index]
             receiver.receive(entries[index].delivery)
             receiver.pendingDeliveries -= 1
-            // Flush while the connection is still in the CPU cache, which a large broadcast would overflow.
+            // Flush each connection right after its last delivery, while its data is still in the CPU cache.
             if receiver.pendingDeliveries == 0 { receiver.batchEnded() }
         }
     }

@@ -48,9 +48,10 @@ struct RawExchange {
             head.headers.add(name: "vary", value: "Origin")
         }
         head.headers.replaceOrAdd(name: "x-request-id", value: exchange.requestID)
-        // The inspector shares this origin, so a browser must not guess that stored data is HTML.
+        // Disable MIME sniffing. Data interpreted as HTML would run with the inspector's origin.
         head.headers.replaceOrAdd(name: "x-content-type-options", value: "nosniff")
-        // NIO would end a chunked response to HEAD with a chunk, which the client does not expect.
+        // Respond as HTTP/1.0 to disable chunking. For HEAD, NIO would otherwise send an unexpected final
+        // chunk.
         if exchange.isHTTP10 || exchange.method == .HEAD && !head.headers.contains(name: "content-length") {
             head.version = .http1_0
         }

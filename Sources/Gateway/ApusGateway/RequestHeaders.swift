@@ -38,7 +38,7 @@ struct RequestHeaders {
         }
     }
 
-    /// A header name that matches a lowercase pattern in any letter case.
+    /// Wraps a header name so that `switch` matches it case-insensitively against lowercase patterns.
     private struct Name {
         let text: String
 
@@ -50,7 +50,7 @@ struct RequestHeaders {
 }
 
 extension String {
-    /// Whether the text starts with a lowercase ASCII prefix, in any letter case.
+    /// Tests for a prefix, ignoring ASCII case. `prefix` must be lowercase.
     func starts(withLowercase prefix: String) -> Bool {
         var (text, prefix) = (self, prefix)
         return text.withUTF8 { bytes in

@@ -70,7 +70,7 @@ extension ActorRequest {
         return operation.definition.label
     }
 
-    /// The action or queue that the request names.
+    /// The name of the target action or queue, or `nil` for other operations.
     fileprivate var member: String? {
         switch operation {
         case .action(let name, _), .send(let name, _, _), .request(let name, _, _, _): name

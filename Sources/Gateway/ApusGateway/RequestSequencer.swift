@@ -1,10 +1,10 @@
 import NIOCore
 import NIOHTTP1
 
-/// Holds back pipelined HTTP requests, and stops reading, until the current response has been written.
+/// Buffers pipelined HTTP requests and pauses reading until the current response has been written.
 ///
-/// `HTTPConnectionHandler` pauses and resumes the sequencer. NIO's `HTTPServerPipelineHandler` instead
-/// inspects every message, which requires passing each response through the pipeline in three parts.
+/// `HTTPConnectionHandler` pauses and resumes the sequencer explicitly, so it can write a response as one
+/// buffer. NIO's `HTTPServerPipelineHandler` would require separate head, body and end messages.
 final class RequestSequencer: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundIn = HTTPServerResponsePart
@@ -36,15 +36,17 @@ final class RequestSequencer: ChannelDuplexHandler, RemovableChannelHandler {
 
     func pause() { mode = .paused }
 
-    /// Forwards the backlog until the next pause.
+    /// Forwards buffered input until none remains or the sequencer is paused again.
     func resume() {
         mode = .forwarding
-        // A request with an immediate response resumes reentrantly. Avoid one level of recursion for each.
+        // An immediate response calls `resume()` from the loop below. Return early to avoid unbounded
+        // recursion.
         guard !isResuming else { return }
         isResuming = true
         while mode == .forwarding, let input = backlog.popFirst() { forward(input) }
         isResuming = false
-        // Report a half-close during the last request, which might otherwise wait for a departed client.
+        // Forward a half-close even while paused, so that the last request does not keep waiting after its
+        // client has disconnected.
         if case .halfClose? = backlog.first { forward(backlog.removeFirst()) }
         if mode != .paused { readIfPending() }
     }

@@ -2,8 +2,8 @@ import ApusProtocol
 import NIOHTTP1
 
 extension HTTPRequestHead {
-    /// The head with a path as its target. In the absolute form (RFC 9112 section 3.2.2), the target's
-    /// authority replaces the `Host` header.
+    /// The request head with an absolute URL (RFC 9112 section 3.2.2) reduced to its path and query. The
+    /// URL's authority replaces the `Host` header. Other heads are returned unchanged.
     var inOriginForm: HTTPRequestHead {
         guard uri.utf8.first != UInt8(ascii: "/"),
             let scheme = ["http://", "https://"].first(where: uri.prefix(8).lowercased().hasPrefix)

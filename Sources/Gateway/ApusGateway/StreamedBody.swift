@@ -2,11 +2,11 @@ import ApusProtocol
 import NIOCore
 import NIOHTTP1
 
-/// A response body that is written while it is produced. It stays on its connection's event loop.
+/// An HTTP response body that is written incrementally. Used only on the connection's event loop.
 protocol StreamedBody: AnyObject {
-    /// The client's credentials, which are checked again while the response lasts.
+    /// The client's credentials, which are rechecked periodically until the response ends.
     var credentials: ClientAuth { get }
-    /// Whether a comment line may be inserted now, to keep an idle connection open.
+    /// Whether a server-sent events keep-alive comment can be written now without corrupting the body.
     var acceptsComment: Bool { get }
     /// Whether the body has a declared length. A stopping node lets such a response finish.
     var hasKnownLength: Bool { get }
@@ -19,8 +19,8 @@ protocol StreamedBody: AnyObject {
     /// Records that output has reached the socket.
     /// - Returns: `false` if the body cannot continue.
     func didWrite(bytes: Int, units: Int) -> Bool
-    /// Adds the reason for an early end to the output, if the format can express it.
-    /// - Returns: false if only closing the connection can tell the client that the body is incomplete.
+    /// Reports an error in the body, if the body's format supports errors.
+    /// - Returns: `false` if the caller must close the connection to signal that the body is incomplete.
     func fail(with error: ActorError) -> Bool
     /// Stops the producer.
     func end()
@@ -31,7 +31,8 @@ extension ByteBuffer {
     mutating func writeEvent(json: [UInt8], name: String? = nil, id: String? = nil) {
         if let name { writeString("event: \(name)\n") }
         if let id { writeString("id: \(id)\n") }
-        // JSON may contain line breaks between its tokens, and each of them would end the field.
+        // Write each line of the JSON as a separate `data:` field, because a field cannot contain line
+        // breaks.
         for line in DateMarker.asText(json).split(whereSeparator: { $0 == 0x0A || $0 == 0x0D }) {
             writeString("data: ")
             writeBytes(line)
@@ -41,9 +42,10 @@ extension ByteBuffer {
     }
 }
 
-/// A streamed reply as a response body: values as server-sent events, or the bytes of a raw response.
+/// Converts an actor's streamed reply into an HTTP response body. Values become server-sent events, and the
+/// bytes of a raw response are passed through.
 ///
-/// The producer gets its credit back when the output has reached the socket.
+/// Flow control credit is returned to the producer after the output has been written to the socket.
 final class ReplyBody: StreamedBody {
     let exchange: HTTPExchange
     let head: HTTPResponseHead
@@ -95,7 +97,7 @@ final class ReplyBody: StreamedBody {
         outputCost += part.cost
     }
 
-    /// Adds the last event, which distinguishes the end of the stream from a lost connection.
+    /// Appends the `end` event, by which the client distinguishes a completed stream from a lost connection.
     func finish(with reply: ActorReply) {
         guard !isRaw else { return }
         let json = if case .output(let output) = reply { output } else { Payload.null }

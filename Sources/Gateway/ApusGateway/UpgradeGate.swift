@@ -35,7 +35,8 @@ final class ResettableDecoder: ByteToMessageDecoder {
         resetIfNeeded(context)
         let state = try decoder.decode(context: context, buffer: &buffer)
         hasUndecodedBytes = buffer.readableBytes > 0
-        // The response may have been written reentrantly during `decode`.
+        // If a response written during `decode` requested a reset, decode the remaining bytes with the new
+        // decoder.
         return needsReset && hasUndecodedBytes ? .continue : state
     }
 
@@ -47,9 +48,11 @@ final class ResettableDecoder: ByteToMessageDecoder {
     }
 }
 
-/// Allows an upgrade on any request of a connection, and keeps serving HTTP if it is declined.
+/// Accepts a WebSocket upgrade on any request of a connection, and keeps serving HTTP if the upgrade is
+/// declined.
 ///
-/// NIO's upgrade handler examines only the first request, but proxies reuse connections.
+/// NIO's upgrade handler examines only the first request, which is not enough because proxies reuse
+/// connections.
 final class UpgradeGate: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias InboundOut = HTTPServerRequestPart
@@ -93,7 +96,8 @@ final class UpgradeGate: ChannelInboundHandler, RemovableChannelHandler {
         switch unwrapInboundIn(data) {
         case .head(let head) where Self.requestsUpgrade(head):
             (isUpgradeRequested, isRequestComplete) = (true, false)
-            // NIO's upgrade handler would wait forever if the body never arrived.
+            // Do not upgrade a request with a body. NIO's handler would wait forever if the body never
+            // arrived.
             guard !Self.hasBody(head) else { break }
             // Remove the decoder last, because it forwards its leftover bytes to the new handlers.
             let upgrade = HTTPServerUpgradeHandler(
@@ -113,7 +117,7 @@ final class UpgradeGate: ChannelInboundHandler, RemovableChannelHandler {
     func responseEnded(_ context: ChannelHandlerContext) {
         guard isUpgradeRequested else { return }
         isUpgradeRequested = false
-        // A response before the end of the request closes the connection, so it needs no new decoder.
+        // Reset the decoder only if the request was fully read. Otherwise the connection is about to close.
         if isRequestComplete { decoder.reset() }
         guard isRequestComplete, decoder.hasUndecodedBytes,
             let place = try? context.pipeline.syncOperations.context(handler: decoderHandler)

@@ -240,7 +240,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             credentials.markAccepted()
             session.recordSubmission(id: id, token: token)
         } catch {
-            // The client reconnects with a new token and resends the request.
+            // Close on token expiry, so that the client reconnects with a new token and resends the request.
             if credentials.hasExpired(by: error) { return close(.tokenExpired) }
             finish(id, .failure(error))
         }
@@ -376,7 +376,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         guard isCBOR else { return append(opcode: 1, scratch) }
         var cbor: [UInt8] = []
         cbor.reserveCapacity(scratch.count)
-        // `sanitized` guarantees valid JSON.
+        // This conversion should not fail, because `sanitized` guarantees valid JSON.
         do throws(JSONError) { try CBORWriter.append(json: scratch.span, to: &cbor) } catch {
             return close(CloseReason(code: 1011, text: "cannot encode a response as CBOR: \(error)"))
         }
@@ -399,7 +399,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
             let written = context.eventLoop.makePromise(of: Void.self)
             written.futureResult.assumeIsolated().whenComplete { _ in self.didWrite(bytes, frames: frames) }
             context.writeAndFlush(wrapOutboundOut(exchange(&output, with: ByteBuffer())), promise: written)
-            // Most writes complete immediately, and need no timeout.
+            // Start the write timeout only if the write did not complete immediately.
             if session.outbound.pendingFrames > 0 { activity.timer.setWriteState(pending: true) }
         }
         resumeReading()
@@ -458,7 +458,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         if reason.code != 1000 {
             gateway.logger.debug("closing a client connection", metadata: ["reason": "\(reason)"])
         }
-        // Closing with unread input would reset the connection and could lose the close frame.
+        // Close only the output. A full close with unread input could lose the close frame to a TCP reset.
         context.close(mode: .output, promise: nil)
         resumeReading()
         let channel = context.channel
@@ -471,7 +471,7 @@ final class WebSocketConnectionHandler: ChannelDuplexHandler, DeliveryReceiver, 
         switch event {
         case is GatewayStopping:
             session.stop()
-            // Clients resume their streams at another node.
+            // End open streams with `moved`, so that the client resumes them on another node.
             for id in session.streams.openIDs {
                 if let token = session.token(of: id) { gateway.service.abandon(token) }
                 finish(id, .failure(.moved))

@@ -3,8 +3,8 @@ import NIOCore
 import NIOHTTP1
 import NIOWebSocket
 
-/// Wraps NIO's frame decoder to track whether a frame is partially received. A partial frame has a deadline
-/// that an idle connection does not have.
+/// Wraps NIO's frame decoder to track whether a frame is partially received, so that the connection can time
+/// out if the rest never arrives.
 final class BoundaryFrameDecoder: ByteToMessageDecoder {
     typealias InboundOut = WebSocketFrame
 
@@ -110,8 +110,8 @@ final class WebSocketUpgrader: HTTPServerProtocolUpgrader, Sendable {
             upgradePipelineHandler: { channel, _ in channel.eventLoop.makeSucceededFuture(()) })
     }
 
-    /// Returns the most preferred subprotocol that the client offers, or `nil` if none is supported. A client
-    /// that offers no subprotocols gets the first one.
+    /// Returns the first of the supported subprotocols in `spoken` that the client offers, or `nil` if there
+    /// is no match. If the client offers none, returns the first supported subprotocol.
     private static func selectSubprotocol(_ headers: HTTPHeaders, _ spoken: [String]) -> String? {
         let offered = headers[canonicalForm: "sec-websocket-protocol"]
         return offered.isEmpty ? spoken.first : spoken.first { offered.contains($0[...]) }

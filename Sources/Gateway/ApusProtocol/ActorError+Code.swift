@@ -1,5 +1,5 @@
 extension ActorError {
-    /// Identifies an error without comparing strings.
+    /// A typed error code, which you can match in a `catch` clause instead of comparing strings.
     ///
     /// ```swift
     /// do { try await order.send(\.approval, true) } catch ActorError.Code.queueFull { … }
@@ -12,13 +12,13 @@ extension ActorError {
             case later
             /// A retry can succeed after a failover, a restart or a short delay. Clients retry automatically.
             case shortly
-            /// Like `shortly`, with a delay for the `Retry-After` header.
+            /// A retry can succeed after the given delay, which is sent in the `Retry-After` header.
             case after(seconds: Int)
         }
 
-        /// The subsystem that reports the error, or `user`.
+        /// The subsystem that reports the error, or `user` for an error from an actor's code.
         public let group: String
-        /// The name within the group.
+        /// The code's name within its group, such as `not_found`.
         public let name: String
         /// The HTTP status of a response with this error.
         public let httpStatus: Int

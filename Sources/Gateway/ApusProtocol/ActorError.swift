@@ -8,7 +8,7 @@ import ApusBase
 /// throw ActorError("out_of_stock", "this item is sold out", metadata: ["item": "a-17"])
 /// ```
 ///
-/// Any other error that your code throws reaches the caller as `internal_error`, without details (A14).
+/// Any other error that your code throws reaches the caller as `internal_error`, without details.
 public struct ActorError: Error, Hashable, Sendable, Codable {
     /// The subsystem that reports the error, or `user` for an error from an actor's code.
     public var group: String
@@ -39,7 +39,7 @@ extension ActorError {
         }
         return ActorError(.actorNotFound, "actor \(address) does not exist" + hint)
     }
-    /// Suggests the closest known name.
+    /// Returns a "did you mean" suffix with the closest known name, or an empty string if no name is close.
     private static func hint(_ name: String, _ known: [String]) -> String {
         Spelling.nearest(to: name, among: known.sorted()).map { "; did you mean \"\($0)\"?" } ?? ""
     }
@@ -146,8 +146,10 @@ extension ActorError {
     /// The actor moved to another node during the request, which may have been executed.
     public static let moved = ActorError(
         .actorMoved, "the actor moved to another node; retry with the same request ID")
-    /// Returns a `moved` error with the idempotency key that the node assigned to a request without one. The
-    /// forwarding node uses the key to get the result from the new owner.
+    /// Returns a `moved` error that carries an idempotency key.
+    ///
+    /// If a request has no idempotency key, the node that executes it can assign `key`. The forwarding node
+    /// then uses that key to get the result from the new owner.
     public static func moved(as key: String) -> ActorError {
         var error = moved
         error.metadata = ["identity": key]

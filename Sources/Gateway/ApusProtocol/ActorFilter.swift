@@ -6,8 +6,8 @@ import ApusBase
 /// ActorFilter(statuses: ["failed"], step: "charge", attributes: [AttributeCondition("customer", "c-42")])
 /// ```
 public struct ActorFilter: Hashable, Sendable {
-    /// The maximum number of actors scanned for one page when the search index is unavailable, which is the
-    /// case below format version 3.
+    /// The maximum number of actors that are scanned for one page of results without the search index. The
+    /// index requires format version 3.
     public static let lookedAtMax = 500
 
     /// All run statuses, as they appear in actor lists and descriptions.
@@ -43,7 +43,8 @@ public struct ActorFilter: Hashable, Sendable {
         return UInt64(count) * unit
     }
 
-    /// The members of an actor's document besides its address.
+    /// The JSON members of an actor's description that `fields` can select. `kind` and `key` are always
+    /// returned.
     private static let fieldNames = [
         "createdAt", "awake", "state", "input", "run", "queues", "undelivered",
         "schedules", "attributes", "parent", "callers",
@@ -72,27 +73,28 @@ public struct ActorFilter: Hashable, Sendable {
     public var newerSeconds: UInt64?
     /// The names of the kinds to select; empty for all kinds.
     public var kinds: Set<String> = []
-    /// The start of the key in its path form, such as `org-1/`.
+    /// Selects actors whose slash-separated key starts with this text, such as `org-1/`.
     public var keyPrefix: String?
-    /// The name of the run's current or failed operation.
+    /// Selects runs whose current or failed step has this name.
     public var step: String?
-    /// Text that the type or the message of the run's error contains, in any letter case.
+    /// Selects runs whose error type or error message contains this text, ignoring case.
     public var error: String?
-    /// The exact type of the run's error.
+    /// Selects runs whose error has exactly this type name.
     public var errorType: String?
-    /// Whether the run has an error: it failed, retries a step, has a failed branch, or is stalled or parked.
+    /// Selects runs with (`true`) or without (`false`) an error. A run has an error if it has failed, is
+    /// retrying a step, has a failed branch, or is stalled or parked.
     public var isFailing: Bool?
     /// Selects actors that need attention for this reason: `failedAnswer`, `approval` or `deadLetters`.
     public var attention: String?
-    /// The earliest creation time, inclusive.
+    /// Selects actors that were created at or after this time.
     public var createdAfter: SearchTime?
-    /// The upper bound of the creation time, exclusive.
+    /// Selects actors that were created before this time.
     public var createdBefore: SearchTime?
     /// Selects the child runs of the actor with this address, written as `kind/key`.
     public var parent: String?
     /// Conditions on search attributes.
     public var attributes: [AttributeCondition] = []
-    /// The properties that an actor must lack: `step`, `errorType` or `attr.NAME`.
+    /// Selects actors that have no value for these properties. Each is `step`, `errorType` or `attr.NAME`.
     public var missing: Set<String> = []
     /// Free text that matches a key prefix, an attribute value, the step name or part of the error.
     public var text: String?
@@ -150,7 +152,7 @@ public struct ActorFilter: Hashable, Sendable {
     package func selectMatches(
         from document: Payload, limit: Int, now: UInt64
     ) throws(ActorError) -> ActorPage {
-        // Formatted times have a fixed width, so they sort chronologically.
+        // Format the cutoff time, so that it can be compared as text. Fixed-width times sort chronologically.
         let latest = olderSeconds.flatMap { $0 > 0 ? $0 : nil }.map {
             (now - min(now / 1_000_000, $0) * 1_000_000).instant.text ?? ""
         }

@@ -1,4 +1,4 @@
-/// A client's copy of an actor's description and history, updated from `ClientWire.changes` events.
+/// A client-side copy of an actor's description and history, updated from `@changes` events.
 package struct ActorMirror: Hashable, Sendable {
     /// The actor's description, or `nil` if the actor does not exist.
     package private(set) var document: Payload?

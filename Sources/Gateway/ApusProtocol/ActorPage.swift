@@ -1,6 +1,6 @@
 import ApusBase
 
-/// A page of actors as a host lists them: `{"actors": [...], "more": ...}`, in the order of their addresses.
+/// One page of an actor list, sorted by address. Its JSON form is `{"actors": [...], "more": ...}`.
 package struct ActorPage {
     package var actors: [(address: ActorAddress, description: Payload)] = []
     package var hasMore = false
@@ -18,7 +18,7 @@ package struct ActorPage {
 
     package init() {}
 
-    /// Parses an unfiltered page from a host.
+    /// Parses a page that `ActorService.list` returned.
     /// - Throws: `internalError` if the page is malformed.
     package init(_ document: Payload) throws(ActorError) {
         let page = document.members

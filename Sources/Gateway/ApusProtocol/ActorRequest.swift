@@ -26,7 +26,8 @@ package enum RequestIdentity: Hashable, Sendable {
 package struct ActorRequest: Sendable {
     /// The parsed input of an `OperationDefinition`. Each case has its own handler in the runtime.
     package enum Operation: Sendable {
-        // Large, rare cases are indirect, because every request is copied several times.
+        // Large, rarely used cases are `indirect` to keep the enum small, because every request is copied
+        // several times.
 
         /// Creates the actor with an optional input, unless it exists.
         case getOrCreate(input: Payload?)
@@ -36,7 +37,8 @@ package struct ActorRequest: Sendable {
         case describe
         /// The history of the run. Never wakes or creates the actor.
         case history
-        /// Performs a read-only operation that has no case of its own. Never wakes or creates the actor.
+        /// Performs any other read-only operation, as defined by a `ReadOperation`. Never wakes or creates
+        /// the actor.
         indirect case read(any ReadOperation)
         /// Waits until the run ends, and returns its output. Never wakes the actor.
         case awaitRun
@@ -75,14 +77,16 @@ package struct ActorRequest: Sendable {
     /// The partition epoch in which a routing client believes this node to be the owner. If the node knows a
     /// newer epoch with another owner, it redirects the client instead of forwarding the request (A60).
     package var assumedEpoch: Epoch?
-    /// The authenticated sender, to whom an idempotency key is bound; nil if the sender is not known.
+    /// The authenticated sender's identity, to which the idempotency key is bound. `nil` if the sender is
+    /// unknown.
     package var caller: String?
-    /// The origin of the request, which the actor's code sees; nil if no client sent it.
+    /// The client's identity, connection and trace, as exposed to the actor's code. `nil` if the request is
+    /// not from a client.
     package var context: RequestContext?
     /// The trace of a request that an actor sent. A client's trace is part of `context`.
     package var actorTrace: TraceContext?
     package var trace: TraceContext? { context?.trace ?? actorTrace }
-    /// The context or the trace, as it is stored with a message or sent to another node.
+    /// The encoded `RequestOrigin`, which is stored with a queued message or sent with a forwarded request.
     package var encodedOrigin: [UInt8]? { RequestOrigin(client: context, trace: trace).encoded() }
     /// Receives the values of a streamed reply; nil if the client can receive only one value.
     package var stream: (any ReplyStream)?
@@ -109,7 +113,7 @@ public enum ActorReply: Hashable, Sendable {
     case output(Payload)
     /// The reply to `send`: the message's ID within its actor.
     case accepted(UInt64)
-    /// The reply to `request`: the message's response.
+    /// The reply to `request`: the value with which the actor completed the message.
     case completed(Payload)
     case timedOut
     /// The reply to `destroy`.
@@ -176,7 +180,8 @@ package protocol ActorService: Sendable {
         _ request: ActorRequest, reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) -> RequestToken
 
-    /// Releases a waiting request whose caller is gone. A message that was already accepted stays queued.
+    /// Stops waiting for a request's reply, because its caller has disconnected or cancelled. A message that
+    /// was already accepted stays queued.
     func abandon(_ token: RequestToken)
 
     /// Subscribes to an event. `deliver` receives the events in order, on any thread.
@@ -203,8 +208,8 @@ package protocol ActorService: Sendable {
     /// Whether the node's replicas have caught up at least once since the process started.
     var hasCaughtUp: Bool { get }
 
-    /// Addresses and short descriptions of stored actors in address order, as a JSON object with an array
-    /// `actors`.
+    /// Lists up to `limit` stored actors in address order. Returns a JSON object whose `actors` array has
+    /// each actor's address and a short description.
     func list(kind: String?, after: ActorAddress?, limit: Int) async throws(ActorError) -> Payload
 }
 

@@ -30,7 +30,7 @@ package struct BackupMarks: Hashable, Sendable, Codable {
     }
     /// The partitions that have ever stored data.
     package var marks: [Mark]
-    /// Partitions that the node serves and that have never held anything.
+    /// The partitions that the node serves but that have never stored data.
     package var empty: [UInt32]
     /// The size of each chunk that `GET /backup/{partition}/{piece}` returns.
     package var pieceBytes: Int
@@ -42,8 +42,8 @@ package struct BackupMarks: Hashable, Sendable, Codable {
 
 /// The response to `POST /backup/flow`, which resumes message delivery.
 package struct BackupFlow: Hashable, Sendable, Codable {
-    /// Whether delivery stayed paused since `POST /backup/hold`. If not, the marks of different nodes may be
-    /// inconsistent.
+    /// Whether message delivery has been paused continuously since `POST /backup/hold`. If not, the
+    /// partitions that different nodes froze may be inconsistent with each other.
     package var held: Bool
 
     package init(held: Bool) { self.held = held }

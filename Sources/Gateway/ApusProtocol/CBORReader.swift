@@ -56,7 +56,8 @@ package struct CBORReader {
         return bytes[index]
     }
 
-    /// The argument of a head (section 3); nil for an indefinite length.
+    /// Reads the integer argument of a data item (RFC 8949 section 3). `information` is the low five bits of
+    /// the item's first byte. Returns `nil` for an indefinite length.
     private mutating func readArgument(_ information: UInt8) throws(CBORError) -> UInt64? {
         switch information {
         case 0..<24: return UInt64(information)
@@ -141,7 +142,7 @@ package struct CBORReader {
         let utf8 = try readString(argument, major: 3)
         guard let text = String(validating: utf8, as: UTF8.self) else { throw error(.notUTF8) }
         JSONWriter.append(string: text, to: &json)
-        // Escaping can make a string up to six times as long.
+        // Check the limit after appending, because JSON escaping can make a string up to six times as long.
         guard json.count <= jsonBytesMax else { throw error(.tooLarge) }
     }
 

@@ -31,7 +31,7 @@ package enum ClientFrame: Hashable, Sendable {
     case subscribe(id: UInt64, ActorAddress, event: String, after: String? = nil)
     /// Ends the subscription `id`.
     case unsubscribe(id: UInt64)
-    /// Stops waiting for the reply to `id`.
+    /// Cancels the client's wait for the reply to request `id`.
     case cancel(id: UInt64)
     /// Grants the node credit to send this number of additional values on stream `id`.
     case credit(id: UInt64, UInt64)
@@ -73,7 +73,8 @@ public struct RequestFrame: Hashable, Sendable {
     /// The partition epoch in which the client believes this node to be the owner. If set, the node can
     /// redirect the client. If `nil`, the node forwards the request.
     public var epoch: Epoch?
-    /// The number of values that the client can receive; nil if it does not accept a streamed reply.
+    /// The initial number of stream values that the node may send, or `nil` if the client does not accept a
+    /// streamed reply.
     public var credit: UInt64?
     /// The position after which a streamed reply resumes.
     public var after: String?
@@ -190,7 +191,7 @@ extension RequestFrame {
     init(type: String, _ envelope: Envelope, _ bytes: borrowing Span<UInt8>) throws(FrameError) {
         target = try envelope.address(bytes)
         sequence = try envelope.optionalInteger(.seq, bytes)
-        // An acknowledgement is meaningless without a sequence number.
+        // Ignore `acked` if the request has no sequence number.
         let acked = try envelope.optionalInteger(.acked, bytes) ?? 0
         acknowledged = sequence == nil ? 0 : acked
         timeLeftMillis = try envelope.optionalInteger(.timeLeftMs, bytes)

@@ -4,7 +4,7 @@ package protocol ClusterAdministration: Sendable {
     func perform(_ operation: ClusterOperation, _ body: Payload) async throws(ActorError) -> Payload
 }
 
-/// The commands below `/cluster`; their documents are in `ClusterDocuments.swift`.
+/// The operations under `/cluster`. `ClusterDocuments.swift` defines their request and response bodies.
 package enum ClusterOperation: Hashable, Sendable {
     case describe, nodes, partitions
     /// Returns the `RoutingMap` changes since version `after`, waiting up to `waitMillis` for a change.

@@ -8,10 +8,11 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
     package var cluster: String?
     package var node: UInt64?
     package var store: String?
-    /// Whether this node holds the authority key, and therefore admits new nodes.
+    /// Whether this node holds the private key of the cluster's certificate authority, which it needs to
+    /// admit new nodes.
     package var founder: Bool?
-    /// Present if the node cannot reach a majority of the voters, so that the other fields may be stale.
-    /// The counts of running nodes and of troubled partitions are then absent.
+    /// `true` if the node cannot reach a majority of the voters. In that case, the other fields may be stale,
+    /// and `nodesUp` and the counts of unhealthy partitions are omitted.
     package var isOutdated: Bool?
     package var leader: UInt64?
     package var mapVersion: UInt64?
@@ -40,7 +41,8 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
         package var release: String?
         /// The newest format version that the node supports, or `nil` if the node has not reported it.
         package var supportedFormatVersion: Int?
-        /// The value of the node's `--keep-format-version`, if it prevents an automatic raise.
+        /// The node's `--keep-format-version` setting, if it prevents the cluster's format version from being
+        /// raised automatically.
         package var keptFormatVersion: Int?
 
         package init(node: UInt64) { self.node = node }
@@ -56,7 +58,7 @@ package struct ClusterDocument: Hashable, Sendable, Codable {
 package struct NodesDocument: Hashable, Sendable, Codable {
     package struct Node: WireDocument {
         package var node: UInt64 = 0
-        /// `joining`, `up` or `down`; `unknown` if the responding node cannot confirm its map.
+        /// `joining`, `up` or `down`, or `unknown` if the responding node's partition map may be stale.
         package var state: String = ""
         package var draining: Bool = false
         package var since: String = ""
@@ -92,7 +94,7 @@ package struct PartitionsDocument: Hashable, Sendable, Codable {
     package struct Partition: WireDocument {
         package var partition: UInt32 = 0
         /// The most severe applicable state: `ok`, `atRisk`, `unowned` or `offline`. It is `unknown` if the
-        /// responding node cannot confirm its map.
+        /// responding node's partition map may be stale.
         package var state: String = ""
         package var epoch: UInt64 = 0
         package var owner: UInt64?
@@ -147,7 +149,7 @@ package enum ClusterRequest {
         package init() {}
     }
 
-    /// `POST /cluster/settings`. An absent member keeps its value.
+    /// The body of `POST /cluster/settings`. Omitted settings are left unchanged.
     package struct Settings: Hashable, Sendable, Codable {
         package var replicationFactor: Int?
         package var inSyncMin: Int?
@@ -160,7 +162,7 @@ package enum ClusterRequest {
 
     /// `POST /cluster/join`, which returns a `ClusterDocument`.
     package struct Join: Hashable, Sendable, Codable {
-        /// The client address of a cluster member.
+        /// The address at which an existing cluster member serves clients.
         package var seed: String
         package var token: String
 
@@ -184,7 +186,7 @@ package enum ClusterRequest {
         package init(data: String) { self.data = data }
     }
 
-    /// `POST /cluster/down`.
+    /// The body of `POST /cluster/down`, which declares a node down.
     package struct Down: Hashable, Sendable, Codable {
         package var node: UInt64
         /// Whether to proceed even if the node is the only voter. Without a voter, the partition map cannot
@@ -197,7 +199,7 @@ package enum ClusterRequest {
         }
     }
 
-    /// `POST /cluster/drain`.
+    /// The body of `POST /cluster/drain`, which moves all partitions off a node.
     package struct Drain: Hashable, Sendable, Codable {
         package var node: UInt64
         /// Whether to cancel the drain.
@@ -209,14 +211,14 @@ package enum ClusterRequest {
         }
     }
 
-    /// `POST /cluster/leave`.
+    /// The body of `POST /cluster/leave`, which removes a node from the cluster.
     package struct Leave: Hashable, Sendable, Codable {
         package var node: UInt64
 
         package init(node: UInt64) { self.node = node }
     }
 
-    /// `POST /cluster/promote`.
+    /// The body of `POST /cluster/promote`, which makes a node's replica the owner of a partition.
     package struct Promote: Hashable, Sendable, Codable {
         package var partition: UInt32
         package var node: UInt64
@@ -229,7 +231,7 @@ package enum ClusterRequest {
         }
     }
 
-    /// `POST /cluster/move`.
+    /// The body of `POST /cluster/move`, which assigns a partition's replicas to the given nodes.
     package struct Move: Hashable, Sendable, Codable {
         package var partition: UInt32
         /// The target nodes, with the preferred owner first.

@@ -1,12 +1,14 @@
 /// Finds duplicate member names in JSON objects. Foundation uses the first value and most other parsers use
 /// the last, so a proxy and an actor could interpret the same request differently.
 package enum DuplicateMembers {
-    /// The largest object whose names are compared pairwise, which avoids allocating a set.
+    /// The maximum member count for which names are compared pairwise. Larger objects use a set, which
+    /// requires an allocation.
     private static let pairwiseMax = 16
 
     /// Returns an error for the first repeated member of well-formed JSON, at any depth.
     package static func first(in json: borrowing Span<UInt8>) -> JSONError? {
-        // The names of all open objects, and the index at which each object's names start.
+        // `names` is a stack of the member names of all enclosing objects. `starts` has the index of each
+        // object's first name.
         var (names, starts) = ([Range<Int>](), [Int]())
         var index = 0
         while index < json.count {
@@ -45,7 +47,8 @@ package enum DuplicateMembers {
             }
         }
         guard isPlain else {
-            // Swift's dictionaries also merge names that differ only in their Unicode normalization.
+            // Compare decoded strings, so that names that differ only in escaping or Unicode normalization
+            // count as duplicates, as in a Swift dictionary.
             var seen = Set<String>(minimumCapacity: names.count)
             for name in names {
                 if let text = JSONSlice.text(of: name, in: json), !seen.insert(text).inserted { return name }

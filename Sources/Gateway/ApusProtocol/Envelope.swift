@@ -1,10 +1,10 @@
 import ApusBase
 
-/// The reason why a WebSocket message is not a valid frame. It affects only its own connection.
+/// The reason why a WebSocket message is not a valid protocol frame.
 package enum FrameError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// Not one well-formed JSON object.
+    /// The message is not a single well-formed JSON object.
     case malformed(JSONError)
-    /// No `type`, or one that this version does not know.
+    /// The frame's `type` is unknown to this release, or is missing (`nil`).
     case unknownType(String?)
     /// A required member is missing or has the wrong type.
     case field(String)
@@ -117,7 +117,7 @@ struct Envelope {
         return nil
     }
 
-    /// Looks up a known name by its length and first bytes. A name with escapes is unescaped first.
+    /// Returns the field for the member name in the byte range `name`, or `nil` if the name is unknown.
     private static func field(_ name: Range<Int>, _ bytes: borrowing Span<UInt8>) -> Field? {
         guard !name.isEmpty else { return nil }
         for index in name where bytes[index] == UInt8(ascii: "\\") {
@@ -135,7 +135,8 @@ struct Envelope {
         return candidate
     }
 
-    /// Returns the only known field that could have this length and prefix.
+    /// Picks the only field that a name could match, from its length and first bytes. The caller must still
+    /// compare the full name.
     private static func candidate(
         count: Int, first: UInt8, _ name: Range<Int>, _ bytes: borrowing Span<UInt8>
     ) -> Field? {

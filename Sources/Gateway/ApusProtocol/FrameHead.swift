@@ -1,4 +1,5 @@
-/// The type and ID of a malformed message, which allow failing one request instead of the connection.
+/// The `type` and `id` members recovered from a malformed message. With them, the receiver can fail just that
+/// request and keep the connection open.
 struct FrameHead {
     var type: String?
     var id: UInt64?
@@ -6,7 +7,7 @@ struct FrameHead {
     init(_ bytes: borrowing Span<UInt8>) {
         var type: String?
         var id: UInt64?
-        // The scanner visits the members that precede the error.
+        // Ignore the parse error, and use the members that the scanner visited before it.
         try? JSONScanner.forEachMember(bytes) { (name, value) throws(JSONError) in
             switch JSONSlice.text(of: name, in: bytes) {
             case "type": type = JSONSlice(place: value).string(in: bytes)
@@ -43,8 +44,9 @@ extension ServerFrame {
         return .error(id: id, .undecodableReply("\(error)"))
     }
 
-    /// The frame with any undecodable payload replaced. Earlier releases could store invalid or too deeply
-    /// nested JSON, which would force the client to disconnect.
+    /// A version of the frame that clients can always decode. Earlier releases could store invalid or too
+    /// deeply nested JSON. A reply with such a payload becomes an error, and an event's payload becomes a
+    /// string.
     package var sanitized: ServerFrame {
         switch self {
         case .reply(let id, let reply):

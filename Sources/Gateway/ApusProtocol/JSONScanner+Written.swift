@@ -1,4 +1,5 @@
-/// Checks encoder output for the two defects that would make the enclosing document or frame undecodable.
+/// A fast check of encoder output for `NaN` and excessive nesting, either of which would make the enclosing
+/// document or frame undecodable.
 extension JSONScanner {
     /// The maximum nesting depth of an actor's values. It leaves room within `depthMax` for the enclosing
     /// document.

@@ -28,7 +28,8 @@ package enum JSONScanner {
     /// The maximum nesting depth. It is 64 so that the stack of open containers fits in one word.
     package static let depthMax = 64
 
-    /// Checks that the bytes are exactly one JSON value, which can be nested inside `levels` containers.
+    /// Checks that the bytes are exactly one JSON value. `levels` is the number of containers that will
+    /// enclose the value, which count toward the depth limit.
     /// - Returns: The value's range, without surrounding whitespace.
     package static func validate(
         _ bytes: borrowing Span<UInt8>, inside levels: Int = 0
@@ -145,7 +146,7 @@ extension JSONScanner {
         var open: UInt64 = 0
         var depth = 0
         while true {
-            // At the start of a value.
+            // `index` is at the start of a value. Enter a container, or skip a scalar.
             guard let byte = byte(bytes, index) else { throw JSONError(reason: .truncated, offset: index) }
             if byte == UInt8(ascii: "{") || byte == UInt8(ascii: "[") {
                 guard depth + outer < depthMax else { throw JSONError(reason: .tooDeep, offset: index) }

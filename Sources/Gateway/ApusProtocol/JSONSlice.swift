@@ -3,16 +3,15 @@ package struct JSONSlice: Hashable, Sendable {
     /// The value's byte range, without surrounding whitespace.
     package var range: Range<Int>
 
-    /// The range must cover exactly one value that `JSONScanner` has validated.
+    /// Creates a slice. `place` must cover exactly one value that `JSONScanner` has validated.
     package init(place: Range<Int>) { self.range = place }
 
-    /// Checks that the bytes are one JSON value.
-    /// - Returns: a copy of it without the white space around it.
+    /// Validates that the bytes are one JSON value, and returns a copy without surrounding whitespace.
     package static func payload(checking bytes: borrowing Span<UInt8>) throws(JSONError) -> Payload {
         JSONSlice(place: try JSONScanner.validate(bytes)).payload(in: bytes)
     }
 
-    /// A copy of the value as it was written.
+    /// Returns a copy of the value's JSON text.
     package func payload(in bytes: borrowing Span<UInt8>) -> Payload {
         Payload(bytes.extracting(range).withUnsafeBufferPointer { Array($0) })
     }
@@ -63,7 +62,7 @@ package struct JSONSlice: Hashable, Sendable {
         return texts
     }
 
-    /// The members of an object whose values are all strings; nil for anything else.
+    /// Decodes an object whose values are all strings. Returns `nil` for any other value.
     package func stringMembers(in bytes: borrowing Span<UInt8>) -> [String: String]? {
         guard let members = try? Self.members(of: bytes.extracting(range)) else { return nil }
         var found: [String: String] = [:]
@@ -133,7 +132,8 @@ package struct JSONSlice: Hashable, Sendable {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// Reads the four digits at `index`, and a second escape if they are the first half of a surrogate pair.
+    /// Decodes the `\uXXXX` escape whose digits start at `index`, together with the next escape if they form
+    /// a surrogate pair. Returns `nil` for a lone surrogate.
     private static func escapedScalar(
         _ index: inout Int, _ end: Int, _ bytes: borrowing Span<UInt8>
     ) -> Unicode.Scalar? {

@@ -6,7 +6,8 @@ package enum JSONWriter {
         case minimal
         /// Matches `JSONEncoder`, which also escapes `/`. Stored values use this form.
         case foundation
-        /// Also escapes DEL and the C1 controls, so that stored text cannot move a terminal's cursor.
+        /// Like `minimal`, but also escapes DEL and C1 control characters, so that the text is safe to print
+        /// in a terminal.
         case terminal
     }
 
@@ -27,7 +28,8 @@ package enum JSONWriter {
             var runStart = 0
             for index in 0..<utf8.count {
                 let byte = utf8[index]
-                // UTF-8 encodes U+0080 to U+009F as 0xC2 followed by the code point.
+                // Detect the C1 controls U+0080 to U+009F, which UTF-8 encodes as 0xC2 followed by 0x80 to
+                // 0x9F.
                 let isC1 = escapesC1 && byte & 0xE0 == 0x80 && utf8[index - 1] == 0xC2
                 let isControl = byte < 0x20 || isC1 || escapesC1 && byte == 0x7F
                 guard isControl || byte == 0x22 || byte == 0x5C || escapesSlash && byte == 0x2F else {

@@ -11,9 +11,9 @@ enum KindDecision: Sendable {
 /// Per-kind authorization. A connection handler calls `authorizeKind` first, and passes the result to
 /// `admit`.
 extension AccessGate {
-    /// Calls the `authorize` function of the actor's kind, if it applies to this request. `operation` is
+    /// Calls the `authorize` function of the actor's kind, and passes its decision to `reply`. `operation` is
     /// `nil` for operator commands, which bypass `authorize`.
-    /// - Returns: `false` if `reply` will not be called.
+    /// - Returns: `false` if `authorize` does not apply to this request. In that case, `reply` is not called.
     func authorizeKind(
         of actor: ActorAddress, about operation: AccessRequest.Operation?, http: AccessRequest.HTTP? = nil,
         _ credentials: ClientAuth,
@@ -24,7 +24,7 @@ extension AccessGate {
             !caller.bypassesAuthorize(for: scope), caller.may(scope, at: actor)
         else { return false }
         let reply = reply()
-        // A rate-limited caller must not occupy the kind's only authorization thread.
+        // Reject a rate-limited caller here, so that it cannot occupy the kind's only authorization thread.
         guard !isRateLimited(caller, credentials) else {
             reply(.refused(.callerRateLimited))
             return true
@@ -44,8 +44,9 @@ extension AccessGate {
 }
 
 extension Caller {
-    /// Whether the caller skips `authorize`. Operators do, so that a bug in that function cannot lock them
-    /// out. On a node without authentication, requests that need the `call` scope never skip it.
+    /// Whether the caller is exempt from the kind's `authorize` function. Operators are exempt, so that a bug
+    /// in the function cannot lock them out. Requests that need the `call` scope are never exempt on a node
+    /// without authentication.
     fileprivate func bypassesAuthorize(for scope: AccessScopes) -> Bool {
         scopes.contains(.operate) && (name != nil || scope != .call)
     }
@@ -64,7 +65,7 @@ extension AccessRequest.Operation {
         case .awaitRun: self = .awaitRun
         case .blob(let request) where request.definition.scope == .call:
             self = request.definition.idempotency == .readOnly ? .download : .upload
-        // The actor rejects an input without a name.
+        // Authorize a stream read like a subscription. The actor rejects a missing stream name later.
         case .readStream(let input): self = .subscribe(event: input["name"]?.string ?? "")
         case _ where operation.definition.scope == .cancel: self = .cancelRun
         case _ where [.read, .follow].contains(operation.definition.scope): self = .read

@@ -41,8 +41,9 @@ final class AccessGate: Sendable {
         credentials.jwt.flatMap { jwtCallers?.lacksKey(for: $0, now: now) } ?? false
     }
 
-    /// Reloads the keys of a JWT's issuer if the token's key is unknown.
-    /// - Returns: false if `reply` will not be called.
+    /// If the credentials contain a JWT with an unknown signing key, reloads the issuer's keys and then calls
+    /// `reply`.
+    /// - Returns: `false` if no reload is needed. In that case, `reply` is not called.
     func awaitKey(
         for credentials: ClientAuth, reply: @autoclosure () -> @Sendable (KindDecision) -> Void
     ) -> Bool {
@@ -80,7 +81,7 @@ final class AccessGate: Sendable {
         operation: AccessRequest.Operation? = nil, verdict: KindDecision = .notEvaluated
     ) throws(ActorError) -> Caller {
         let caller = try authenticate(credentials)
-        // Count before authorizing, so that rejected requests also use the caller's allowance.
+        // Apply the caller's rate limit before authorizing, so that rejected requests count toward it.
         try countRequest(caller, credentials)
         guard caller.may(scope, at: actor, kind: kind) else {
             throw policy.operatorDigest == nil ? .remoteOperator : .outOfScope(scope, caller)
@@ -94,7 +95,7 @@ final class AccessGate: Sendable {
             case .notEvaluated: throw .tokensNotLoaded
             }
         }
-        // Count after authorizing, so that rejected requests do not use the actor's allowance.
+        // Apply the actor's rate limit last, so that unauthorized requests do not count toward it.
         if let actor { try countRequest(caller, at: actor) }
         return caller
     }
@@ -147,7 +148,7 @@ struct ClientAuth: Sendable {
     var isLocal: Bool
     /// The peer's IPv4 address, or its IPv6 network prefix, because one client can use many IPv6 addresses.
     let address: [UInt8]
-    /// The token's digest.
+    /// The SHA-256 digest of the client's token, or `nil` if the client sent no token.
     private(set) var digest: [UInt8]?
     private(set) var jwt: PresentedJWT?
 

@@ -57,7 +57,7 @@ package protocol TokenRegistry: Sendable {
     func revoke(_ digests: [[UInt8]]) async throws(ActorError)
 }
 
-/// The implementation for a node that does not store tokens.
+/// An empty registry that rejects all changes, for a node that does not store tokens.
 package struct NoTokenRegistry: TokenRegistry {
     package init() {}
     package var table: AccessTable? { AccessTable() }

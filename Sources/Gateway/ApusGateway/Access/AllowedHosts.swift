@@ -1,7 +1,8 @@
-/// The host names that a node without authentication accepts.
+/// The `Host` header values that a node accepts when authentication is disabled.
 ///
-/// With DNS rebinding, a web page points its own domain at the node and becomes same-origin with it. The
-/// request's `Host` header still has that domain, so the node accepts only names that cannot be registered.
+/// This check prevents DNS rebinding, in which a web page points its own domain at the node to become
+/// same-origin with it. Such requests still carry the page's domain in `Host`, so by default the node rejects
+/// all publicly registrable names.
 package struct AllowedHosts: Hashable, Sendable {
     private static let privateSuffixes = [".localhost", ".local", ".internal", ".home.arpa", ".svc"]
 

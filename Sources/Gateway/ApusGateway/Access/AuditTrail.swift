@@ -9,7 +9,7 @@ import Glibc
 import Darwin
 #endif
 
-/// The audit log, which records each operator command and each decision by a person as one line of JSON.
+/// The audit log. It records each operator command and each human approval or denial as one line of JSON.
 ///
 /// A full file is rotated, and one previous file is kept. Any thread can add entries.
 package final class AuditTrail: Sendable {

@@ -7,7 +7,7 @@ enum FollowerView {
     private static let actorMembers = ["kind", "key", "createdAt", "awake", "state"]
     private static let runMembers = ["status", "since", "startedAt", "waitingFor", "output", "failure"]
 
-    /// Filters the reply to `describe`.
+    /// Removes the members that the `follow` scope does not allow from a `describe` reply.
     static func filterReply(_ reply: ActorReply) -> ActorReply {
         guard case .document(let document) = reply else { return reply }
         return .document(filterActor(document))
@@ -25,7 +25,7 @@ enum FollowerView {
         .object(actor.members(actorMembers + ["attributes"]) + ["run": actor["run"]?.members(runMembers)])
     }
 
-    /// Rejects a search whose conditions or groups would reveal the hidden members.
+    /// Throws if a search filters or groups by a field that the `follow` scope may not see.
     static func check(_ search: ActorSearch) throws(ActorError) {
         let allowed = ["kind", "status", "prefix", "older", "newer", "createdAfter", "createdBefore"]
         let conditions: [String] = search.filter.parameters.map { $0.0 == "missing" ? $0.1 : $0.0 }

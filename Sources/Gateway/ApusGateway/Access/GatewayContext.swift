@@ -25,7 +25,8 @@ final class GatewayContext: Sendable {
         self.access = AccessGate(configuration.access, access)
     }
 
-    /// Authorizes a request and submits it to the node. `address` is the client's address for the audit log.
+    /// Authorizes a request and submits it to the node. `address` is the client's network address, which is
+    /// recorded in the audit log.
     func submit(
         _ request: ActorRequest, authenticatedBy credentials: ClientAuth,
         from address: @autoclosure () -> String,
@@ -180,7 +181,8 @@ extension ActorRequest.Operation {
     fileprivate var decision: String? {
         switch self {
         case .send(let queue, let body, _), .request(let queue, let body, _, _):
-            // These are the names for which the inspector shows its Approve and Reject buttons.
+            // Look for a Boolean with one of the names for which the inspector shows Approve and Reject
+            // buttons.
             let names = ["approve", "approved", "approval", "approvals", "accept", "accepted"]
             let verdicts = (body.members ?? [queue: body]).filter { name, value in
                 value.boolean != nil

@@ -13,7 +13,7 @@ final class PresentedJWT: Sendable {
     fileprivate let digest: [UInt8]
     fileprivate let state = Mutex(State())
 
-    /// Returns nil unless the token has the three parts of a JWT.
+    /// Returns `nil` unless `text` has three dot-separated parts, as a JWT does.
     init?(_ text: String, digest: [UInt8]) {
         guard text.utf8.count(where: { $0 == UInt8(ascii: ".") }) == 2 else { return nil }
         (self.text, self.digest) = (text, digest)

@@ -1,14 +1,15 @@
 import ApusBase
 import ApusProtocol
 
-/// Performs the searches of one request, within the kinds and keys of the caller's token.
+/// Runs actor searches for one request, and restricts the results to the kinds and keys that the caller may
+/// list.
 struct SearchAccess {
     private let service: any ActorService
     private let policy: AccessPolicy
     private let caller: Caller
     private let scope: AccessScopes
 
-    /// - Throws: if the caller is not authenticated, or exceeds its rate limit.
+    /// Authenticates the caller. Throws if authentication fails or the caller exceeds its rate limit.
     init(
         _ gateway: GatewayContext, _ credentials: ClientAuth, needing scope: AccessScopes = .read
     ) throws(ActorError) {
@@ -20,8 +21,8 @@ struct SearchAccess {
         policy.operatorDigest == nil ? .remoteOperator : .outOfScope(scope, caller)
     }
 
-    /// Returns the scope needed to list a kind. A kind with its own access rules requires `operate`, unless
-    /// its `authorizeSearch` allows the search, because a list reveals actor state.
+    /// Returns the scope needed to list a kind without consulting `authorizeSearch`. Kinds with custom
+    /// authorization require `operate`, because a listing reveals actor state.
     private func scope(for kind: String) -> AccessScopes {
         policy.authorizers[kind] == nil && policy.searchAuthorizers[kind] == nil ? scope : .operate
     }
@@ -92,10 +93,12 @@ struct SearchAccess {
         return result
     }
 
-    /// Filters one page of the actor list without the search index, which older releases lack.
+    /// Searches by reading and filtering one page of the actor list. This also works with nodes of older
+    /// releases, which have no search index.
     private func scan(_ search: ActorSearch) async throws(ActorError) -> ActorPage {
         let (filter, limit) = (search.filter, search.limit)
-        // Invalid and reserved kind names select internal lists, so return no actors for them.
+        // Return no actors for an invalid or reserved kind name, for which `list` would return internal
+        // entries.
         if let kind = filter.kinds.first, (try? ActorKind(kind)) == nil || kind == ActorAddress.limitKind {
             return ActorPage()
         }

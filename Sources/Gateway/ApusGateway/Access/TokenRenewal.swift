@@ -6,7 +6,7 @@ extension AccessGate {
     ///
     /// Open subscriptions are not authorized again. The old token must therefore still be valid, and the new
     /// token must have the same name, permissions and claims.
-    /// - Returns: the reply, which has `expiresInMs` if the connection's token now expires.
+    /// - Returns: The frame to send to the client. It includes `expiresInMs` if the new token has an expiry.
     func renew(_ credentials: inout ClientAuth, as renewed: ClientAuth, id: UInt64) -> ServerFrame {
         let (old, new): (Caller, Caller)
         do throws(ActorError) {

@@ -4,14 +4,14 @@ import NIOHTTP1
 
 /// The status, headers and byte range of the response to a download (RFC 9110 sections 13 and 14).
 struct BlobResponse {
-    /// The types that browsers display without running any of the content.
+    /// Content types that are served inline, because browsers display them without executing scripts.
     private static let inlineTypes: Set<String> = [
         "image/png", "image/jpeg", "image/gif", "image/webp", "image/avif", "audio/mpeg", "audio/mp4",
         "audio/ogg", "audio/wav", "audio/webm", "audio/flac", "video/mp4", "video/webm", "video/ogg",
         "video/quicktime", "text/plain",
     ]
-    /// Content types that are kept, but served as attachments. Any unlisted type is replaced with the
-    /// default, because a browser might load it as a script or style sheet.
+    /// Content types that are served as attachments. A type that is neither here nor in `inlineTypes` is
+    /// replaced with the default type, so that a browser cannot load the blob as a script or style sheet.
     private static let attachmentTypes: Set<String> = [
         "application/pdf", "application/json", "application/zip", "text/csv",
     ]
@@ -23,7 +23,8 @@ struct BlobResponse {
     init(_ blob: Blob, _ request: HTTPRequestHead, forcesDownload: Bool) {
         let tag = "\"\(blob.id)\""
         range = 0..<blob.size
-        // A browser revalidates its copy, so that a deletion or a revoked token takes effect.
+        // Require browsers to revalidate cached copies, so that deleting the blob or revoking a token takes
+        // effect.
         headers = [RawHeader("etag", tag), RawHeader("cache-control", "private, no-cache")]
         let cached = request.headers[canonicalForm: "if-none-match"]
         if cached.contains(where: { ["*", tag, "W/" + tag].contains(String($0)) }) {
@@ -42,7 +43,8 @@ struct BlobResponse {
     }
 
     private static func contentHeaders(of blob: Blob, forcesDownload: Bool) -> [RawHeader] {
-        // The type is rebuilt, because browsers use the last type of a list such as `text/plain;,text/html`.
+        // Rebuild the content type instead of echoing it. Browsers would treat a value such as
+        // `text/plain;,text/html` as HTML.
         let words = blob.contentType.lowercased().split { "; ".contains($0) }.map(String.init)
         var type = words.first ?? ""
         let isInline = inlineTypes.contains(type)
@@ -53,7 +55,7 @@ struct BlobResponse {
         }
         var disposition = isInline && !forcesDownload ? "inline" : "attachment"
         if let name = blob.name {
-            // `curl -J` reads only the ASCII form of the name (RFC 6266).
+            // Also send an ASCII file name (RFC 6266), because `curl -J` ignores `filename*`.
             let plain = name.unicodeScalars.map { scalar -> Character in
                 0x20...0x7E ~= scalar.value && !"\"\\/%".unicodeScalars.contains(scalar)
                     ? Character(scalar) : "_"
@@ -61,7 +63,8 @@ struct BlobResponse {
             disposition +=
                 "; filename=\"\(String(plain))\"; filename*=UTF-8''\(ActorKey.percentEncoded(name))"
         }
-        // A browser's own player needs the origin to load the media. Scripts stay disabled.
+        // Relax the sandbox for inline content, so that the browser's media player can load it. Scripts stay
+        // disabled.
         let exceptions = isInline ? " allow-same-origin; media-src 'self'; style-src 'unsafe-inline'" : ""
         return [
             RawHeader("content-type", type), RawHeader("content-disposition", disposition),

@@ -3,16 +3,17 @@ import ApusProtocol
 import NIOCore
 import NIOHTTP1
 
-/// Passes a request body to an actor as a blob while the body arrives. Used on the connection's event loop.
+/// Streams an HTTP request body to an actor, which stores it as a blob. Used on the connection's event loop.
 ///
-/// One part is in flight at a time. The connection stops reading when the next part is also complete.
+/// The body is sent in parts, one at a time. For backpressure, the connection stops reading if the next part
+/// is fully buffered while the previous part is still in flight.
 final class BlobUpload {
     private let address: ActorAddress
     private var part: BlobWrite
     private var context: RequestContext?
     private var isBusy: Bool = false
     private var isPaused: Bool = false
-    /// Deletes the incomplete blob. It is nil before the first part and after the last.
+    /// Deletes the incomplete blob. `nil` before the first part is sent and after the last part is stored.
     private var abort: (@Sendable () -> Void)?
 
     init(to address: ActorAddress, name: String?, _ headers: HTTPHeaders) throws(HTTPRoute.Rejection) {
@@ -96,7 +97,8 @@ final class BlobUpload {
 }
 
 extension HTTPConnectionHandler {
-    /// Runs all access checks once for a transfer, which consists of many requests to the actor.
+    /// Authorizes a blob upload or download as a whole, and passes the result to `then`. The actor requests
+    /// for its individual chunks are not checked again.
     func admit(
         _ operation: AccessRequest.Operation, at address: ActorAddress, _ exchange: HTTPExchange,
         then: @escaping (Result<Caller, ActorError>) -> Void

@@ -34,7 +34,7 @@ package struct MCPServer: Sendable {
             let plain = String(
                 tool.name.map { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") ? $0 : "_" })
             if plain != tool.name || plain.count > Self.nameBytesMax || counts[tool.name] != 1 {
-                // FNV-1a: the suffix must be the same on every node and after every restart.
+                // Append an FNV-1a hash. Unlike `Hasher`, it is stable across nodes and restarts.
                 let hash = "\(tool.kind) \(tool.operation)".utf8.reduce(0x811C_9DC5 as UInt32) {
                     ($0 ^ UInt32($1)) &* 0x0100_0193
                 }
@@ -45,14 +45,14 @@ package struct MCPServer: Sendable {
         }
     }
 
-    /// Handles one message. `body` must be valid JSON. `isVisible` returns whether the token covers a kind.
+    /// Handles one JSON-RPC message. `body` must be valid JSON. `isVisible` returns whether to list a kind's
+    /// tools for the caller.
     func handle(_ body: Payload, _ headers: HTTPHeaders, isVisible: (ActorKind) -> Bool) -> Outcome {
         guard let message = body.members, message["jsonrpc"]?.string == "2.0" else {
             let text = "expected one JSON-RPC 2.0 object; batches are not supported"
             return .response(MCPCall().failure(.invalidRequest, text))
         }
-        // A notification needs no response, and this server sends no requests to which a client could
-        // respond.
+        // Acknowledge and ignore JSON-RPC notifications and responses. This server never sends requests.
         guard let id = message["id"], message["result"] == nil, message["error"] == nil else {
             return .response(GatewayResponse(status: .accepted, body: []))
         }
@@ -85,7 +85,8 @@ package struct MCPServer: Sendable {
         } catch { return .response(call.result(from: GatewayResponse(error))) }
     }
 
-    /// Checks the protocol version, and that the MCP headers match the body, because proxies route by header.
+    /// Returns an error response if the protocol version is unsupported or the MCP headers disagree with the
+    /// body. They must agree because proxies route by header.
     private func check(
         _ headers: HTTPHeaders, _ method: String, _ name: String?, _ meta: [String: Payload], _ call: MCPCall
     ) -> GatewayResponse? {
@@ -154,10 +155,10 @@ struct MCPCall {
     var usesCurrentVersion = false
     var startsRun = false
 
-    /// Converts the response of the HTTP API into the result of a tool.
+    /// Converts an HTTP API response into an MCP tool result.
     ///
-    /// Errors become results that the model can read. An expired token, a rate limit and an unavailable node
-    /// concern the client instead, and keep their HTTP status.
+    /// Most errors become tool results, which the model can read. Authentication, rate limit and node errors
+    /// remain HTTP errors, because the MCP client must handle them.
     func result(from answer: GatewayResponse) -> GatewayResponse {
         let isError = answer.status.code >= 400
         let group = isError ? Payload(answer.body).members?["error"]?.members?["group"]?.string : nil

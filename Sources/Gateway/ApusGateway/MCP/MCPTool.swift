@@ -145,7 +145,7 @@ package struct MCPTool: Sendable {
     }
 
     private func address(_ key: Payload?) throws(ActorError) -> ActorAddress {
-        // Models often omit the quotes around a numeric ID.
+        // Also accept an integer, because language models often omit the quotes around a numeric key.
         let single = key?.string ?? key?.integer.map { String($0) }
         guard let parts = single.map({ [$0] }) ?? key?.strings else {
             throw .validation("key must be a string or an array of strings", field: "key")

@@ -58,7 +58,8 @@ package struct ClientSession: Sendable {
             }
             guard version >= 1 else { return .close(.violation("protocol version 0 is not valid")) }
             self.session = session
-            // Use the lower of the two versions. A client that does not support it disconnects.
+            // Negotiate the lower of the client's and the server's protocol versions. The client disconnects
+            // if it does not support the result.
             return .send(.welcome(version: min(version, ClientWire.version), node: node))
         }
         switch frame {
@@ -122,8 +123,9 @@ package struct ClientSession: Sendable {
             """, metadata: ["limit": String(limits.streamsMax)])
     }
 
-    /// Records that request `id` became a stream. Streams can last for hours, so they do not pause reading.
-    /// - Returns: `false` if the client no longer waits for the request.
+    /// Records that the reply to request `id` is a stream. The request no longer counts toward `inFlightMax`,
+    /// because a stream can stay open for hours.
+    /// - Returns: `false` if the request has ended or its stream is already open.
     package mutating func streamOpened(id: UInt64) -> Bool {
         guard streams.open(id) else { return false }
         inFlight.markWaiting(id)
@@ -133,7 +135,7 @@ package struct ClientSession: Sendable {
     /// Returns the token with which request `id` can be abandoned, or `nil` if the request is not pending.
     package func token(of id: UInt64) -> RequestToken? { inFlight.token(of: id) }
 
-    /// Records the host's token for a submitted request.
+    /// Stores the token that `ActorService.submit` returned, so that the request can be abandoned later.
     package mutating func recordSubmission(id: UInt64, token: RequestToken) {
         inFlight.set(token, of: id)
     }
@@ -147,7 +149,8 @@ package struct ClientSession: Sendable {
     /// Completes a map request. Returns `false` if the client no longer waits for it.
     package mutating func completeMapRequest(id: UInt64) -> Bool { mapRequests.remove(id) != nil }
 
-    /// Returns whether to read more input. Reading pauses at a limit and resumes at half of it.
+    /// Returns whether to read from the socket. Reading pauses when active requests or unwritten output reach
+    /// their limit, and resumes when both have dropped to half of their limit.
     package mutating func mayRead() -> Bool {
         if isReadingPaused {
             isReadingPaused = !(inFlight.activeCount <= limits.inFlightMax / 2 && outbound.isLow)
@@ -184,7 +187,6 @@ package struct ClientSession: Sendable {
 }
 
 extension ClientSession {
-    /// Decides how to handle an event for a subscription.
     package mutating func handleEvent(
         _ event: EventDelivery, id: UInt64, pauses: Int
     ) -> SubscriptionTable.EventDecision {

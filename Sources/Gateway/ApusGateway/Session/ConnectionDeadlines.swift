@@ -35,7 +35,7 @@ package struct ConnectionDeadlines: Sendable {
         case streaming
         /// An open WebSocket between messages.
         case open
-        /// An open WebSocket that was pinged.
+        /// A WebSocket that is waiting for the pong to its last ping.
         case pinged
     }
 
@@ -57,8 +57,8 @@ package struct ConnectionDeadlines: Sendable {
 
     /// Records activity. Progress within a message restarts its deadline, so slow uploads can complete.
     package mutating func record(_ activity: Activity, now: Duration) {
-        // A handshake or a head has one overall deadline. Otherwise a client could extend it forever by
-        // sending one byte at a time.
+        // Do not restart the deadline during a handshake or a request head. Otherwise a client could extend
+        // it forever by sending one byte at a time.
         guard !(self.activity == activity && (activity == .handshake || activity == .partialHead)) else {
             return
         }

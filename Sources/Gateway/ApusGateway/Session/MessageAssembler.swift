@@ -34,7 +34,8 @@ package struct MessageAssembler: Sendable {
     }
 
     private let bytesMax: Int
-    /// Whether frames must be masked, which is true on a server and false on a client (section 5.1).
+    /// Whether incoming frames must be masked: `true` on a server and `false` on a client (RFC 6455 section
+    /// 5.1).
     private let expectsMask: Bool
     /// The subprotocol's data opcode: 1 for text, 2 for binary.
     private let dataOpcode: UInt8

@@ -58,7 +58,7 @@ package struct OutboundStreams: Sendable {
     /// Uses one credit if a new value can be sent at once, without overtaking a buffered value.
     /// - Returns: `false` if the caller must `append` the value instead.
     package mutating func takeCredit(of id: UInt64) -> Bool {
-        // A stream with both credit and buffered values is always in `readyIDs`.
+        // If `readyIDs` is empty, no stream with credit has buffered values, so sending now preserves order.
         guard readyIDs.isEmpty, let index = streams.index(forKey: id), streams.values[index].credit > 0 else {
             return false
         }
@@ -72,7 +72,7 @@ package struct OutboundStreams: Sendable {
         schedule(id)
     }
 
-    /// Queues the request's result behind its values.
+    /// Stores the request's result, to be sent after all buffered values.
     package mutating func finish(_ id: UInt64, with result: Result<ActorReply, ActorError>) {
         streams[id]?.result = result
         schedule(id)

@@ -1,6 +1,7 @@
 import ApusProtocol
 
-/// The pending requests of one connection, each of which is either active or waiting.
+/// The pending requests of one WebSocket connection. Each request is either active (expected to finish soon)
+/// or waiting (long-lived, such as a wait for a run).
 ///
 /// Too many active requests pause reading. Waiting requests have a separate limit and never pause reading,
 /// because their completion may depend on a later frame from the same client.

@@ -7,7 +7,8 @@ package struct SessionLimits: Hashable, Sendable {
     package var waitingMax = 16_384
     /// The maximum total size of the waiting requests, in bytes.
     package var waitingBytesMax = 1 << 30
-    /// How long requests in progress may pause reading before they count as waiting.
+    /// How long reading may stay paused by `inFlightMax`. After this time, the active requests are
+    /// reclassified as waiting, so that reading can resume.
     package var pauseMax: Duration = .milliseconds(250)
     /// The maximum number of subscriptions. More are rejected with `session.too_many_subscriptions`.
     package var subscriptionsMax = 4096

@@ -29,7 +29,8 @@ package struct SubscriptionTable: Sendable {
 
     package enum EventDecision: Hashable, Sendable {
         case send, drop
-        /// Send the event if `sends` is true, and unsubscribe until `takeResumable` returns the subscription.
+        /// Pause the subscription by unsubscribing the given ID until `takeResumable` returns it. The current
+        /// event is sent only if `sends` is `true`.
         case pause(SubscriptionID, sends: Bool)
         case close(CloseReason)
     }
@@ -49,10 +50,10 @@ package struct SubscriptionTable: Sendable {
         subscriptions[request.id] = Subscription(request: request, hostID: subscription)
     }
 
-    /// Decides how to handle an event.
+    /// Decides whether to send or drop an event, pause its subscription, or close the connection.
     ///
-    /// For a slow reader, change events are paused, because they can be delivered later in combined form.
-    /// Other events would be lost, so they close the connection.
+    /// If the client reads too slowly, a subscription to changes is paused, because the changes can be merged
+    /// and delivered later. Any other event would be lost, so the connection is closed.
     package mutating func handleEvent(
         _ event: EventDelivery, id: UInt64, pauses: Int, _ outbound: OutboundBudget
     ) -> EventDecision {
@@ -70,7 +71,8 @@ package struct SubscriptionTable: Sendable {
         return .pause(host, sends: !outbound.isFull)
     }
 
-    /// Returns the paused subscriptions to resume, once the pending output is low.
+    /// Returns the paused subscriptions, which the caller must resubscribe. Returns none while unwritten
+    /// output exceeds half of its limit.
     package mutating func takeResumable(_ outbound: OutboundBudget) -> [SubscriptionRequest] {
         guard !pausedIDs.isEmpty, outbound.isLow else { return [] }
         let ready = pausedIDs.sorted()
@@ -90,7 +92,8 @@ package struct SubscriptionTable: Sendable {
         return remove(id)
     }
 
-    /// Removes a subscription, and returns the host's ID to unsubscribe.
+    /// Removes a subscription. Returns the ID to pass to `ActorService.unsubscribe`, or `nil` if the
+    /// subscription is unknown or paused.
     package mutating func remove(_ id: UInt64) -> SubscriptionID? {
         pausedIDs.remove(id)
         return subscriptions.removeValue(forKey: id)?.hostID

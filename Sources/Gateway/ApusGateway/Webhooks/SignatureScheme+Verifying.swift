@@ -12,7 +12,7 @@ import Foundation
 extension SignatureScheme {
     /// The unverified signature data of a request.
     private struct SignatureHeaders {
-        /// The text before the body in the signed content.
+        /// The text that the provider prepends to the body before signing it.
         var prefix = ""
         var timestamp: String?
         var signatures: [String]
@@ -58,7 +58,8 @@ extension SignatureScheme {
         }
     }
 
-    /// Whether the body is the unsigned form with which Slack tests a command URL's certificate.
+    /// Whether the body is Slack's unsigned `ssl_check` request, which tests the TLS certificate of a slash
+    /// command URL.
     func isCertificateCheck(_ body: [UInt8]) -> Bool {
         // Exclude JSON bodies, because the text of an event could contain `&ssl_check=1&`.
         guard case .slack = format, body.count <= 1_024, !body.contains(UInt8(ascii: "\"")) else {
@@ -97,7 +98,7 @@ extension SignatureScheme {
     /// identical.
     private var headerPrefix: String { if case .slack = format { "X-Slack" } else { "X-Zm" } }
 
-    /// The headers with which the provider would sign a body, for tests.
+    /// Returns the signature headers that the provider would send with `body`. Used in tests.
     package func headers(signing body: [UInt8], now: UInt64) -> [RawHeader] {
         guard let key = keys.first else { return [] }
         switch format {

@@ -4,8 +4,9 @@ import ApusProtocol
 import NIOHTTP1
 
 extension WebhookRoute {
-    /// Verifies a request, and stores its message in the actor's queue.
-    /// - Returns: the response, once the message is durable.
+    /// Verifies a webhook request's signature, runs the webhook's handler, and sends the resulting message to
+    /// the actor's queue.
+    /// - Returns: The response for the provider, after the message is durably stored.
     package func deliver(
         _ raw: RawRequest,
         submit: ActorRequest.Submit
@@ -27,11 +28,11 @@ extension WebhookRoute {
         guard isEvent, let message = outcome.message else {
             return outcome.response ?? json(#"{"ignored":true}"#.utf8)
         }
-        // The hash keeps an ID of any length within the limit of a deduplication key.
+        // Hash the event ID, so that the deduplication key has a fixed length.
         let event = AccessToken.digest(of: "\(name)\0\(message.eventID)").hex
         let options = MessageOptions(deduplicationKey: WebhookEventKey.prefix + event.prefix(32))
-        // The actor deduplicates by the key. The identity lets a cluster resend after a failover, and tells
-        // the actor how many blobs precede the message in this session.
+        // Use a one-off session identity, so that the cluster can resend the request after a failover. The
+        // actor derives the number of blobs from the sequence number.
         let session = SessionID(high: .random(in: 1 ... .max), low: .random(in: 1 ... .max))
         var request = ActorRequest(
             target: ActorAddress(kind: kind, key: message.key),
@@ -52,7 +53,7 @@ extension WebhookRoute {
         return outcome.response ?? json(#"{"id":\#(id)}"#.utf8)
     }
 
-    /// Uploads the blobs of a message, unless the actor replies that it has accepted the event before.
+    /// Uploads a message's blobs. Stops early if the actor replies that the webhook event is a duplicate.
     private func upload(
         _ blobs: [BlobContent], from origin: BlobWrite.Origin, before message: ActorRequest,
         _ submit: ActorRequest.Submit

@@ -3,7 +3,7 @@ import ApusBase
 /// The permissions of an access token. The token itself is not stored.
 package struct AccessGrant: Hashable, Sendable {
     package static let nameBytesMax = 128
-    /// The maximum number of kinds, and also of key patterns.
+    /// The maximum number of entries in each of `kinds` and `keys`.
     package static let restrictionsMax = 32
     /// The length of a SHA-256 digest.
     package static let digestBytes = 32

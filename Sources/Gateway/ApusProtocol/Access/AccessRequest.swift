@@ -54,23 +54,24 @@ public struct AccessRequest: Hashable, Sendable {
     public struct HTTP: Hashable, Sendable {
         /// The method, such as `GET`.
         public var method: String
-        /// The decoded segments of the path below the actor's prefix, as the handler sees them.
+        /// The percent-decoded path segments that `onRequest` receives. They exclude the part of the URL that
+        /// identifies the actor.
         public var path: [String]
 
         /// Describes an HTTP request by its method and path segments.
         public init(method: String, path: [String]) { (self.method, self.path) = (method, path) }
     }
 
-    /// The key of the actor, which need not exist.
+    /// The key of the target actor. The actor may not exist yet.
     public var key: ActorKey
     /// The requested operation.
     public var operation: Operation
-    /// The details of an `.httpRequest` operation, and otherwise `nil`.
+    /// The HTTP method and path if `operation` is `.httpRequest`, or `nil` for other operations.
     public var http: HTTP?
 
-    /// Describes `operation` on the actor with `key`.
+    /// Creates a request to perform `operation` on the actor with the given key.
     public init(key: ActorKey, operation: Operation) { (self.key, self.operation) = (key, operation) }
 
-    /// Describes a request to `onRequest`.
+    /// Creates an `.httpRequest` request for the actor with the given key.
     public init(key: ActorKey, http: HTTP) { (self.key, operation, self.http) = (key, .httpRequest, http) }
 }

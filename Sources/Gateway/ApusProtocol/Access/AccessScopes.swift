@@ -25,7 +25,7 @@ public struct AccessScopes: OptionSet, Hashable, Sendable {
     /// Permission to cancel runs. `operate` includes it.
     public static let cancel = Self(rawValue: 32)
 
-    /// The scopes that together include every permission.
+    /// All permissions.
     public static let all: Self = [.read, .call, .operate, .cluster]
 
     private static let namedScopes: [(String, Self)] = [
@@ -47,7 +47,7 @@ public struct AccessScopes: OptionSet, Hashable, Sendable {
     /// These scopes, plus `read` and `call` if they contain `operate`.
     var withImpliedScopes: Self { contains(.operate) ? union([.read, .call]) : self }
 
-    /// Whether these scopes, or the narrower scopes that they include, cover `needed`.
+    /// Returns whether this set grants every scope in `needed`, either directly or through a broader scope.
     public func allow(_ needed: Self) -> Bool {
         var granted = withImpliedScopes
         if granted.contains(.read) { granted.insert(.follow) }

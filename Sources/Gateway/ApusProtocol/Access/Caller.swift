@@ -12,20 +12,21 @@ public struct Caller: Hashable, Sendable {
     public var name: String?
     /// The claims of the caller's JWT, or `nil` for any other caller.
     public private(set) var claims: Claims?
-    /// The user whom the caller's JWT identifies, or `nil` for any other caller.
+    /// The user ID from the JWT's `sub` claim, or `nil` if the caller did not authenticate with a JWT.
     public var subject: String? { claims?.subject }
-    /// The operations of the `call` scope that the token is restricted to; nil if it has all of them.
+    /// The `call` operations that the caller's JWT allows, such as `action:add`, or `nil` if all are allowed.
     package private(set) var operations: Set<String>?
     /// The caller's scopes. If they contain `operate`, they also contain `read` and `call`.
     public let scopes: AccessScopes
-    /// The token's kinds, keys and expiry; nil for the operator token and without authentication.
+    /// The token's kinds, keys and expiry. `nil` for the operator token, or if authentication is disabled.
     package let grant: AccessGrant?
     /// The token's rate limit in requests per second, or `nil` if it has no limit of its own.
     public var rate: Int? { grant?.rate }
     /// Whether the caller authenticated with a token that has the `operate` or `cluster` scope.
     public var isOperator: Bool { name != nil && !scopes.isDisjoint(with: [.operate, .cluster]) }
 
-    /// Identifies the caller across token renewals: by the token's name or, if it has none, its permissions.
+    /// A caller identifier that stays the same when the token is replaced. It is derived from the token's
+    /// name, or from the permissions of an unnamed token.
     package var identity: String {
         guard let grant else { return name.map { "operator \($0)" } ?? "anonymous" }
         guard grant.name.isEmpty else { return "token \(grant.name)" }

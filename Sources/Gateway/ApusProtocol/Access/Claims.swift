@@ -14,7 +14,7 @@ public struct Claims: Hashable, Sendable {
         init(subject: String, json: [UInt8]) { (self.subject, self.json) = (subject, json) }
     }
 
-    /// Distinguishes the names of JWT callers from the names of stored tokens.
+    /// The prefix of a JWT caller's name, which distinguishes it from the names of stored tokens.
     package static let namePrefix = "jwt:"
 
     private let storage: Storage
@@ -26,8 +26,11 @@ public struct Claims: Hashable, Sendable {
     /// The caller's name: `jwt:` followed by the subject.
     package var callerName: String { Self.namePrefix + subject }
 
-    /// Creates claims for a test of `authorize`.
-    /// - Parameter json: A JSON object with the other claims.
+    /// Creates claims, for example to test an `authorize` function.
+    ///
+    /// - Parameters:
+    ///   - subject: The `sub` claim, which identifies the user.
+    ///   - json: A JSON object with the other claims.
     public init(subject: String, json: String = "{}") { self.init(subject: subject, bytes: Array(json.utf8)) }
 
     package init(subject: String, bytes: [UInt8]) { storage = Storage(subject: subject, json: bytes) }

@@ -31,9 +31,9 @@ package struct KeyPattern: Hashable, Sendable, CustomStringConvertible {
         description = text
     }
 
-    /// Parses a pattern as users write it. `org-1/%` stands for both `org-1` and `org-1/*`.
+    /// Parses a user-supplied pattern, and expands the shorthand `org-1/%` to `org-1` and `org-1/*`.
     ///
-    /// A lone `%` is an invalid escape, so no pattern that earlier releases accepted changes its meaning.
+    /// The shorthand cannot conflict with a valid pattern, because a lone `%` is an invalid escape.
     package static func parse(_ text: String) -> [KeyPattern]? {
         guard text.utf8.suffix(2).elementsEqual("/%".utf8) else { return KeyPattern(text).map { [$0] } }
         let root = String(decoding: text.utf8.dropLast(2), as: UTF8.self)
@@ -65,7 +65,8 @@ package struct KeyPattern: Hashable, Sendable, CustomStringConvertible {
         parts.last.map { $0.allSatisfy(\.isEmpty) && $0.count > 1 } ?? false
     }
 
-    /// Matches by bytes, without Unicode normalization, as key equality does.
+    /// Returns whether `key` matches the pattern. Like key equality, this compares bytes without Unicode
+    /// normalization.
     package func matches(_ key: ActorKey) -> Bool {
         guard key.parts.count == parts.count || matchesRemainingParts && key.parts.count > parts.count else {
             return false

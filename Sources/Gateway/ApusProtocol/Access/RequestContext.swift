@@ -13,7 +13,7 @@ public struct RequestContext: Hashable, Sendable {
     public var name: String?
     /// The claims of the caller's JWT, or `nil` for any other caller.
     public var claims: Claims?
-    /// The user whom the caller's JWT identifies, or `nil` for any other caller.
+    /// The user ID from the JWT's `sub` claim, or `nil` if the caller did not authenticate with a JWT.
     public var subject: String? { claims?.subject }
     /// The scopes that the caller had when the node accepted the request.
     public var scopes: AccessScopes
@@ -52,7 +52,7 @@ public struct ConnectionID: RawRepresentable, Hashable, Sendable, CustomStringCo
 }
 
 extension RequestContext {
-    /// The bits of the first byte, which lists the optional fields that follow.
+    /// Flags in the first byte of the encoding that indicate which optional fields are present.
     private enum Field {
         static let name: UInt8 = 1
         static let connection: UInt8 = 2

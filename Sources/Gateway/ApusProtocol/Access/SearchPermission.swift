@@ -1,8 +1,9 @@
 import ApusBase
 
-/// The actors of a kind that a caller may list and count. The caller's token restricts them further.
+/// The result of `authorizeSearch`: the actors of a kind that a caller may list and count. Any key
+/// restrictions in the caller's token also apply.
 public struct SearchPermission: Hashable, Sendable {
-    /// The keys at and below which the caller may search; nil for all keys.
+    /// The key prefixes that the caller may search, or `nil` to allow all keys.
     private let roots: [ActorKey]?
 
     /// Rejects the search with `access.forbidden`.
@@ -10,12 +11,14 @@ public struct SearchPermission: Hashable, Sendable {
     /// Allows all actors of the kind.
     public static let all: SearchPermission = SearchPermission(roots: nil)
 
-    /// Allows the actor with this key, and all actors whose keys begin with its parts.
+    /// Allows the actor with this key, and all actors that have this key as a prefix. For example, `org-1`
+    /// also allows `org-1/cart`.
     public static func keys(under key: any ActorKeyConvertible...) -> Self {
         Self(roots: [ActorKey(joining: key)])
     }
 
-    /// Allows the actors at and below any of up to 16 keys. An empty list rejects the search.
+    /// Allows the actors whose keys have any of the given keys as a prefix. You can pass up to 16 keys. An
+    /// empty list rejects the search.
     public static func keys(underAnyOf keys: [some ActorKeyConvertible]) -> Self {
         Self(roots: keys.map { ActorKey(joining: [$0]) })
     }

@@ -22,19 +22,19 @@ public struct TraceContext: Hashable, Sendable {
     /// The value of a `traceparent` header that continues the trace.
     public var traceparent: String { "00-\(traceID)-\(parentID)-\(UInt64(flags).hexadecimal(digits: 2))" }
 
-    /// Parses the two headers. Returns `nil` if `traceparent` is invalid, in which case the standard requires
-    /// that both are ignored.
+    /// Parses the `traceparent` and `tracestate` headers. Returns `nil` if `traceparent` is invalid, because
+    /// the standard then requires ignoring both headers.
     public init?(traceparent: String, tracestate: String? = nil) {
         let text = Array(traceparent.utf8.prefix(56))
         let dash = UInt8(ascii: "-")
         guard text.count >= 55, text[2] == dash, text[35] == dash, text[52] == dash,
             let version = Self.parseHex(text[0..<2]), version != 0xFF,
-            // Later versions may append fields.
+            // Allow trailing fields only in versions after 00, which may define them.
             text.count == 55 || (version > 0 && text[55] == dash),
             let high = Self.parseHex(text[3..<19]), let low = Self.parseHex(text[19..<35]), high | low != 0,
             let parent = Self.parseHex(text[36..<52]), parent != 0, let flags = Self.parseHex(text[53..<55])
         else { return nil }
-        // Only the flags "sampled" and "random" are defined. The others must not be passed on.
+        // Keep only the "sampled" and "random" flags. The standard forbids propagating undefined flags.
         (traceHigh, traceLow, self.parent, self.flags) = (high, low, parent, UInt8(flags & 3))
         self.tracestate = tracestate.flatMap(Self.boundedState).flatMap(Self.validEntries)
     }

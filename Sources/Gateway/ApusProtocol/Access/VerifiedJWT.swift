@@ -9,12 +9,13 @@ package struct VerifiedJWT: Sendable {
     package static let bytesMax: Int = 16 << 10
     package static let subjectBytesMax = 255
 
-    /// The permissions. `createdAt` is the `iat` claim, or zero if the token has none.
+    /// The token's permissions. `grant.createdAt` is the `iat` claim, or zero if that claim is missing.
     package var grant: AccessGrant
     package var claims: Claims
-    /// The operations of the `call` scope that the token is restricted to; nil if it has all of them.
+    /// The `call` operations that the token allows, such as `action:add`, or `nil` if all are allowed.
     package var operations: Set<String>?
-    /// Identifies the signing key, which the issuer may withdraw later.
+    /// The ID of the key that signed the token, used to reject the token if the issuer later revokes that
+    /// key.
     package var keyID: UInt64
 
     package init(grant: AccessGrant, claims: Claims, operations: Set<String>?, key: UInt64) {

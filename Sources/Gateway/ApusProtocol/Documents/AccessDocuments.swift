@@ -1,4 +1,5 @@
-/// An access token. Only the response to its creation contains the secret.
+/// The JSON description of an access token. `token` is the secret, and is present only in the response that
+/// creates the token.
 package struct TokenDocument: WireDocument {
     package var id: String = ""
     package var token: String?

@@ -1,6 +1,7 @@
 import ApusBase
 
-/// The description of an actor. Add a new member, also of `RunDocument`, to `Payload(describing:)`.
+/// The JSON description of an actor. If you add a property here or to `RunDocument`, also add it to the
+/// custom encoder in `Payload(describing:)`.
 package struct ActorDocument: WireDocument {
     package var kind: String = ""
     package var key: [String] = []
@@ -27,9 +28,9 @@ package struct RunDocument: WireDocument {
     package var status: RunStatus = .pending
     package var since: Instant = .zero
     package var startedAt: Instant = .zero
-    /// Distinguishes the run from earlier and later runs at the same address.
+    /// The run's ID, which distinguishes it from other runs of the same actor.
     package var id: String?
-    /// The reason why the run is blocked, if it is.
+    /// The reason why the run is blocked, or `nil` if it is not blocked.
     package var reason: String?
     package var waitingFor: String?
     /// A one-sentence explanation of the current status.

@@ -1,8 +1,8 @@
 import ApusBase
 
 extension Payload {
-    /// Returns the same bytes as `init(encoding:)`, without the overhead of `Encodable`. The response to
-    /// every creation contains this document.
+    /// Encodes an actor description. The output is identical to that of `init(encoding:)`, but this fast path
+    /// avoids `Encodable`, because it runs for every actor creation.
     package init(describing actor: ActorDocument) {
         let encoder = DocumentEncoder(depth: 0)
         encoder.bytes.reserveCapacity(512)

@@ -1,8 +1,8 @@
 import ApusBase
 
-/// A JSON document of the protocol. The node that writes it and the clients that read it share the type.
+/// A JSON document in the client protocol. Nodes and clients use the same type to encode and decode it.
 ///
-/// A member that an earlier release does not send must be optional.
+/// New properties must be optional, because nodes of earlier releases do not send them.
 package protocol WireDocument: Codable, Hashable, Sendable {
     init()
 }
@@ -15,7 +15,8 @@ extension WireDocument {
     }
 }
 
-/// A JSON object that has no type of its own. Members keep their order, and `nil` members are omitted.
+/// An ad hoc JSON object, for output that has no `WireDocument` type. Members keep their order, and `nil`
+/// members are omitted.
 package struct JSONMembers: Encodable, ExpressibleByDictionaryLiteral {
     private var pairs: [(String, (any Encodable)?)]
 
@@ -32,7 +33,7 @@ package struct JSONMembers: Encodable, ExpressibleByDictionaryLiteral {
 }
 
 extension Payload {
-    /// Valid JSON that `init(encoding:depth:)` copies unchanged.
+    /// Wraps valid JSON so that `Payload(encoding:depth:)` embeds it without re-encoding it.
     package struct Verbatim: Encodable {
         fileprivate let bytes: [UInt8]
         package func encode(to encoder: any Encoder) { (encoder as? DocumentEncoder)?.bytes += bytes }
@@ -56,7 +57,7 @@ extension ActorAddress {
 }
 
 extension JSONValue {
-    /// An object whose members keep their order, as the value of a document's member.
+    /// Encodes `members` in order as a JSON object, to be nested one level deep in a document.
     package static func ordered(_ members: JSONMembers) -> Self {
         .encoded(Payload(encoding: members, depth: 1).bytes)
     }
@@ -82,7 +83,7 @@ final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
         } else if Value.self == Instant.self, let text = (value as? Instant)?.text {
             encode(text)
         } else if Value.self == JSONValue.self, case .encoded(let json)? = value as? JSONValue {
-            // An invalid or too deeply nested value becomes a string, so that the document stays decodable.
+            // Embed invalid or too deeply nested JSON as a string, so that the document stays decodable.
             let isReadable = Payload(json).validationError(atDepth: outerDepth + depth) == nil
             bytes += isReadable ? json : Payload(textOf: Payload(json)).bytes
         } else if Value.self == [String: Int].self, let counts = value as? [String: Int] {
@@ -101,7 +102,7 @@ final class DocumentEncoder: Encoder, SingleValueEncodingContainer {
 
     func close() { bytes.append(closingBrackets.removeLast()) }
 
-    /// Starts the next member or element.
+    /// Starts the next array element or object member by writing a comma, if needed, and the member's name.
     func beginValue(_ name: String? = nil) -> DocumentEncoder {
         if bytes.last != UInt8(ascii: "{"), bytes.last != UInt8(ascii: "[") {
             bytes.append(UInt8(ascii: ","))

@@ -12,7 +12,7 @@ package struct HistoryDocument: WireDocument {
 package struct EntryDocument: WireDocument {
     package var sequence: UInt64 = 0
     package var path: String = ""
-    /// The components of `path`, if one of them contains a slash.
+    /// The components of `path`. Present only if a component contains a slash, which makes `path` ambiguous.
     package var segments: [String]?
     package var kind: String = ""
     package var at: Instant = .zero
@@ -43,7 +43,7 @@ package struct EntryDocument: WireDocument {
         package init() {}
     }
 
-    /// A branch of a join or a race that has ended.
+    /// A finished branch of a join or a race.
     package struct Branch: WireDocument {
         package var name: String = ""
         package var status: String = ""

@@ -29,6 +29,6 @@ package struct Instant: Hashable, Comparable, Sendable, Codable {
 }
 
 extension UInt64 {
-    /// The time that is this many microseconds after 1970.
+    /// This value interpreted as microseconds since 1970.
     package var instant: Instant { Instant(micros: self) }
 }

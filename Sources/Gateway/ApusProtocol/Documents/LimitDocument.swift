@@ -32,7 +32,8 @@ package struct LimitDocument: WireDocument {
         package var cost: UInt64 = 0
         package var priority: Int?
         package var fairnessKey: String?
-        /// Set if the step holds this limit but has not started, because it is waiting for another limit.
+        /// `true` if the step has acquired this limit but is still waiting for another limit before it can
+        /// start.
         package var awaitsOtherLimit: Bool?
         package init() {}
     }

@@ -1,4 +1,4 @@
-/// Reads parts of JSON without decoding the rest. Each accessor returns `nil` for a value of another type.
+/// Accessors that read part of a JSON value without decoding the rest. They return `nil` on a type mismatch.
 ///
 /// `members`, `allMembers` and the subscript validate the JSON. The other accessors assume valid JSON without
 /// surrounding whitespace, such as the value of a member.
@@ -6,7 +6,7 @@ extension Payload {
     private var rootSlice: JSONSlice { JSONSlice(place: bytes.indices) }
 
     package var string: String? { rootSlice.string(in: bytes.span) }
-    /// A string or an array of strings.
+    /// The value as an array of strings. A single string becomes an array with one element.
     package var strings: [String]? { rootSlice.strings(in: bytes.span) }
     package var integer: UInt64? { rootSlice.integer(in: bytes.span) }
     package var boolean: Bool? { rootSlice.boolean(in: bytes.span) }
@@ -19,12 +19,12 @@ extension Payload {
         try JSONSlice.members(of: bytes.span).mapValues { Payload(Array(bytes[$0.range])) }
     }
 
-    /// The members of an object that are not null.
+    /// The object's non-null members by name, or `nil` if the value is not an object.
     package var members: [String: Payload]? { try? allMembers().filter { $0.value != .null } }
 
     package subscript(name: String) -> Payload? { try? allMembers()[name] }
 
-    /// Selects members of an object, in the given order.
+    /// Returns the object's members with the given names, in the order of `names`.
     package func members(_ names: [String]) -> JSONMembers {
         let all = try? allMembers()
         return JSONMembers(pairs: names.map { ($0, all?[$0]?.verbatim) })
@@ -32,7 +32,7 @@ extension Payload {
 }
 
 extension Collection {
-    /// The collection, or `nil` if it is empty, which omits it from a document.
+    /// The collection, or `nil` if it is empty. Use it to omit an empty collection from a document.
     package var nonEmpty: Self? { isEmpty ? nil : self }
 }
 
@@ -42,7 +42,8 @@ extension Bool {
 }
 
 extension Sequence where Element: Encodable {
-    /// Returns the first elements whose JSON fits into `bytesMax`, and always the first element.
+    /// Returns the longest prefix whose JSON encoding fits in `bytesMax`. The first element is included even
+    /// if it exceeds the limit.
     package func prefix(encodedWithin bytesMax: Int) -> [Element] {
         var (page, bytes): ([Element], Int) = ([], 0)
         for element in self {

@@ -1,4 +1,4 @@
-/// The status of a run. A newer node can report other values than the ones declared here.
+/// The status of a workflow run. Nodes of later releases can report statuses that are not declared here.
 public struct RunStatus: RawRepresentable, Codable, Hashable, Sendable {
     /// The name of the status in the protocol and in filters.
     public let rawValue: String
@@ -12,9 +12,9 @@ public struct RunStatus: RawRepresentable, Codable, Hashable, Sendable {
     public static let running: RunStatus = RunStatus(rawValue: "running")
     /// The run is sleeping until a deadline.
     public static let sleeping: RunStatus = RunStatus(rawValue: "sleeping")
-    /// The run waits for a message, another actor or a limit.
+    /// The run is waiting for a message, another actor or a flow control limit.
     public static let waiting: RunStatus = RunStatus(rawValue: "waiting")
-    /// The run waits for the next attempt of a step.
+    /// A step has failed, and the run is waiting to retry it.
     public static let retrying: RunStatus = RunStatus(rawValue: "retrying")
     /// The run is compensating its steps.
     public static let rollingBack: RunStatus = RunStatus(rawValue: "rollingBack")
@@ -22,15 +22,15 @@ public struct RunStatus: RawRepresentable, Codable, Hashable, Sendable {
     public static let paused: RunStatus = RunStatus(rawValue: "paused")
     /// The run cannot continue with the deployed code.
     public static let stalled: RunStatus = RunStatus(rawValue: "stalled")
-    /// The run has returned.
+    /// The run finished successfully.
     public static let completed: RunStatus = RunStatus(rawValue: "completed")
     /// The run has thrown an error.
     public static let failed: RunStatus = RunStatus(rawValue: "failed")
     /// The run was cancelled.
     public static let cancelled: RunStatus = RunStatus(rawValue: "cancelled")
-    /// The actor's code trapped or blocked a thread too often.
+    /// The node has stopped running the actor, because its code repeatedly trapped or blocked a thread.
     public static let quarantined: RunStatus = RunStatus(rawValue: "quarantined")
-    /// None of the actor's code runs until an operator releases it.
+    /// An operator or a restore has suspended the actor. Its code does not run until an operator releases it.
     public static let parked: RunStatus = RunStatus(rawValue: "parked")
 }
 
