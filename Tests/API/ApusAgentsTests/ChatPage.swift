@@ -15,7 +15,7 @@ struct UIReader {
 
     private(set) var parts: [Part] = []
     private(set) var types: [String] = []
-    /// The longest text that was on display at any time.
+    /// The longest value that `text` has had. It is kept when a step is reset or the reader restarts.
     private(set) var longestText = ""
     private var openPartIndices: [String: Int] = [:]
 
@@ -78,7 +78,7 @@ struct UIReader {
         ToolError("invalid chunk \(chunk) after \(types)")
     }
 
-    /// The content of a stored UI message.
+    /// Returns the parts of a stored UI message, without the `step-start` markers.
     static func content(of message: RawJSON) -> [Part] {
         (message["parts"]?.elements ?? []).map {
             Part(
@@ -89,7 +89,7 @@ struct UIReader {
     }
 }
 
-/// A browser that talks to the chat `support/a` over HTTP.
+/// Simulates a browser that uses the chat actor `support/a` over HTTP.
 struct ChatPage: Sendable {
     let base: String
 
@@ -107,7 +107,8 @@ struct ChatPage: Sendable {
         return ["id": "chat", "trigger": "submit-message", "messages": [message]]
     }
 
-    /// Reads one response into `reader`, and returns whether it was complete.
+    /// Sends `call` and feeds the streamed chunks to `reader`. Returns whether the stream ended with
+    /// `[DONE]`.
     @discardableResult
     func read(
         _ call: HTTPCall, into reader: inout UIReader, onChunk: (UIReader) async throws -> Void = { _ in }

@@ -9,7 +9,8 @@ import Testing
 
 @testable import ApusTesting
 
-/// A chat with real providers against the strict server, which also verifies each returned signature.
+/// A chat that uses the real OpenAI or Anthropic client against a mock model server. The server validates
+/// each request, including the reasoning signatures that the client sends back.
 private struct Scenario {
     let server: ScriptedModelServer
     let node: TestNode<Shop>
@@ -34,7 +35,8 @@ private struct Scenario {
         node = try await TestNode(model: model) { $0.effects = effects }
     }
 
-    /// Sends the prompt with tools, and approves its refund as soon as the page shows the request.
+    /// Sends the prompt that triggers tool calls, and approves the refund call when its approval request
+    /// arrives.
     func promptAndApprove() async throws -> UIReader {
         _ = try await node.chat.prompt(Prompt("work", id: "m"))
         return try await ChatPage(node).follow("m") { reader in
@@ -47,7 +49,8 @@ private struct Scenario {
         }
     }
 
-    /// Checks the guarantees for the first exchange, and that the conversation can continue.
+    /// Checks that the streamed answer, the stored answer and the tools' effects agree, and that the chat
+    /// answers another prompt. Then stops the node and the server.
     func verify(_ reader: UIReader, _ when: Comment) async throws -> Exchange {
         let exchange = try await node.exchange("m")
         let stored = try await ChatPage(node).storedContent("m")
@@ -75,7 +78,7 @@ private struct Scenario {
 
 @Suite("The guarantees of a chat", .timeLimit(.minutes(5)))
 struct GuaranteeTests {
-    /// Runs the first answer with a crash after each of its records, and verifies the guarantees.
+    /// Runs `answer` repeatedly, crashing the node one record later each time, and verifies each run.
     private func crashingAfterEachRecord(
         _ answer: (Scenario) async throws -> UIReader, check: (UIReader, Exchange, Comment) -> Void
     ) async throws {
@@ -110,7 +113,7 @@ struct GuaranteeTests {
     @Test("The chat guarantees hold with a stop after each record")
     func guaranteesHoldAfterStop() async throws {
         var statuses: [AnswerStatus] = []
-        // The first record creates the actor and the second stores the prompt.
+        // Start at record 2, which stores the prompt. Before that, there is no answer to stop.
         for records in 2..<200 where statuses.last != .completed {
             let scenario = try await Scenario(api: records % 2 == 0 ? "anthropic" : "openai")
             let instance = scenario.node.restartableHost.instance

@@ -3,7 +3,8 @@ import ApusClient
 import ApusTesting
 import Synchronization
 
-/// The effects of the test agent's tools, deduplicated as a real service would.
+/// Records the side effects of the test agent's tools. Like a real service, it ignores repeated idempotency
+/// keys.
 final class Effects: Sendable {
     private let names = Mutex<[String]>([])
     private let keys = Mutex<Set<String>>([])
@@ -84,7 +85,7 @@ extension TestNode<Shop> {
 
     var chat: ActorReference<Support> { client.support("a") }
 
-    /// Sends a prompt, and returns its exchange when the run has nothing left to do.
+    /// Sends a prompt, waits until the run is idle, and returns the prompt's exchange.
     @discardableResult
     func ask(_ prompt: Prompt) async throws -> Exchange {
         let id = try await chat.prompt(prompt)

@@ -80,7 +80,7 @@ struct ToolTests {
 
         for (id, code) in [
             (ids[0], "approval_closed"), ("call-9-9-9", "unknown_approval"), ("x", "unknown_approval"),
-            // A stale ID, as if from the call at the same position before a restore.
+            // IDs with the right position but a wrong or missing suffix, like those issued before a restore.
             (ids[0] + "0", "unknown_approval"), ("call-1-1-0", "unknown_approval"),
         ] {
             let error = await #expect(throws: ActorError.self) {

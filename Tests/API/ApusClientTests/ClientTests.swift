@@ -10,7 +10,7 @@ import Testing
 @testable import ApusClient
 
 func counter(_ key: String) -> ActorAddress {
-    // The kind and the keys in these tests are within the limits.
+    // `try!` is safe because these tests use only valid kinds and keys.
     ActorAddress(kind: try! ActorKind("counter"), key: try! ActorKey([key]))
 }
 

@@ -51,7 +51,8 @@ private struct Callers: Registry {
 
 @Suite("HTTP cancellation", .timeLimit(.minutes(2)))
 struct CancellationTests {
-    /// Each step times out at about the time of its response, or one of its concurrent calls fails.
+    /// Cancels calls in two ways. If `isGroup` is true, a failing call cancels the others in its task group.
+    /// Otherwise, the step times out just as the response arrives.
     @Test("W15: 1,000 steps all finish, whenever their calls are cancelled", arguments: [false, true])
     func stepsFinishDespiteCancellation(isGroup: Bool) async throws {
         let world = try await OutsideWorldServer.start(port: 0)

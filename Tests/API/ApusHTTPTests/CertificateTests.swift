@@ -21,7 +21,8 @@ private final class NoContentHandler: ChannelInboundHandler {
     }
 }
 
-/// Confirms a `CONNECT` request, so that the server behind this handler is also the proxy.
+/// Accepts a `CONNECT` request and passes later data through, so that one test server acts as both proxy and
+/// origin.
 private final class ProxyConnectHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     private var request: String = ""
@@ -36,7 +37,8 @@ private final class ProxyConnectHandler: ChannelInboundHandler {
 
 @Suite("Server certificates", .timeLimit(.minutes(2)))
 struct CertificateTests {
-    /// Returns whether two requests to `localhost`, or through a proxy to `proxiedHost`, succeed.
+    /// Starts a TLS server with the certificate `identity`, and returns whether two requests to it succeed.
+    /// They go through a proxy to `proxiedHost` if it is set, and directly to `localhost` otherwise.
     private func isAccepted(
         _ identity: TestCertificate, over protocolName: String, environment: [String: String],
         proxiedHost: String? = nil
@@ -73,7 +75,7 @@ struct CertificateTests {
                 let reason)
             {
                 #expect(reason == TLSProblem.wrongHostMessage)
-                // A rejected connection closes a moment later, which must not disturb its pool.
+                // Wait for the rejected connection to close, to check that the pool still works afterward.
                 try await Task.sleep(for: .milliseconds(20))
             }
         }
@@ -97,7 +99,7 @@ struct CertificateTests {
 
     @Test("Through a proxy, a certificate must name the URL's host", arguments: ["http/1.1", "h2"])
     func proxiedCertificateMustNameHost(protocolName: String) async throws {
-        // This form of a loopback address does not bypass the proxy.
+        // Use the IPv4-mapped form of the loopback address, because the usual forms bypass the proxy.
         let address = "[::ffff:7f00:1]"
         let cases = [
             (address, "IP:::ffff:7f00:1", true), (address, "IP:127.0.0.1", false),

@@ -61,7 +61,7 @@ struct NginxTests {
     func arrivedResponseIsDelivered(version: String) async throws {
         try await withNginx(version) { (server) async throws in
             let whole = try await server.send("GET", "/page.html")
-            // nginx weakens the entity tag of a response that it compresses.
+            // A weak ETag shows that nginx compressed the response.
             #expect(whole.header("ETag")?.hasPrefix("W/") == true && whole.header("Content-Encoding") == nil)
             #expect(whole.text == Self.page)
             #expect(try await server.send("HEAD", "/page.html").header("Content-Length") == "500000")

@@ -17,7 +17,7 @@ struct OutageTests {
         ("agent", "prompts", #"{"content":"hello"}"#), ("orderProcessor", nil, ""),
     ]
 
-    /// The services are either unreachable or return errors.
+    /// - Parameter outage: "gone" stops the mock services, and "failing" makes them return 503.
     @Test("Runs survive an hour-long service outage", arguments: ["gone", "failing"])
     func runsSurviveHourLongServiceOutage(kind outage: String) async throws {
         let world = try await OutsideWorldServer.start(port: 0)
@@ -45,7 +45,7 @@ struct OutageTests {
                 }
             }
             for (kind, _, _) in Self.programs {
-                // Each attempt of a model call is a step of its own, with a sleep before it.
+                // The agent retries a model call with a sleep and a new step, so its status is "sleeping".
                 let waiting = kind == "agent" ? "sleeping" : "retrying"
                 #expect(try await node.describe(kind, "a").status == waiting, "\(kind)")
             }

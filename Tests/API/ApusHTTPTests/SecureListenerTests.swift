@@ -76,7 +76,7 @@ struct SecureListenerTests {
                 HTTPCall("GET", "http://127.0.0.1:\(port)/healthz"))
         }
 
-        // The first renewal finds the certificate expired, and the second finds it not valid yet.
+        // The new certificate is ignored if it has expired (in 31 days) or is not yet valid (yesterday).
         for days in [31.0, -1] {
             try put(second)
             certificate.reloadIfChanged(logger(), now: Date().timeIntervalSince1970 + days * 86_400)

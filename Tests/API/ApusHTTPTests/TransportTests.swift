@@ -23,7 +23,7 @@ func withServer(
 
 @Suite("HTTP transport", .timeLimit(.minutes(2)))
 struct TransportTests {
-    /// Responds to `/302?URL` with that redirect, and to any other path with 200.
+    /// Responds to `/STATUS?URL` with a redirect of that status to the URL, and to any other path with 200.
     private let redirectHandler: StubHTTPServer.Handler = { request, response in
         let parts = request.target.dropFirst().split(separator: "?", maxSplits: 1)
         guard parts.count == 2, let status = Int(parts[0]) else { return try await response.send() }

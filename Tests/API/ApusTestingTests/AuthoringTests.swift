@@ -50,7 +50,8 @@ private struct Appointment: DurableActor {
 
 private struct Practice: Registry { let appointment = Appointment() }
 
-/// Kinds whose declarations would be ignored. They are not private, so that name lookup can find them.
+/// Kinds with misnamed or mistyped declarations, which cause startup warnings. They are not private, because
+/// the check finds their methods by symbol lookup.
 enum IgnoredDeclarations {
     struct Misnamed: DurableActor {
         struct Input: Codable, Sendable { var count = 0 }

@@ -8,7 +8,8 @@ import Testing
 @testable import ApusRuntime
 @testable import ApusTesting
 
-/// Returns bytes whose period does not divide the chunk size, so that a misplaced chunk is noticed.
+/// Returns `count` bytes of a repeating pattern. The pattern's length does not divide the chunk size, so a
+/// misplaced chunk changes the content.
 private func content(_ count: Int) -> [UInt8] {
     var bytes = Array(UInt8(0)...250)
     while bytes.count < count { bytes += bytes }

@@ -97,13 +97,13 @@ struct ChangedTypeTests {
     @Test("Messages and calls wait for code that has their kind and decodes them", arguments: [false, true])
     func messagesWaitForCompatibleCode(lacksKind: Bool) async throws {
         let node = try await TestNode(Post<String>())
-        // The messages stay in their outboxes until the deploy.
+        // Pause delivery, so that the messages stay in the senders' outboxes until the deploy.
         _ = await node.restartableHost.instance.host.pauseIncomingMessages(for: .seconds(60))
         for key in Author.keys {
             try await node.client.author(key).create()
             while try await node.client.author(key).snapshot().run?.status == "running" { await Task.yield() }
         }
-        // The second owner repeats the stored calls.
+        // Deploy twice, so that the stored calls are also retried after a restart.
         for _ in 1...2 {
             if lacksKind {
                 try await node.deploy(switchingTo: AuthorOnly()).settle()

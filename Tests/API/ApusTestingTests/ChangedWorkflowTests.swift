@@ -116,7 +116,8 @@ struct ChangedWorkflowTests {
         #expect(try await node.settledSnapshot().run?.status == "completed")
     }
 
-    /// Handles one of three items, deploys other items, and handles the rest.
+    /// Starts a `forEach` over `old`, completes one branch, and then deploys a workflow that iterates over
+    /// `new`. Returns the item names in processing order, followed by the results or by "stalled".
     private func fanOut<Old: Sendable, New: Sendable>(
         _ old: [Old], _ oldName: @escaping @Sendable (Old) -> String, _ new: [New],
         _ newName: @escaping @Sendable (New) -> String, isInterrupted: Bool = false
@@ -137,7 +138,7 @@ struct ChangedWorkflowTests {
         let node = try await Node.running(body(old, oldName))
         try await node.job.send(true, to: \.go)
         try await node.settle()
-        // The deploy is a crash, which interrupts the run unless its actor has hibernated.
+        // A deploy crashes the test node. To avoid interrupting the run, let the actor hibernate first.
         if !isInterrupted { try await node.advance(by: .minutes(1)) }
         try await node.changeWorkflow(to: body(new, newName))
         for _ in 0..<2 { try await node.job.send(true, to: \.go) }

@@ -99,9 +99,10 @@ struct Lounge: DurableActor {
     }
 }
 
-/// Collects the departures from all lounges. It accepts no connections.
+/// Records the disconnections that `Lounge` actors report. It accepts no connections itself.
 struct Porter: DurableActor {
-    // An actor that was written before connections existed may use these names for its own types.
+    // Checks at compile time that an actor's own types with these names do not clash with the connections
+    // API.
     private enum ConnectionState {}
     private enum ConnectionParameters {}
     private enum PresenceState {}
@@ -123,7 +124,7 @@ struct Lounges: Registry {
     let porter = Porter()
 }
 
-/// One tab of a user, connected to the lounge `a`.
+/// Simulates one of a user's browser tabs, connected to the actor `lounge/a`.
 final class UserTab {
     let user: TestUser<Lounges>
     let connection: ClientConnection<Lounge>
@@ -144,7 +145,8 @@ final class UserTab {
         return received
     }
 
-    /// Waits until this client's presence shows exactly these moods.
+    /// Waits until the presence that this client has received equals `moods`, which maps users to their
+    /// moods.
     func waitForPresence(_ moods: [String: String]) async throws {
         for try await presence in connection.presenceUpdates where presence.mapValues(\.mood) == moods {
             return

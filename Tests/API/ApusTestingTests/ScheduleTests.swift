@@ -69,7 +69,7 @@ private struct Clerk: DurableActor {
         let isOpen = Query<Bool> { $0.state.isOpen }
     }
 
-    /// The time of day in UTC.
+    /// Formats `time` in UTC without its year and seconds, such as "03-26T14:00".
     static func timeOfDay(_ time: Timestamp?) -> String {
         time.map { String(Date($0).formatted(.iso8601).dropFirst(5).prefix(11)) } ?? "no time"
     }

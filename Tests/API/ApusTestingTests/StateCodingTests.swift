@@ -22,7 +22,8 @@ private struct Board: DurableState {
 
 @Suite("Stored state and changed types")
 struct StateCodingTests {
-    /// Loads a state, applies one turn, and returns the stored JSON. Both texts use single quotes.
+    /// Decodes `stored`, applies `change`, and returns the JSON that would be stored. For readability, the
+    /// input and the result use single quotes.
     private func jsonAfterTurn<State: DurableState>(
         _ stored: String, _ change: (inout State) -> Void
     ) throws -> String {
@@ -34,7 +35,8 @@ struct StateCodingTests {
         return String(decoding: bytes, as: UTF8.self).replacing("\"", with: "'")
     }
 
-    /// Returns each item's name, followed by its unread tag.
+    /// Applies `change` to `stored`, and returns each stored item's name followed by its `tag`, a property
+    /// that `Item` does not decode.
     private func tags(_ stored: String, _ change: (inout Board) -> Void) throws -> [String] {
         try jsonAfterTurn(stored, change).matches(of: #/'name':'(\w+)'(?:,'tag':(\d))?/#).map {
             "\($0.1)\($0.2 ?? "")"

@@ -9,7 +9,7 @@ private let story = DurableStream<String>("story")
 private let log = DurableStream<String>("log", bytesMax: 2_000, retention: .minutes(5))
 private let bulk = DurableStream<String>("bulk")
 
-/// Lets a test decide when an attempt continues.
+/// Blocks a step attempt until the test calls `open()`.
 private final class Gate: Sendable {
     private let isOpen = Atomic<Bool>(false)
 
@@ -86,7 +86,7 @@ private struct Author: DurableActor {
     }
 }
 
-/// A kind without a run.
+/// An actor without a workflow, which writes to a stream from its turns.
 private struct Diary: DurableActor {
     struct Actions: Declarations {
         let add = Action<[String], NoOutput> { turn, lines in for line in lines { turn.append(line, to: log) }
@@ -119,7 +119,7 @@ private struct Reader {
 
     init(_ events: StreamEvents<String>) { iterator = events.makeAsyncIterator() }
 
-    /// Reads up to the next occurrence of a value, or to the end.
+    /// Reads events up to and including the next `value`. If `value` is nil, reads to the end of the stream.
     mutating func read(through value: String? = nil) async throws {
         while let event = try await iterator.next() {
             contents.events.append(event)

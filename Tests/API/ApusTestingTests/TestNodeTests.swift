@@ -84,7 +84,7 @@ struct TestNodeTests {
         #expect(try await answer == "shipped")
         try await node.advance(by: .days(10))
         #expect(try await node.client.drip("a").sent() == 3)
-        // Compare as a set, because an effect is repeated if its record was lost.
+        // Compare as a set, because a step sends its mail again if a crash loses its result.
         #expect(Set(mail.sent) == ["welcome", "tips", "offer"])
         await node.stop()
     }
@@ -169,7 +169,7 @@ struct TestClusterTests {
         }
         #expect(try await answer == "shipped")
         for name in names { #expect(try await cluster.client.drip(name).sent() == 3) }
-        // Compare as a set, because an effect is repeated if its record was lost.
+        // Compare as a set, because a step sends its mail again if a crash loses its result.
         #expect(Set(mail.sent) == ["welcome", "tips", "offer"])
         await cluster.stop()
     }

@@ -105,8 +105,10 @@ struct BulkManagementTests {
         }
     }
 
-    /// Restarts all waiting parcels, and loses the response for the second one.
-    /// - Parameter meanwhile: runs before the client notices the loss.
+    /// Restarts the runs of all waiting `Parcel` actors through a proxy that drops the second actor's
+    /// response.
+    ///
+    /// `meanwhile` runs after that restart, before the client detects the lost response.
     private func restartLosingResponse(
         _ direct: Client<Depot>, _ node: NodeConnection, meanwhile: () async throws -> Void = {}
     ) async throws -> SteeringReport {

@@ -10,7 +10,7 @@ import Logging
 import NIOHTTP1
 import Testing
 
-/// A chat room whose users are the names of stored tokens.
+/// A chat room that identifies each user by the name of their access token.
 private struct Room: DurableActor {
     struct Line: Codable, Sendable, Equatable { var user: String, text: String }
     struct ConnectionPresence: Codable, Sendable {}
@@ -97,7 +97,8 @@ struct ConnectionNodeTests {
             try await anns.signal(\.typing, true)
             var signals = bobs.signals(\.typing).makeAsyncIterator()
             #expect(try await signals.next()?.user == "ann")
-            // Hibernation may write a record if the machine stalls, and then the actor is no longer awake.
+            // The signal must not write a record. Allow one if the actor has hibernated in the meantime,
+            // which can happen on a slow machine.
             let (after, description) = (try await records(), try await send(.GET, "/actors/room/a", to: node))
             #expect(after == before || description.contains(#""awake":false"#))
 

@@ -27,7 +27,7 @@ private struct Shelf<Value: Codable & Sendable & LosslessStringConvertible, Loop
         case "state": turn.state.value = value
         case "message": turn.send(value, to: \.unread)
         case "schedule": turn.schedule(after: .days(1)) { $0.remind(value) }
-        // The first iteration must end, so that the loop stores its state.
+        // Send a message that ends the first iteration, so that the loop stores its state.
         case "loop": turn.send(false, to: \.stop)
         case "rows": try turn.db.execute("INSERT INTO books VALUES (1), (1)")
         default: break
@@ -68,7 +68,7 @@ struct DeployCheckTests {
         }
         await client.close()
         let (backups, copy) = ("\(directory)/backups", "\(directory)/copy")
-        // Backup commands change the umask, which other tests in this process share.
+        // Save the umask to restore it later. Backup commands change it for every test in this process.
         let mask = umask(0o077)
         for arguments in [
             ["create", "--to", backups, "--node", "127.0.0.1:\(node.port)"],

@@ -25,7 +25,7 @@ private struct Kitchen: Registry {
     let oven = Oven()
 }
 
-/// Keeps every value that is reported, by series.
+/// A metrics backend that records every reported value, keyed by label and dimensions.
 private final class RecordingMetrics: MetricsFactory {
     private final class Handler: CounterHandler, RecorderHandler, TimerHandler {
         let values = Mutex<[Double]>([])
@@ -67,7 +67,7 @@ private final class RecordingMetrics: MetricsFactory {
 struct EmbeddedMonitoringTests {
     private let folder = FileManager.default.temporaryDirectory.appendingPathComponent("apus-\(UUID())").path
 
-    /// Sends six actions, of which one fails, to two actors whose runs have one step each.
+    /// Calls `bake` six times on two actors, and waits for both runs to finish. One of the calls fails.
     private func bake(at node: EmbeddedNode) async throws {
         let client = try Client(Kitchen.self, node: node.address)
         for (key, count) in [("hot", 1), ("hot", 2), ("hot", 3), ("hot", 4), ("cold", 1)] {
@@ -83,7 +83,7 @@ struct EmbeddedMonitoringTests {
         defer { try? FileManager.default.removeItem(atPath: folder) }
         let node = try await ApusNode.start(Kitchen(), .init(data: folder, port: 0))
         try await bake(at: node)
-        // Request this first, because the rates cover only 10 seconds.
+        // Query `/busiest` first, because it reports only the last 10 seconds.
         let load = try JSONDecoder().decode(
             LoadDocument.self, from: Data(try await HTTP.get("\(node.address)/busiest?limit=1").body))
         let lines = String(decoding: try await HTTP.get("\(node.address)/metrics").body, as: UTF8.self)
@@ -119,7 +119,7 @@ struct EmbeddedMonitoringTests {
         #expect(metrics["apus_step_duration_seconds node=a kind=oven"].count == 2)
         #expect(metrics["apus_actors_created_total node=a"].reduce(0, +) == 2)
         #expect(metrics["apus_disk_size_bytes node=a"].last ?? 0 > 0)
-        // The stop has released the data directory.
+        // Start another node to check that the shutdown unlocked the data directory.
         try await ApusNode.start(Kitchen(), configuration).stop()
     }
 }

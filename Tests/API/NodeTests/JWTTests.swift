@@ -86,7 +86,8 @@ struct JWTTests {
         await provider.stop()
     }
 
-    /// Repeats the request while the node cannot load the key set, which happens only on a stalled machine.
+    /// Sends a request with `token`. Retries on 503, which the node returns if a slow machine delays loading
+    /// the key set.
     private func sendRequest(
         _ node: EmbeddedNode, _ token: String, _ path: String = "ann/actions/who", method: String = "POST"
     ) async throws -> HTTPAnswer {

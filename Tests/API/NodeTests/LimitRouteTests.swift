@@ -62,7 +62,7 @@ struct LimitRouteTests {
             let own = text(try await tenant.get("/actors/invoice/b"))
             #expect(own.contains("a slot of limit") && !own.contains("invoice/a"))
             await #expect(throws: OperatorFailure.self) { try await tenant.get(Self.path) }
-            // The limit's own address is not an actor, even for an operator.
+            // Even an operator cannot call the limit through the `/actors` routes.
             await #expect(throws: OperatorFailure.self) {
                 try await node.send(
                     .POST, "/actors/apus-limit/b/actions/override", Array(#"{"concurrency":9}"#.utf8))

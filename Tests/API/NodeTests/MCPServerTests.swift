@@ -66,7 +66,7 @@ struct MCPServerTests {
         return try http.decode(Made.self, from: await http.send(.POST, "/access", Array(grant.utf8))).token
     }
 
-    /// Returns the status and the body of the response.
+    /// Posts `body` to `/mcp`, and returns the response's status and body, separated by a space.
     private func post(
         _ body: String, _ port: Int, token: String = operatorToken, headers: [(String, String)] = []
     ) async throws -> String {

@@ -65,7 +65,7 @@ struct StreamRouteTests {
         #expect(try await get(Self.poemPath, at: node, lastEventID: offsets[1]).lines == Array(all[4...]))
         #expect(try await get(Self.poemPath + "?from=\(offsets[1])", at: node).lines == Array(all[4...]))
         #expect(try await get(Self.poemPath + "?from=latest", at: node).lines == Array(all[8...]))
-        // This status stops an EventSource from reconnecting.
+        // After the last event, the response is 204, which stops an `EventSource` from reconnecting.
         #expect(
             try await get(Self.poemPath + "?from=oldest", at: node, lastEventID: offsets[4]).status == 204)
         let statuses = [

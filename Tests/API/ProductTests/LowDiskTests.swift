@@ -3,7 +3,8 @@ import NIOHTTP1
 import Testing
 
 struct LowDiskTests {
-    /// With three replicas, the node that is low on disk stores every partition and owns only some.
+    /// With three replicas, the node that is low on disk stores every partition, so it also affects the
+    /// partitions that other nodes own.
     @Test("A replica that is low on disk makes every owner reject new data")
     func aReplicaThatIsLowOnDiskMakesEveryOwnerRejectNewData() async throws {
         let deployment = try Deployment(nodes: 3, idleTimeout: .seconds(1))

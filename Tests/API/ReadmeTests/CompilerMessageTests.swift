@@ -5,7 +5,8 @@ import Testing
 private struct Mistake {
     let members: String
     let message: String
-    /// Whether the message names the mistake. Otherwise the troubleshooting page must list it.
+    /// Whether the compiler's message explains the mistake by itself. If not, the troubleshooting page must
+    /// list the message.
     var isClear: Bool = false
 
     static func inRun(_ body: String, _ message: String, isClear: Bool = false) -> Mistake {
@@ -123,7 +124,7 @@ struct CompilerMessageTests {
             encoding: .utf8)
         for (line, mistake) in zip(2..., mistakes) {
             let messages = output.split(separator: "\n").filter { $0.contains("Mistakes.swift:\(line):") }
-            // A mistake that compiles has only warnings.
+            // Use the first error, or the warnings if the mistake compiles.
             let first: String = messages.first { $0.contains("error:") }.map(String.init) ?? messages.joined()
             // For some mistakes, the compiler's message varies between runs. The page's row lists each form.
             let row = page.split(separator: "\n").first { !mistake.isClear && $0.contains(mistake.message) }

@@ -9,7 +9,8 @@ import Foundation
 struct Page {
     /// The page's path, relative to the repository root.
     let path: String
-    /// The unmarked blocks, with every other line blank so that diagnostics have the page's line numbers.
+    /// The page's lines, blanked except for unmarked code blocks, so that diagnostics have the page's line
+    /// numbers.
     private(set) var examples: [String] = []
     private(set) var files: [String: String] = [:]
     private(set) var excerpts: [String] = []
@@ -48,7 +49,8 @@ struct Page {
         }.joined(separator: "\n")
     }
 
-    /// The README, the manual and the DocC articles. Decision records quote code as it was at the time.
+    /// Returns the README, the manual and the DocC articles. Decision records are skipped, because they may
+    /// quote outdated code.
     static func all() throws -> [Page] {
         let paths = try ["docs", "Sources/API"].flatMap { folder in
             try FileManager.default.subpathsOfDirectory(

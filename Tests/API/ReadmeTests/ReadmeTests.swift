@@ -63,7 +63,7 @@ struct ReadmeTests {
         }
     }
 
-    /// The server needs Hummingbird, so only `make guide` builds it.
+    /// Skips the tutorial's `Server` target, which depends on Hummingbird. `make guide` builds it.
     @Test("The tutorial's library and tests compile")
     func theTutorialsLibraryAndTestsCompile() throws {
         let folder = try Folder()

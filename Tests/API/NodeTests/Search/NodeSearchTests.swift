@@ -25,7 +25,7 @@ private struct Account: DurableState {
 
 private struct Declined: Error {}
 
-/// The first release of the kind, without attributes.
+/// An earlier version of `Invoice`, without search attributes.
 private struct PlainInvoice: DurableActor {
     typealias State = Account
     struct Actions: Declarations { let set = Action<Account, NoOutput> { $0.state = $1 } }
@@ -54,7 +54,8 @@ private struct Payment: DurableActor {
     }
 }
 
-/// A later release, whose new attributes trap or cannot be indexed for some states.
+/// A later version of `Invoice`. `size` traps for a negative total, and `ratio` cannot be indexed for a total
+/// of 0.
 private struct RatedInvoice: DurableActor {
     typealias State = Account
     struct Actions: Declarations { let set = Action<Account, NoOutput> { $0.state = $1 } }

@@ -48,7 +48,8 @@ private struct Sample {
     }
 }
 
-/// A state store with random actors, and the same actors as samples.
+/// A state store filled with random actors. `samples` mirrors its contents, to compute the expected search
+/// results.
 private final class Population {
     static let partitionCount = 2
     static let now: UInt64 = 100_000_000
@@ -85,7 +86,8 @@ private final class Population {
 
     private func pick<Item>(_ items: [Item]) -> Item { items[Int(random.next() % UInt64(items.count))] }
 
-    /// Creates, changes and destroys actors, and waits until the state store has applied that.
+    /// Makes `count` random changes that create, update or destroy actors, and waits until the state store
+    /// has applied them.
     func applyRandomChanges(_ count: Int) async throws {
         for _ in 0..<count {
             let parts = [pick(["", "a", "a\0", "ab", "é"]), "\(pick(Array(0..<40)))"]
@@ -128,7 +130,7 @@ private final class Population {
         }
         samples[address] = sample
         if old != nil, pick([true, false, false, false]) {
-            // An actor is deleted at once, or becomes a tombstone that is deleted later.
+            // Destroy the actor. In half of the cases, write a tombstone first.
             (sample.status, samples[address]) = (.destroyed, nil)
             if pick([true, false]) {
                 append(
@@ -161,7 +163,7 @@ private final class Population {
         return found
     }
 
-    /// Follows the pages of a search to its end.
+    /// Returns the addresses from all pages of the search.
     func list(_ search: ActorSearch) throws -> [ActorAddress] {
         var (search, all) = (search, [ActorAddress]())
         while true {

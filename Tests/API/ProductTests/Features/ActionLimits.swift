@@ -1,12 +1,13 @@
 import Apus
 import ApusCLI
 
-/// Actions just below and above a size limit. An acknowledged action survives a crash; a rejected one gets a
-/// typed error and changes nothing.
+/// Calls actions that write data just below or above a size limit. An acknowledged action must survive a
+/// crash. A rejected action must return a typed error and change nothing.
 struct ActionLimits: Feature {
     enum Limit: String, Codable, CaseIterable {
         case state, scheduleInput, scheduleCount, message, messageCount, messageBytes, databaseChange
-        /// Values that are each within their limit and together reach the limit of a journal record.
+        /// The size limit of a journal record, reached with many schedules or events that are each within
+        /// their own limit.
         case recordOfSchedules, recordOfEvents
     }
 
@@ -26,7 +27,8 @@ struct ActionLimits: Feature {
     mutating func perform(_ operation: Operation, on actor: TestActor) async throws {
         guard case .write(let id, let limit, let isAbove) = operation, actor.acceptsActions else { return }
         let response = try await actor.post("actions/perform", Call(Self.self, operation).json)
-        // With connections, an event is stored a second time, in their replay log.
+        // If clients are connected, the replay log stores each event again, so the record may exceed the
+        // limit anyway.
         let isDoubled = limit == .recordOfEvents && actor.model(of: Connections.self).hasClients
         try verify(
             response.isSuccess || isAbove || isDoubled, "a value below a limit is accepted",

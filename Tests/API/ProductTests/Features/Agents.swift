@@ -5,8 +5,8 @@ import ApusAgents
 struct Agents: Feature {
     enum Operation: Codable { case generate(Int) }
 
-    /// Calls `remember` with the prompt's number, and then repeats the result. If the MCP tool `echo` is
-    /// offered, the number passes through it first.
+    /// A fake model that calls `remember` with the number in the prompt, and answers with the tool's result.
+    /// If the MCP tool `echo` is available, the model first passes the number through it.
     private struct Model: ChatModel {
         func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse {
             var call = ToolCall(id: "1", name: "remember", arguments: request.messages.last?.text ?? "")

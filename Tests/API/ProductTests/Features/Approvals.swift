@@ -6,11 +6,11 @@ struct Approvals: Feature {
         case start(Int)
         /// Approves or stops the job that was started last.
         case approve, stop
-        /// An approval that no job waits for.
+        /// Sends an approval for the given ID, which belongs to no job.
         case approveOther(Int)
-        /// The job in which another actor replies to the request.
+        /// A job that the `replier` actor runs to reply to an approved job's request.
         case reply
-        /// A job that collects the approvals which no job has taken.
+        /// Enqueues a job that consumes leftover approvals as a batch.
         case collect
     }
 
@@ -19,11 +19,12 @@ struct Approvals: Feature {
     private var approvedJobs: Set<Int> = []
     /// The jobs whose stop was acknowledged before their approval.
     private var stoppedJobs: Set<Int> = []
-    /// Whether the expected values are exact. They become inexact after a command or a restore that may
-    /// repeat jobs or requeue messages.
+    /// Whether `check` can rely on `approvedJobs` and `stoppedJobs`. False after a management command or an
+    /// actor restore, which may repeat jobs or requeue messages.
     private var isExact = true
 
-    /// Whether an approval job was started, so that the run also consumes messages other than jobs.
+    /// Whether this feature has enqueued a job. If so, the run also consumes messages from queues other than
+    /// `jobs`.
     var isUsed: Bool { lastJob != nil }
 
     static var targets: [String] { ActorKeys.workers }

@@ -3,23 +3,26 @@ import ApusRuntime
 import Foundation
 import PythonPrograms
 
-/// `apus backup create`, the continuous backup, `apus backup restore` and `apus actors restore`.
+/// Tests `apus backup create`, continuous backup, `apus backup restore` and `apus actors restore`.
 struct Backups: Feature {
     enum Operation: Codable {
         case create, restoreAll
         /// Creates a backup in S3. Later backups go there too.
         case createInBucket
-        /// Selects the current time of the continuous backup for the next restores.
+        /// Flushes the continuous backup, and makes the current time the target of later point-in-time
+        /// restores.
         case markTime
         /// Restores one actor, selected by this index modulo the number of actors in the backup.
         case restoreActor(Int)
-        /// Backs up another, empty deployment into a copy of the folder, with `--keep 1`.
+        /// Checks that `--keep 1` does not delete this cluster's backups when another cluster backs up to the
+        /// same folder.
         case pruneFromOtherCluster
     }
 
     private struct Backup {
         let folder: String
-        /// The options that select the S3 server, or the time and key of the continuous backup.
+        /// Extra command-line options: the S3 settings, or the target time and key file of a point-in-time
+        /// restore.
         let options: [String]
         let models: [String: ActorModel]
         /// The keys of the actors that can be restored individually.
@@ -99,9 +102,10 @@ struct Backups: Feature {
         let before = try FileManager.default.subpathsOfDirectory(atPath: copy)
         let other = try Deployment(nodes: 1, idleTimeout: .seconds(1))
         try await other.bootstrap()
-        // Backups are named after the second in which they finish.
+        // Wait so that the new backup gets a later name. Names are timestamps with a resolution of one
+        // second.
         try await Task.sleep(for: .seconds(1))
-        // The command may reject the folder.
+        // Ignore errors, because rejecting another cluster's folder is also acceptable.
         try? await world.runCLI(["backup", "create", "--to", copy, "--keep", "1"], port: other.ports[0])
         await other.remove()
         let deleted = Set(before).subtracting(try FileManager.default.subpathsOfDirectory(atPath: copy))

@@ -7,7 +7,8 @@ import NIOHTTP1
 struct Blobs: Feature {
     enum Operation: Codable {
         case upload(Int), store(Int), storeAndThrow(Int)
-        /// A job whose step stores a blob before its call to a service, which may fail or be interrupted.
+        /// Enqueues a job whose step stores a blob and then calls a mock service, which may fail or hang. The
+        /// blob's name is the negated number.
         case export(Int)
         case deleteMultiples(of: Int)
         case download

@@ -4,16 +4,17 @@ import ApusCLI
 import Foundation
 import NIOHTTP1
 
-/// A chat that answers each prompt with one tool call. Odd numbers need approval.
+/// A chat agent whose prompts are numbers. It passes each number to a tool, which requires approval if the
+/// number is odd.
 struct Helpdesk: ChatAgent {
     struct State: DurableState {
         /// The arguments of the tool calls that have run.
         var notes: [Int] = []
-        /// The prompts whose answers have started and finished.
+        /// The ID of each prompt for which `onAnswer` was called, in order.
         var answered: [Int] = []
     }
 
-    /// A misbehavior of the model, which a prompt selects by its text.
+    /// A way in which the fake model misbehaves. A prompt whose text is the case's name triggers it.
     enum Fault: String, Codable, CaseIterable { case rejects, refuses, truncates, invents, poisons }
 
     private struct Note: Codable, Sendable { var value: Int }
@@ -57,7 +58,7 @@ struct Helpdesk: ChatAgent {
 struct Chats: Feature {
     enum Operation: Codable {
         case prompt(Int)
-        /// A prompt that stops the unfinished answers.
+        /// Sends a prompt with the given number, which interrupts all unfinished answers.
         case interrupt(Int)
         case faultyPrompt(Int, Helpdesk.Fault)
         /// Verifies that a stop followed by a new prompt gets an answer.

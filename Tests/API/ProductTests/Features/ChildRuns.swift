@@ -8,12 +8,12 @@ struct ChildRuns: Feature {
         /// Creates the parent, or restarts it with this input.
         case start(Int)
         case finishChild
-        /// The child's input.
+        /// The input that the parent passes to the child run. The child returns the number as its result.
         case child(Int)
     }
 
-    /// Whether the parent was destroyed or restored without its child, so that the child may belong to
-    /// another execution.
+    /// Whether the parent was destroyed or restored independently of its child. If so, the child may belong
+    /// to another execution of the parent, and `check` is skipped.
     private var isDetached = false
 
     static var targets: [String] { [ActorKeys.parent] }

@@ -15,15 +15,16 @@ struct CodeChanges: Feature {
     }
 
     enum Operation: Codable {
-        /// Starts a run that hangs during or after the changed step.
+        /// Starts a `Courier` run with the given ID. It hangs in the changed step if `isInFlight` is true,
+        /// and in the next step otherwise.
         case start(Int, Change, isInFlight: Bool)
         case deploy(DeployStyle)
         /// Unblocks all runs.
         case finish
     }
 
-    /// The maximum number of deploys in a script. Each deploy takes seconds in a cluster, and may count as a
-    /// crash of the hanging steps.
+    /// The maximum number of deploys per script. Each deploy takes seconds in a cluster, and may count toward
+    /// the crash limit that quarantines a hanging step.
     private static let deploysMax = 2
     private var deployCount = 0
     private var dataChanges: DataChanges = DataChanges()
@@ -84,7 +85,8 @@ struct CodeChanges: Feature {
         self.predictions = predictions
         let isChanged = world.deployment.runsChangedCode
         for (key, change) in couriers {
-            // A run that skips a recorded operation stalls only after its hanging step.
+            // Only check that every stall was predicted. A predicted stall may not occur until the hanging
+            // step ends.
             let isPredicted = { (actor: JSONValue) in
                 actor["run"]?["status"]?.string != "stalled" || predictions[key] != nil
             }
@@ -104,8 +106,7 @@ struct CodeChanges: Feature {
         }
     }
 
-    /// Polls a document until it meets a condition or about 15 seconds pass, and returns the last version
-    /// read.
+    /// Polls `path` until the body satisfies `condition` or about 15 seconds pass, and returns the last body.
     static func eventually(
         _ path: String, _ world: World, _ condition: (JSONValue) -> Bool
     ) async throws -> JSONValue {
@@ -144,7 +145,8 @@ struct CourierAttributes: Declarations {
     let label = Courier<CourierAttributes>.SearchAttribute { $0.label }
 }
 
-/// A kind with two releases. The changed release is the one with search attributes.
+/// An actor with an original and a changed workflow. It runs the changed workflow unless `SearchAttributes`
+/// is `NoDeclarations`.
 struct Courier<SearchAttributes: Declarations>: DurableActor {
     typealias State = CourierState
     typealias Input = CodeChanges.Change

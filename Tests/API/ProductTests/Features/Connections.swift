@@ -20,7 +20,7 @@ struct Connections: Feature {
     private struct ExpectedClient {
         var number: Int
         var position: String?
-        /// The notes that were acknowledged since the last check.
+        /// The `note` events sent to this client since the last check.
         var expectedNotes: [Int] = []
     }
 
@@ -106,14 +106,16 @@ struct Connections: Feature {
         }
     }
 
-    /// The restore of one actor replaces its state, and leaves its connections open.
+    /// Updates the model after a restore. Restoring a single actor reverts its state, but leaves its
+    /// connections open.
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         if scope == .deployment { self = backup } else { expectedHooks = backup.expectedHooks }
     }
 
     // MARK: Requests
 
-    /// Connects or resumes, and reads up to the presence snapshot, which follows the pending events.
+    /// Opens or resumes a client's connection, and returns its pending events, the presence snapshot that
+    /// follows them, and the position to resume from.
     private func read(
         _ index: Int, _ actor: TestActor
     ) async throws

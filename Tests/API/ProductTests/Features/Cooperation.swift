@@ -3,7 +3,8 @@ import ApusBase
 import ApusCLI
 import NIOHTTP1
 
-/// An actor of one team. Its run never reads its webhook events, so that their queue overflows.
+/// An actor whose key starts with a team number. Its run never reads the `mail` queue, so webhook events
+/// overflow it.
 struct Complaint: DurableActor {
     static let period: Duration = .seconds(40)
 
@@ -51,7 +52,8 @@ struct Notepad: DurableActor {
     let options: ActorOptions = ActorOptions(creation: .explicit)
 }
 
-/// Calls from turns, explicit creation, users' searches, and webhooks to a full queue or an ended run.
+/// Tests calls between actors, explicit creation, searches by end users, and webhooks to a full queue or an
+/// ended run.
 struct Cooperation: Feature {
     enum Operation: Codable { case create, note(Int), mail(Int), close, destroy, search }
 

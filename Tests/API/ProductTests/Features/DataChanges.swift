@@ -5,7 +5,8 @@ import NIOHTTP1
 
 /// The part of `CodeChanges` that changes states, actions, queues, schedules and kinds.
 struct DataChanges {
-    /// The effect of the changed release on each actor. A dossier's key selects the data that it stores.
+    /// The run status or error code that each actor has after the changed release is deployed, or nil if the
+    /// actor keeps working. A `Dossier`'s key selects the data that it stores.
     private static let outcomes: [(path: String, status: String?)] = [
         ("dossier/declared", nil), ("dossier/unread", nil), ("dossier/schedule", "stalled"),
         ("dossier/queue", "stalled"), ("dossier/retyped", "parked"), ("memo/a", "kind_not_found"),

@@ -2,7 +2,8 @@ import Apus
 import ApusCLI
 import NIOHTTP1
 
-/// Messages that an operator lists, cancels and redelivers. No run takes messages from these two queues.
+/// Tests listing, cancelling and redelivering messages as an operator. It uses the queues `letters` and
+/// `retried`, which no run consumes.
 struct DeadLetters: Feature {
     enum Operation: Codable {
         case add(Int)
@@ -10,7 +11,8 @@ struct DeadLetters: Feature {
         case redeliverOldest
     }
 
-    /// The bodies in each queue, oldest first; nil after an actor restore, which merges messages.
+    /// The expected message bodies by queue name, oldest first. Nil (unknown) after an actor restore, which
+    /// merges old and new messages.
     private var queues: [String: [Int]]? = ["letters": [], "retried": []]
 
     static func randomOperation(_ dice: inout Dice) -> Operation {

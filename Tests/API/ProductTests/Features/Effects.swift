@@ -1,21 +1,25 @@
-/// Slow and failing services, and the invariants of all steps: keys, history, compensation and `onCancel`.
+/// Makes mock services hang or fail. For the steps of all features, checks idempotency keys, history entries,
+/// compensation and `onCancel`.
 struct Effects: Feature {
     enum Operation: Codable { case set(service: String, to: MockServices.Mode) }
 
     private static let services = ["deliver", "reserve", "charge", "ship"]
 
-    /// The index of the first service call of the current execution. Commands may delete earlier history.
+    /// The index in the service call log at which the current execution starts. Earlier calls are not looked
+    /// up in the history, because a command may have deleted their entries.
     private var firstEffectIndex = 0
     /// The positions in the service call log at which an operator repeated work with new idempotency keys.
     private var resetIndices: [Int] = []
     /// The positions in the service call log at which this actor was restored individually.
     private var actorRestores: [Int] = []
-    /// The calls that the last rewind or restart interrupted, until a check has verified them.
+    /// The service calls that the last rewind or restart interrupted. `check` clears the list after verifying
+    /// them.
     private var interruptedCalls: [MockServices.Effect] = []
     /// The idempotency keys of the compensations for `interruptedCalls`, which a rewind deletes from the
     /// history.
     private var discardedKeys: [String] = []
-    /// The cancellation of the current execution, and the number of earlier `onCancel` calls.
+    /// Set if the current execution was cancelled: whether it rolls back, and how often `onCancel` had run
+    /// before.
     private var cancellation: (rollback: Bool, earlierHooks: Int)?
 
     static var targets: [String] { [ActorKeys.deployment] }
@@ -40,7 +44,8 @@ struct Effects: Feature {
         try checkKeys(actor)
         guard actor.exists, !actor.isParked else { return }
         let current = actor.effects.filter { $0.offset >= firstEffectIndex }.map(\.element)
-        // A step that is still in flight, or that a crash interrupted, is recorded when an attempt ends.
+        // Do not look for in-flight or crashed calls in the history. A step may be recorded only when an
+        // attempt ends.
         let inFlight = current.filter { $0.outcome == .inFlight }.map(\.key)
         if !interruptedCalls.isEmpty {
             discardedKeys += current.filter { $0.step == ServiceClient.compensationStep }.map(\.key)
@@ -80,12 +85,12 @@ struct Effects: Feature {
                     "different effects have different idempotency keys",
                     "\(other.workID) and \(effect.workID) both have \(effect.key)")
             }
-            // These calls may have started either before or after a reset.
+            // Child and compensation calls cannot be ordered relative to a reset, so any reset exempts them.
             let isAmbiguous = actor.key == ActorKeys.child || effect.step == ServiceClient.compensationStep
             guard let previous = all[..<index].lastIndex(where: { $0.workID == effect.workID }),
                 !resetIndices.contains(where: { isAmbiguous || (previous < $0 && $0 <= index) })
             else { continue }
-            // A restore can revert or reorder jobs, which changes the jobs that precede this one.
+            // An actor restore can revert or reorder earlier jobs. In that case, this job may get a new key.
             if let restore = actorRestores.first(where: { previous < $0 && $0 <= index }) {
                 let known = Set(all[..<restore].map(\.key))
                 let hasNew = all[restore..<index].contains {
@@ -126,7 +131,8 @@ struct Effects: Feature {
             let last = actor.effects.last { firstEffectIndex <= $0.offset && $0.offset < effectCount }?
                 .element
             if actor.status == "paused", let last, last.outcome == .cutOff { interruptedCalls.append(last) }
-            // If a node crashed earlier in this script line, steps have run again with their old keys.
+            // A crash in this script line may have repeated steps with their old keys. Record a reset after
+            // those calls too.
             let known = Set(actor.world.effectsBeforeLine.map(\.key))
             let repeated = actor.effects.last { $0.offset >= effectCount && known.contains($0.element.key) }
             if let repeated { resetIndices.append(repeated.offset + 1) }
@@ -138,8 +144,8 @@ struct Effects: Feature {
     mutating func restore(from backup: Self, _ scope: RestoreScope, _ actor: TestActor) {
         firstEffectIndex = actor.world.effectsBeforeLine.count
         if scope == .actor { actorRestores.append(firstEffectIndex) }
-        // A restore to before a reset reinstates older idempotency keys. A lost approval or stop changes the
-        // keys of later jobs.
+        // Allow new idempotency keys if the restore reverts a reset, or may have discarded an approval or a
+        // stop. Both change the keys of later calls.
         if resetIndices != backup.resetIndices || actor.model(of: Approvals.self).isUsed {
             resetIndices.append(firstEffectIndex)
         }

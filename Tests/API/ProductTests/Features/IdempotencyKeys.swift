@@ -11,14 +11,14 @@ struct IdempotencyKeys: Feature {
     }
 
     enum Operation: Codable {
-        /// `key` is an index into `keys`.
+        /// Sends `value` through `route` with the idempotency key `keys[key]`.
         case request(key: Int, route: Route, value: Int)
     }
 
     /// The idempotency keys. The last two are equal as Swift strings, but have different bytes.
     static let keys = ["order-7", "caf\u{E9}", "cafe\u{301}"]
 
-    /// The first request under each key.
+    /// The body and route of the first request sent with each idempotency key.
     private var firstRequestByKey: [Int: String] = [:]
     private var expectedValues: [Int] = []
 
@@ -42,7 +42,7 @@ struct IdempotencyKeys: Feature {
             }
         var token = Deployment.operatorToken
         if route == .otherCaller {
-            // Each request renews the token, which must not change the caller's identity.
+            // Recreate the token for each request, to check that a caller is identified by the token's name.
             _ = try await actor.world.send(.DELETE, "/access/shop")
             token = try await actor.world.createToken(#"{"may":["call"],"name":"shop"}"#).secret
         }

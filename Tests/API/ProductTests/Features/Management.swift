@@ -1,13 +1,14 @@
 import ApusCLI
 
-/// The management commands, in any state of the actor.
+/// Sends management commands, such as pause, cancel and rewind, to actors in any state.
 struct Management: Feature {
     enum Operation: Codable {
         case pause, resume, recover, retry, restart, park, release, destroy
         case cancel(rollback: Bool)
         /// A command whose `ifStatus` does not match the run.
         case outdated(command: String)
-        /// Rewinds to the entry that is this far from the end of the history, after a preview.
+        /// Previews and then performs a rewind to a completed history entry. An `entriesBack` of 0 selects
+        /// the last entry.
         case rewind(entriesBack: Int)
     }
 
@@ -30,7 +31,8 @@ struct Management: Feature {
     }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {
-        // Only its parent may replace the child's execution; otherwise the parent's result is arbitrary.
+        // Skip restart, destroy, cancel and rewind for the child actor, because they would make the parent's
+        // result unpredictable.
         let isChild = actor.key == ActorKeys.child
         switch operation {
         case .pause: try await change(actor, by: "pause", to: "paused")
@@ -64,7 +66,8 @@ struct Management: Feature {
 
     private func rewind(_ actor: TestActor, _ entriesBack: Int) async throws {
         let entries = try await actor.world.get(actor.path + "/history").body["entries"]?.array ?? []
-        // Whether an unfinished operation is already recorded depends on hibernation.
+        // Choose only among completed entries. Unfinished entries vary, depending on whether the actor has
+        // hibernated.
         let paths = entries.filter { $0["status"]?.string == "completed" }.compactMap { $0["path"] }
         guard let path = paths.suffix(entriesBack + 1).first else { return }
         let preview = try await actor.sendCommand("rewind", #"{"step":\#(path),"preview":true}"#)

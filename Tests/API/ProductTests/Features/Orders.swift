@@ -14,9 +14,10 @@ struct Orders: Feature {
 
     enum Operation: Codable {
         case place(Int, payment: Payment)
-        /// Restarts the run with another input, or creates it.
+        /// Restarts the run with the given order ID as input, or creates the actor if it does not exist.
         case replace(Int, payment: Payment)
-        /// Ends a race, or decides whether the order completes or fails.
+        /// Sends a signal. It aborts a racing payment if one is pending. Otherwise, `approved` decides
+        /// whether the order completes or fails.
         case signal(approved: Bool)
     }
 

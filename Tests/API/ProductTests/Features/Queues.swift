@@ -9,9 +9,9 @@ struct Queues: Feature {
         case send(Int)
         case sendWithPriority(Int)
         case sendDelayed(Int, seconds: Int)
-        /// `key` is an index into `IdempotencyKeys.keys`.
+        /// Sends a message with the deduplication key `IdempotencyKeys.keys[key]`.
         case sendDeduplicated(Int, key: Int)
-        /// A provider's event, which may be a redelivery.
+        /// Sends a message through a webhook. Reusing an `event` ID simulates a redelivery.
         case sendByWebhook(Int, event: Int)
         case sendFromActor(Int, to: String)
         /// A job that sleeps before it calls the service.
@@ -74,7 +74,8 @@ struct Queues: Feature {
             return
         }
         sentIDs.insert(operation.id)
-        // A parked actor hides whether its run has ended.
+        // Expect the message to be processed, unless the run may have ended. A parked actor's status does not
+        // show that.
         if !actor.isParked || !mayHaveEnded { deadlineByMessage[operation.id] = due }
     }
 
@@ -131,14 +132,15 @@ struct Queues: Feature {
             self = backup
             return
         }
-        // The restore reverts the messages that were processed since the backup, and keeps all others.
+        // Expect the backup's messages, plus newer messages that are still unprocessed. The restore reverts
+        // the rest.
         let processed = actor.list(Self.name)
         let unprocessed = deadlineByMessage.filter {
             !processed.contains($0.key) && !backup.sentIDs.contains($0.key)
         }
         deadlineByMessage = backup.deadlineByMessage.merging(
             backup.mayHaveEnded ? [:] : unprocessed, uniquingKeysWith: max)
-        // A message whose effects are reverted can be sent again under its key.
+        // Forget the deduplication keys of reverted messages, because those messages can be sent again.
         let kept = usedKeys?.filter { backup.sentIDs.contains($1) || unprocessed[$1] != nil }
         usedKeys = mayHaveEnded || backup.mayHaveEnded || !repeatableIDs.isEmpty ? nil : kept
         mayHaveEnded = backup.mayHaveEnded

@@ -2,14 +2,14 @@ import Apus
 import ApusCLI
 import NIOHTTP1
 
-/// Runs just below and above a limit. The node restarts in both cases. A run above a limit stalls, and
-/// completes after the cause is removed and an operator recovers it.
+/// Tests workflows that produce data just below or above a limit, followed by a crash. A run above a limit
+/// may stall, but must complete once its data is smaller and an operator recovers it.
 struct RunLimits: Feature {
     enum Limit: String, Codable, CaseIterable {
         case stateInTurn, stateInCommit, ephemeralResults, loopResult, reply
         /// The total size of the messages that a rewind returns to their queue.
         case rewoundMessages
-        /// Children that have ended do not count towards the limit of running children.
+        /// The limit on running child runs, which must not count children that have ended.
         case endedChildren
     }
 
@@ -18,7 +18,8 @@ struct RunLimits: Feature {
         case emptyChild
     }
 
-    /// While this mock service rejects calls, the run's code produces oversized values.
+    /// A mock service that is used only as a switch: in `rejecting` mode, the workflow produces oversized
+    /// values.
     private static let oversizeService = "oversized"
 
     static var usage: FeatureUsage { .expensive }

@@ -11,7 +11,7 @@ struct Schedules: Feature {
         case declareAtWake
         case cancel(name: String)
         case cancelAsOperator(name: String)
-        /// The scheduled action itself.
+        /// The action that a schedule invokes. `count` only varies the input.
         case fire(count: Int)
     }
 
@@ -45,7 +45,8 @@ struct Schedules: Feature {
             if response.didChange { pending[name] = nil }
             return
         }
-        // An action that changes a repeating schedule of the same name can keep its next due time.
+        // Do not replace one repeating schedule with another. It may keep its old due time, which the model
+        // cannot predict.
         if case .every(let name, _) = operation, pending[name]?.interval != nil { return }
         guard try await actor.call(Self.self, operation) else { return }
         switch operation {

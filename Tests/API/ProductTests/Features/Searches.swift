@@ -1,12 +1,12 @@
 import Apus
 import ApusCLI
 
-/// Search must agree with the description of an actor after every operation of any feature.
+/// Checks after every script line that search results match each actor's current status and attributes.
 struct Searches: Feature {
     enum Operation: Codable { case tag(Int) }
 
-    /// Whether the actor is checked. Checks start with its first tag, because search needs the current
-    /// format.
+    /// Whether the actor has been tagged. `check` is skipped until then, because the format version may be
+    /// too old for search.
     private var isChecked = false
 
     static func randomOperation(_ dice: inout Dice) -> Operation { .tag(dice.nextID()) }
@@ -22,13 +22,13 @@ struct Searches: Feature {
         guard isChecked else { return }
         var query = "/actors?fields=key&kind=subject&prefix=\(actor.key)"
         if let status = actor.status { query += "&status=\(status)" }
-        // A restored actor has no attributes until it is released.
+        // Filter by attributes unless the actor is parked. A restored actor has none until it is released.
         if actor.exists, !actor.isParked {
             let tags = actor.list(Self.name)
             query += "&attr.tagCount=\(tags.count)&attr.tags=\(tags.last.map(String.init) ?? "")"
         }
         var page = try await actor.world.get(query)
-        // The attributes of a released actor are derived in the background.
+        // Poll while actors are unindexed, because a released actor is indexed in the background.
         for _ in 0..<300 where page.body["actors"]?.array?.isEmpty == true && page.body["unindexed"] != nil {
             guard actor.exists, page.body["unindexed"]?.integer != 0 else { break }
             try await Task.sleep(for: .milliseconds(100))

@@ -28,7 +28,8 @@ struct SecureClients: Feature {
             var configuration = ClientConfiguration()
             configuration.accessToken = Deployment.operatorToken
             configuration.caFile = try Deployment.certificate.get().file
-            // The nodes advertise their plain-text ports, so this node must forward the request.
+            // Nodes advertise only plain-text ports, so the client stays on this node, which forwards the
+            // request to the owner.
             let ports = actor.deployment.securePorts
             let client = try ApusConnection(
                 nodes: ["wss://127.0.0.1:\(ports[id % ports.count])"], configuration: configuration)

@@ -8,9 +8,10 @@ import NIOHTTP1
 /// branches of the actor's jobs compete for the slots.
 struct StepLimits: Feature {
     enum Operation: Codable {
-        /// A job of three branches, which share two slots.
+        /// Enqueues a job with the given ID. Its three branches share a concurrency limit of 2.
         case job(Int)
-        /// A job that processes two pages with two limits for each step.
+        /// Enqueues a job with the given ID that fans out over two pages of items. Each step needs slots of
+        /// two limits.
         case pagedJob(Int)
         case service(MockServices.Mode)
         case override(concurrency: Int)

@@ -5,7 +5,8 @@ import ApusHTTP
 /// response.
 struct StreamedCalls: Feature {
     enum Operation: Codable {
-        /// With `isCut`, the server truncates the response to the first attempt.
+        /// Enqueues a job with the given ID. If `isCut` is true, the server truncates the first attempt's
+        /// response.
         case fetch(Int, isCut: Bool)
     }
 

@@ -3,8 +3,8 @@ import ApusCLI
 import Foundation
 import NIOHTTP1
 
-/// Stream actions, `onRequest` and queries with input. Their turns take effect once, even when a crash makes
-/// the client repeat the request, and they see their caller.
+/// Tests streaming actions, `onRequest` and queries with input. Each turn must receive the caller's identity
+/// and take effect once, even if the client retries after a crash.
 struct StreamedReplies: Feature {
     enum Operation: Codable {
         case appendOverHTTP(Int)

@@ -12,7 +12,7 @@ struct Streams: Feature {
     enum Operation: Codable {
         case append(Int)
         case appendAndThrow(Int)
-        /// A job whose step emits a value before and after its call to a service.
+        /// Enqueues a job whose step emits the given ID, calls a mock service, and then emits the negated ID.
         case narrate(Int)
         /// Writes and finishes a separate stream, and reads that stream as server-sent events.
         case publish(Int)
@@ -63,7 +63,8 @@ struct Streams: Feature {
         let all = try await read(actor, from: .beginning)
         if let last = receivedEntries.last, !last.isEnd {
             let resumed = receivedEntries + (try await read(actor, from: .after(last.offset)))
-            // After its final event, the stream may have been reopened.
+            // Allow a difference if the resumed reader reached the end, because the stream may have been
+            // reopened since.
             try verify(
                 resumed == all || resumed.last?.isEnd == true, "a resumed reader receives each event once",
                 "\(Self.text(resumed)), but a new reader has \(Self.text(all))")
@@ -91,7 +92,7 @@ struct Streams: Feature {
         )
     }
 
-    /// Returns the events that the actor's owner delivers without waiting.
+    /// Reads the stored events of the `notes` stream from `position`, without waiting for new events.
     private func read(_ actor: TestActor, from position: StreamPosition) async throws -> [StreamEntry] {
         guard let address = ActorAddress(path: "subject/\(actor.key)") else { return [] }
         let wanted = StreamRequest(name: Self.notes.name, position: position, waits: false)

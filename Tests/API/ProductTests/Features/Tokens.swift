@@ -28,7 +28,7 @@ struct Tokens: Feature {
 
     func check(_ actor: TestActor) async throws {
         let deadline = ContinuousClock.now + Deployment.timeout
-        // The revocation reaches each node with the partition map.
+        // Poll, because the revocation reaches other nodes asynchronously, with the partition map.
         while let revokedJWT, try await actor.world.get("/whoami", token: revokedJWT).status != 401 {
             try verify(.now < deadline, "a revoked JWT stays revoked", "")
         }

@@ -1,7 +1,7 @@
 import ApusBase
 
-/// Data and runs that start under an earlier format version. The runner raises the version before the first
-/// operation that needs it.
+/// Starts the deployment with an older format version. `ScriptRunner` raises the version before the first
+/// operation that needs a newer one.
 struct Upgrades: Feature {
     enum Operation: Codable { case bootstrapWithVersion2, bootstrapWithVersion3, raiseFormatVersion }
 

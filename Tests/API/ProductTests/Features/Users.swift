@@ -38,7 +38,7 @@ struct Users: Feature {
     }
 
     static func randomOperation(_ dice: inout Dice) -> Operation { .call(user: dice.nextID()) }
-    /// Nodes forward the caller only under the current format version.
+    /// Always true, because format version 2 does not forward the caller's identity between nodes.
     static func needsCurrentFormat(_ operation: Operation) -> Bool { true }
 
     func perform(_ operation: Operation, on actor: TestActor) async throws {

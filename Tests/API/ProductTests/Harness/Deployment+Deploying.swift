@@ -22,7 +22,7 @@ struct ChangedProgram: Registry {
 enum DeployStyle: Codable, CaseIterable {
     /// Restarts one node at a time, so that a cluster runs both releases for a while.
     case rolling
-    /// Kills all nodes.
+    /// Crashes all nodes at once, and then restarts them.
     case abrupt
 }
 
@@ -32,7 +32,8 @@ extension Deployment {
         return isChanged ? ChangedProgram(original) : original
     }
 
-    /// The program that `deploy` switches to, for a deploy check. Its steps reach no shared service.
+    /// The program that the next `deploy` switches to, for use in deploy checks. It has its own mock
+    /// services.
     var nextProgram: any Registry { program(MockServices().connect(), isChanged: !runsChangedCode) }
 
     /// Switches from `Program` to `ChangedProgram`, or back.

@@ -7,8 +7,8 @@ import NIOHTTP1
 @testable import ApusRuntime
 
 extension Deployment {
-    /// The real time after which the test reports a hang. On a loaded machine, a debug build needs several
-    /// minutes for the operations at the limits.
+    /// The wall-clock time after which the test reports a hang. On a busy machine, a debug build can take
+    /// several minutes for an operation of `ActionLimits` or `RunLimits`.
     static let timeout = Duration.seconds(600)
 
     /// The virtual time, in microseconds since 1970.
@@ -32,7 +32,7 @@ extension Deployment {
             idleRounds = isIdle && activity.progressCount == last.progressCount ? idleRounds + 1 : 0
             last = activity
             try verify(.now < deadline, "all work ends", "\(served) partitions are served; \(activity)")
-            // Redelivery waits for the virtual clock, which must not move here.
+            // Trigger redelivery explicitly. Its timer uses the virtual clock, which must not advance here.
             if activity.hasMessagesInFlight, rounds % 4 == 3 { retryMessages() }
             rounds += 1
             if !isIdle { try await Task.sleep(for: .milliseconds(min(rounds, 50))) }

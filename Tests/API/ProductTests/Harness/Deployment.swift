@@ -59,14 +59,16 @@ final class Deployment {
     private let failures = FailureLog()
     private var slots: [Slot] = []
     private var launchCount = 0
-    /// The folder of the continuous backup. Each bootstrap uses a new one, because the clock may not advance.
+    /// The destination of the continuous backup. Each bootstrap uses a new folder, because two bootstraps can
+    /// have the same virtual time.
     private(set) var shippingFolder: String
     let backupKeyFile: String
 
     /// Creates a deployment without starting it. Idle actors hibernate after `idleTimeout` of virtual time.
     init(nodes: Int, idleTimeout: Duration) throws {
         self.idleTimeout = idleTimeout
-        // Files in memory make fsync cheap. The test does not simulate power failures.
+        // Prefer /dev/shm, where fsync is cheap. This is safe because the test does not simulate power
+        // failures.
         let isInMemory = FileManager.default.isWritableFile(atPath: "/dev/shm") && Self.hasRoomInMemory
         folder = (isInMemory ? "/dev/shm/" : NSTemporaryDirectory()) + "apus-product-\(UUID())"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
@@ -132,14 +134,14 @@ final class Deployment {
         for node in nodes { slots[node].directory = (node == 0 ? restored : nil) ?? newPath() }
         try await start(nodes)
         guard case .member(let founder) = slots[0].running?.process else { return }
-        // A restored cluster keeps its settings.
+        // Pass the options only to a new cluster. A restored cluster keeps the settings of its backup.
         let options = #"{"partitions":\#(Self.clusterPartitions),"replicationFactor":3}"#
         _ = try await founder.administrator.perform(.initialize, Payload(restored == nil ? options : "{}"))
         for node in nodes.dropFirst() { try await join(node, through: 0) }
         try await awaitReplicas()
     }
 
-    /// Discards a member's data directory, and joins an empty one at the same addresses.
+    /// Replaces a member with a new node that has an empty data directory and the same addresses.
     func replace(_ node: Int) async throws {
         await crash([node])
         slots[node].directory = newPath()

@@ -13,8 +13,8 @@ enum EventService {
         }
     }
 
-    /// Opens a stream of the request's `traceparent`, followed by one event for each byte.
-    /// - Parameter isCut: whether the server closes the connection after the first event.
+    /// Opens an event stream that echoes the request's `traceparent` header and then each of `bytes`. If
+    /// `isCut` is true, the server disconnects after the first event.
     static func open(_ bytes: [UInt8] = [], isCut: Bool = false) async throws -> HTTPStream {
         let url = try await server.value.url + (isCut ? "/cut" : "/")
         return try await HTTP.stream(HTTPCall("POST", url, body: bytes, timeout: nil))

@@ -41,7 +41,7 @@ protocol Feature: Sendable {
     // MARK: Actor code
 
     static var migrations: [SQL] { get }
-    /// Runs as an action for `TestActor.call`, or for a schedule.
+    /// Performs the operation inside the actor, in an action that `TestActor.call` or a schedule invoked.
     static func runTurn(_ operation: Operation, _ turn: inout Turn<Subject>) throws
     /// Runs in the actor's `onWake`.
     static func onWake(_ turn: inout Turn<Subject>) throws
@@ -109,7 +109,7 @@ enum ActorKeys {
     static let deployment = "*"
 }
 
-/// The seeded source of all choices in a script.
+/// A seeded random number generator, which makes every choice when a script is generated.
 struct Dice {
     private var random: SplitMix64
     private var lastID = 0
@@ -129,7 +129,8 @@ struct Dice {
 
 /// A broken invariant.
 struct Violation: Error, CustomStringConvertible {
-    /// The invariant, without values. Shrinking keeps a script only if it breaks the same invariant.
+    /// A fixed description of the invariant. It must not contain varying values, because shrinking compares
+    /// it to recognize the same failure.
     let invariant: String
     let detail: String
 

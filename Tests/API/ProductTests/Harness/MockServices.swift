@@ -13,7 +13,8 @@ final class MockServices: Sendable {
 
         let actor: String
         let step: String
-        /// Identifies the piece of work. Retries have the same value.
+        /// The step name and job ID, which identify a call across retries independently of its idempotency
+        /// key.
         let workID: String
         let key: String
         /// The step's path in the history.
@@ -26,7 +27,7 @@ final class MockServices: Sendable {
     private struct State {
         var effects: [Effect] = []
         var modes: [String: Mode] = [:]
-        /// Wakes the hanging calls, by index in `effects`.
+        /// The continuations that notify in-flight calls of a mode change, keyed by index in `effects`.
         var waiters: [Int: AsyncStream<Void>.Continuation] = [:]
         var processCount = 0
         var crashedProcesses: Set<Int> = []
@@ -36,7 +37,7 @@ final class MockServices: Sendable {
 
     var effects: [Effect] { state.withLock { $0.effects } }
 
-    /// The number of calls that stay in flight until the script changes a mode.
+    /// The number of in-flight calls that are blocked because their service is in `hanging` mode.
     var hangingCount: Int {
         state.withLock { state in
             state.waiters.keys.count {
@@ -63,7 +64,7 @@ final class MockServices: Sendable {
         }
     }
 
-    /// Drops the calls of a process that has ended.
+    /// Marks a stopped or crashed process's in-flight calls as lost, and ignores its later calls.
     func disconnect(_ client: ServiceClient) {
         state.withLock { state in
             state.crashedProcesses.insert(client.process)
@@ -84,7 +85,8 @@ final class MockServices: Sendable {
             return state.effects.count - 1
         }
         guard let index else {
-            // A crashing node can still write records, so an error here would count as a failed attempt.
+            // The caller's node has crashed. Hang instead of throwing, because the node could still record a
+            // failed attempt.
             try await Task.sleep(for: .seconds(3_600))
             throw CancellationError()
         }
@@ -111,7 +113,7 @@ struct ServiceClient: Sendable {
     let services: MockServices
     fileprivate let process: Int
 
-    /// Performs the effect of the current step, under the step's idempotency key.
+    /// Calls the mock service named `step` for the job `id`, with the current step's idempotency key.
     func call(_ step: String, _ id: Int, compensation: MockServices.Compensation = .never) async throws {
         try await call(step, work: "\(step) \(id)", compensation)
     }

@@ -23,8 +23,8 @@ struct Script: CustomStringConvertible {
     let actors: [String]
     var lines: [Line] = []
 
-    /// Generates the script of a seed, from a random subset of the features and the actors.
-    /// - Parameter only: the names of the features to use in place of a random subset.
+    /// Generates a script from `seed`, using a random subset of the features and actors. If `only` is set,
+    /// uses the features that it names instead.
     init(seed: UInt64, nodes: Int, only: [String]? = nil) throws {
         var dice = Dice(seed: seed)
         self.seed = seed

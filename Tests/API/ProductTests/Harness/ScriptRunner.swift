@@ -13,7 +13,7 @@ struct Finding: CustomStringConvertible {
 /// A script runs twice. The reference run uses one node whose actors stay in memory. The main run adds
 /// hibernation, crashes and the cluster, and must produce the same responses and states after every line.
 struct ScriptRunner {
-    /// The visible result of one line.
+    /// The responses to one script line, and a summary of each actor after that line.
     private struct Observation: Equatable {
         var responses: [String]
         var actors: [String: String]

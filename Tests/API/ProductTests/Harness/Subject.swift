@@ -66,7 +66,7 @@ struct Subject: DurableActor {
     }
 
     let services: ServiceClient
-    /// Release 2 adds an operation in the middle of the workers' loop.
+    /// The version of the workflow code. Release 2 adds a turn in the middle of the job loop.
     let release: Int
     let addedMigrations: Int
     /// The turn timeout is long, because a debug build needs many seconds to encode the largest values.

@@ -1,7 +1,8 @@
 import ApusCLI
 import NIOHTTP1
 
-/// A feature's handle to one actor.
+/// A handle through which features send requests to one `Subject` actor, and read its observed and expected
+/// state.
 struct TestActor {
     private static let terminalStatuses: [String?] = ["completed", "failed", "cancelled"]
 
@@ -18,7 +19,7 @@ struct TestActor {
     var exists: Bool { description != nil }
     var status: String? { description?["run"]?["status"]?.string }
     var hasEnded: Bool { Self.terminalStatuses.contains(status) }
-    /// Whether a worker has nothing to do but wait for its next message.
+    /// Whether the run is idle and waiting for a message on the `jobs` queue.
     var isWaitingForJob: Bool {
         status == "waiting" && description?["run"]?["waitingFor"]?.string?.contains("\"jobs\"") == true
     }
@@ -46,7 +47,8 @@ struct TestActor {
         nonmutating set { world.models[key]?.isParked = newValue }
     }
 
-    /// Whether an action can run. An action must not create an actor that needs an input.
+    /// Whether a script may call an action now. The actor must not be parked, and must exist unless it is a
+    /// worker, because other actors need an input when they are created.
     var acceptsActions: Bool { !isParked && (exists || ActorKeys.workers.contains(key)) }
 
     /// The actor's model of another feature, as it was before the current line.
@@ -102,9 +104,10 @@ struct TestActor {
         try verify(response.isSuccess || isParked, "an actor can be created", "\(response)")
     }
 
-    /// Sends a message, unless that would create an actor that needs an input.
-    /// - Parameter options: further members of the request, each with a leading comma.
-    /// - Returns: whether the message was acknowledged.
+    /// Sends a message, and returns whether it was acknowledged. Sends nothing if the actor does not exist
+    /// and needs an input.
+    ///
+    /// `options` contains additional JSON members for the request, each with a leading comma.
     @discardableResult
     func enqueue(_ queue: String, _ body: String, options: String = "") async throws -> Bool {
         guard exists || acceptsActions else { return false }
@@ -119,8 +122,7 @@ struct TestActor {
         return response.isSuccess
     }
 
-    /// Sends a management command.
-    /// - Parameter event: announced to the models of all features if the command changed something.
+    /// Sends a management command. If it changes the actor, passes `event` to the model of every feature.
     @discardableResult
     func sendCommand(_ name: String, _ body: String = "{}", event: ActorEvent? = nil) async throws -> Response
     {

@@ -171,7 +171,7 @@ final class World {
         let tokenFile = deployment.newPath()
         try Deployment.operatorToken.write(toFile: tokenFile, atomically: false, encoding: .utf8)
         let connection = port.map { ["--node", "127.0.0.1:\($0)", "--access-token-file", tokenFile] } ?? []
-        // Backup commands change the umask, which other tests in this process share.
+        // Restore the umask afterward. Backup commands change it for every test in this process.
         let mask = umask(0o077)
         defer { umask(mask) }
         do {

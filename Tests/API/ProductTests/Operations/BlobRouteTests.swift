@@ -8,7 +8,7 @@ import Testing
 private struct Album: DurableActor {
     let options: ActorOptions = ActorOptions(uploadBytesMax: 2 << 20)
 
-    /// Allows only the operation that the key names.
+    /// Allows only uploads to the actor with the key "upload", and only downloads from all other actors.
     func authorize(_ caller: Caller, _ request: AccessRequest) throws -> Bool {
         request.operation == (request.key.parts == ["upload"] ? .upload : .download)
     }

@@ -72,7 +72,7 @@ struct OperationTests {
             if definition.idempotency == .readOnly { #expect(!isReserved, name) }
             if result.contains(#""changed":true"#) { #expect(isReserved, name) }
         }
-        // The ID of a new message depends on the position in its partition's log.
+        // Remove the digits from the result of a send, because the message ID differs between actors.
         return outcomes + [definition == .send ? result.filter { !$0.isNumber } : result]
     }
 
@@ -85,7 +85,8 @@ struct OperationTests {
     }
 }
 
-/// One way to send an operation to a new actor.
+/// Sends an operation over one of four paths: HTTP or WebSocket, and directly to the actor's owner or through
+/// another node.
 private struct OperationPath {
     let definition: OperationDefinition
     let isHTTP: Bool
@@ -115,7 +116,8 @@ private struct OperationPath {
             == 422
     }
 
-    /// Returns the result or the error, without the parts that differ between actors.
+    /// Sends the operation, and returns its result or error as text. The actor's key is masked, so that paths
+    /// can be compared.
     func send(_ input: Payload, _ token: String, isIdentified: Bool = false) async throws -> String {
         let wire = WireExchange(port: port, token: token)
         let json =

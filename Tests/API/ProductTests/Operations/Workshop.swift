@@ -65,7 +65,8 @@ extension WireExchange {
         for frame in [
             ClientFrame.hello(version: 2, session: session, token: token), .request(id: 1, request),
         ] {
-            // Padding gives every message a 16-bit length, and a mask of zeros leaves it unchanged.
+            // Simplify WebSocket framing: pad each message so that it needs a 16-bit length, and use an
+            // all-zero mask.
             var text = [UInt8](repeating: 0x20, count: 126)
             frame.encode(into: &text)
             messages += [0x81, 0xFE, UInt8(text.count >> 8), UInt8(text.count & 0xFF), 0, 0, 0, 0]

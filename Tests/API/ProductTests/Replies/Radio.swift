@@ -1,7 +1,7 @@
 import Apus
 import Synchronization
 
-/// Lets a test observe the code of `Radio`, across nodes and restarts.
+/// Counts the running producers of `Radio` and the values that they yield, across nodes and restarts.
 final class RadioProbe: Sendable {
     let yieldedCount = Atomic(0)
     let runningCount = Atomic(0)
@@ -20,7 +20,8 @@ struct Station: Registry {
     struct Silent: DurableActor {}
 }
 
-/// An actor with every kind of entry point that has a streamed reply or sees its caller.
+/// An actor with streaming actions, an `onRequest` handler, and entry points that report their caller's
+/// identity.
 struct Radio: DurableActor {
     struct State: DurableState {
         var count = 0
@@ -111,7 +112,8 @@ struct Radio: DurableActor {
     func run(_ workflow: inout Workflow<Self>) async throws {
         try await workflow.loop("notes") { (loop: inout Workflow<Self>) async throws -> Void in
             let sender = try await loop.next("note", from: \.notes).sender
-            // The sleep makes the run read the sender from its history.
+            // Sleep so that the test can restart the node here. The replay must then read the sender from the
+            // history.
             try await loop.sleep("pause", for: .seconds(1))
             let text = "\(sender?.name ?? "-") \(sender?.trace?.parentID ?? "-")"
             try await loop.turn("record") { $0.state.senders.append(text) }

@@ -9,8 +9,8 @@ import Testing
 
 @testable import ApusRuntime
 
-/// Starting a cluster is expensive, so each deployment runs all checks in turn. Requests go to every node, so
-/// in a cluster two of three are forwarded.
+/// Starting a cluster is slow, so all checks share one deployment. They run against every node, which also
+/// covers forwarding.
 @Suite("Streamed replies, onRequest and callers", .serialized, .timeLimit(.minutes(5)))
 struct StreamedReplyTests {
     @Test("Every node serves streamed replies", arguments: [1, 3])
@@ -98,7 +98,7 @@ private struct Checks {
         let before = try await radio.snapshot().state.senders
         _ = try await wire.send("POST radio/callers/queues/notes", #"{"body":1}"#, headers: traced)
         try await radio.note()
-        // One sender is now in the history, and the other in the queue.
+        // Crash with one message consumed and the other still queued. Both must keep their sender.
         if !deployment.isCluster { try await deployment.crashAndRestart() }
         try await deployment.settle()
         for _ in 0..<2 { try await deployment.advance(by: .seconds(1)) }
@@ -110,7 +110,7 @@ private struct Checks {
 
     func checkValueStreams() async throws {
         let radio = client.radio("values")
-        // This stream exceeds both the client's window of values and the node's window of bytes.
+        // 1,200 values exceed the flow control windows of both the client and the node.
         #expect(try await collect(radio.numbers(1_200)) == Array(0..<1_200))
         #expect(try await collect(radio.numbers(5, after: "2")) == [3, 4])
         #expect(try await collect(radio.numbers(0)) == [])
@@ -135,7 +135,8 @@ private struct Checks {
         let key = ["Idempotency-Key: \(wire.port)"]
         let failed = try await wire.send(route + "countAndFail", headers: key)
         #expect(failed.text.contains("event: error\ndata: {\"group\":\"user\",\"code\":\"static\""))
-        // A retry streams again, and its turn returns the recorded count.
+        // A retry returns the same stream, because its turn returns the stored result instead of incrementing
+        // again.
         #expect(try await wire.send(route + "countAndFail", headers: key).text == failed.text)
     }
 
@@ -188,7 +189,7 @@ private struct Checks {
 
         probe.yieldedCount.store(0, ordering: .relaxed)
         try await wire.open("GET radio/slow/request/noise") { _ in
-            // The socket buffers hold a few megabytes.
+            // The producer must block once the socket buffers, which hold a few megabytes, are full.
             let count = try await awaitStall()
             #expect(count < 1_000)
             #expect(try await collect(radio.numbers(100)).count == 100)
@@ -211,7 +212,8 @@ private struct Checks {
     /// Checks that after a failover, a stream with positions resumes without gaps or duplicates, and a stream
     /// without positions fails.
     func checkFailover() async throws {
-        // In a cluster, the client's node survives and its router resumes the stream.
+        // In a cluster, choose an actor that the client's node does not own, so that this node survives and
+        // resumes the stream.
         var (key, owner) = ("failover", 0)
         while deployment.isCluster, owner == 0 {
             key += "x"
