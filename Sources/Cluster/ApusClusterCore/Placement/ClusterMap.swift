@@ -41,13 +41,13 @@ package struct ClusterMap: Hashable, Sendable {
     package internal(set) var nodes: [NodeState]
     /// The partitions, indexed by partition ID.
     package internal(set) var partitions: [PartitionState]
-    /// The access tokens of clients and operators. Always empty if the map's format predates them.
+    /// The access tokens of clients and operators. Always empty before map format version 2.
     package internal(set) var access = AccessTable()
     /// The highest ID of a node that was removed at format version 4 or later, or 0. A restarted member needs
     /// this value to distinguish a removed node from a new node that its map does not show yet.
     package internal(set) var highestRemovedNode: NodeID = NodeID(rawValue: 0)
 
-    /// The newest formats that members may write and send. It never decreases.
+    /// The newest format version that members may use on disk and on the wire. It never decreases.
     package var formatVersion: FormatVersion { constants.formats.version }
 
     package subscript(node: NodeID) -> NodeState? { index(of: node).map { nodes[$0] } }
@@ -68,13 +68,14 @@ package struct ClusterMap: Hashable, Sendable {
         return node.liveness != .down && node.store == replica.store
     }
 
-    /// Whether fewer in-sync replicas are present than the replication factor requires.
+    /// Whether the partition is under-replicated: fewer than `replicationFactor` of its in-sync replicas are
+    /// on nodes that are up or joining.
     package func isAtRisk(_ partition: PartitionState) -> Bool {
         partition.inSync.count(where: isPresent) < settings.replicationFactor
     }
 
-    /// Whether no in-sync replica is present. The partition is unavailable until one returns or an operator
-    /// intervenes.
+    /// Whether every in-sync replica is on a down node or a replaced disk. Such a partition is unavailable
+    /// until a replica returns or an operator intervenes.
     package func isOffline(_ partition: PartitionState) -> Bool {
         !partition.inSync.contains(where: isPresent)
     }
@@ -86,8 +87,8 @@ package struct ClusterMap: Hashable, Sendable {
             && partition.inSync.allSatisfy { isReached($0.node) }
     }
 
-    /// Returns the replicas, other than the owner, that are absent or that the plan no longer needs. The
-    /// owner requests their removal from the in-sync set (R19), and does not request their addition.
+    /// Returns the followers and learners that are down, on a replaced disk, or no longer needed. The owner
+    /// requests their removal from the in-sync set (R19) and does not add them back.
     package func leavingReplicas(_ partition: PartitionState) -> [ReplicaID] {
         let hasSurplus = hasSurplus(partition)
         return (partition.inSync + partition.learners).filter { replica in
@@ -96,7 +97,7 @@ package struct ClusterMap: Hashable, Sendable {
         }
     }
 
-    /// Returns the in-sync replicas whose node has since registered another disk. They cannot respond.
+    /// Returns the in-sync replicas that cannot respond because their node has replaced its disk.
     package func replacedReplicas(_ partition: PartitionState) -> [ReplicaID] {
         partition.inSync.filter { self[$0.node]?.store != $0.store }
     }

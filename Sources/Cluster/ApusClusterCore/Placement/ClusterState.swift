@@ -22,7 +22,7 @@ package struct ClusterState: Hashable, Sendable {
     package struct ApplyResult: Hashable, Sendable {
         /// One outcome per command.
         package var outcomes: [Outcome]
-        /// The update for the map's followers, or nil if the map did not change.
+        /// The map update to send to other nodes, or nil if the map did not change.
         package var update: MapUpdate?
     }
 
@@ -61,8 +61,8 @@ package struct ClusterState: Hashable, Sendable {
         do { return try body() } catch { return .refused(error) }
     }
 
-    /// Creates the first map. The first node holds the only replica of each partition, but owns no partition
-    /// until it is confirmed and promoted.
+    /// Creates the initial map, in which node 1 holds the only replica of every partition. The partitions
+    /// have no owner until later `confirm` and `promote` commands.
     private mutating func initialize(
         _ command: Command, _ entry: ClusterEntry, at index: UInt64
     ) throws(CommandRejection) -> Outcome {

@@ -13,7 +13,6 @@ extension ClusterEntry {
         return writer.bytes
     }
 
-    /// Decodes an entry from the Raft log.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> ClusterEntry {
         var reader = ByteReader(bytes)
         try reader.checkVersion(of: "cluster entry", newest: formatVersion)

@@ -10,15 +10,16 @@ extension Command {
         switch self {
         case .register(let registration):
             if let claimed = registration.node { return claimed == sender }
-            // A member that admits a new node registers it on its behalf, with incarnation 0. Once that node
-            // has started, such a registration is rejected as a rolled-back disk (R15).
+            // Allow any member to register a new node (incarnation 0), because members do this when they
+            // admit a node. If that node has already started, the command is later rejected as a rolled-back
+            // disk (R15).
             return registration.lastIncarnation.rawValue == 0
                 || map.node(with: registration.store)?.id == sender
         case .confirm(let instance): return instance.node == sender
         case .nodeDown(let node, _, let evidence): return node == sender || evidence == .operator
         case .changeInSync(let partition, let epoch, _, _):
-            // Allow an outdated epoch, so that its former owner gets a definite rejection when the command is
-            // applied.
+            // Permit a command with an outdated epoch. Applying it rejects it as stale, which gives the
+            // former owner a final outcome instead of a retryable error.
             guard let entry = map[partition], epoch >= entry.epoch else { return true }
             return epoch == entry.epoch && (entry.owner.map { $0.node == sender } ?? true)
         case .addLearner, .removeReplica, .changeVoters: return false

@@ -28,7 +28,7 @@ package enum Command: Hashable, Sendable {
     /// Confirms that the node has persisted its incarnation, and marks it as up.
     case confirm(NodeIncarnation)
     case nodeDown(NodeID, Incarnation, DownEvidence)
-    /// Starts or cancels moving all replicas off a node.
+    /// Starts (`true`) or cancels (`false`) moving all replicas off a node.
     case drain(NodeID, Incarnation, Bool)
     /// Removes a node that has no replicas and is not a voter.
     case leave(NodeID, Incarnation)
@@ -41,7 +41,7 @@ package enum Command: Hashable, Sendable {
     /// command.
     case forcePromote(PartitionID, Revision, to: NodeIncarnation, acceptsDataLoss: Bool)
     case addLearner(PartitionID, Revision, ReplicaID)
-    /// Deletes a learner.
+    /// Removes a learner replica from a partition. In-sync replicas cannot be removed with this command.
     case removeReplica(PartitionID, Revision, ReplicaID)
     /// Sets the target nodes of partitions, if the map still has the given version.
     case setTargets([TargetAssignment], MapVersion)
@@ -51,8 +51,8 @@ package enum Command: Hashable, Sendable {
     case grantAccess(AccessGrant)
     /// Revokes the access token with this digest.
     case revokeAccess(digest: [UInt8])
-    /// Raises the cluster's format version, if the cluster still consists of exactly these members. Each of
-    /// them has marked its data directory with the version (`FormatUpgrade`).
+    /// Raises the cluster's format version. `members` lists the nodes that have recorded the new version in
+    /// their data directories (see `FormatUpgrade`). Rejected if the cluster's members differ from this list.
     case raiseFormatVersion(FormatVersion, members: [ReplicaID])
 }
 
@@ -65,7 +65,7 @@ package struct Registration: Hashable, Sendable {
     /// The last incarnation stored on the disk, or 0 for a new disk.
     package var lastIncarnation: Incarnation
     package var profile: NodeProfile
-    /// The newest formats that the program reads.
+    /// The newest format versions that the process can read.
     package var formats: FormatVersions
 
     package init(

@@ -4,14 +4,14 @@ import ApusBase
 /// restart of that process, but cannot lose data (R1 to R4).
 extension Controller {
     package struct FailureSettings: Hashable, Sendable {
-        /// The fast timeout: how long a majority of the voters must miss a node's heartbeats if the leader
-        /// and enough peers cannot reach it.
+        /// If the leader and enough peers cannot reach a node, it is declared down after a majority of the
+        /// voters has missed its heartbeats for this many ticks.
         package var unreachableTicks: UInt64 = 40
-        /// The shorter timeout that replaces `unreachableTicks` if the node refuses connections. A slow or
-        /// paused process would still accept them.
+        /// A shorter timeout that replaces `unreachableTicks` if the node refuses TCP connections. A refusal
+        /// shows that the process has exited, because a slow or paused process still accepts connections.
         package var refusingTicks: UInt64 = 10
-        /// The slow timeout: how long a majority of the voters must miss a node's heartbeats if there is no
-        /// other evidence.
+        /// A node is declared down, even without other evidence, after a majority of the voters has missed
+        /// its heartbeats for this many ticks.
         package var silentTicks: UInt64 = 120
         /// The time that a process has to confirm its incarnation. It sends no heartbeats before that, so the
         /// other timeouts would not detect its failure.
@@ -58,8 +58,8 @@ extension Controller {
         return (commands + expireUnconfirmedNodes(map, failures), spared)
     }
 
-    /// Returns the commands that end incarnations that were not confirmed in time. They own nothing, so the
-    /// circuit breaker does not apply.
+    /// Returns `nodeDown` commands for joining nodes that did not confirm their incarnation in time. These
+    /// nodes own no partitions, so the `breakerPercent` limit does not apply.
     private func expireUnconfirmedNodes(_ map: ClusterMap, _ failures: FailureSettings) -> [Command] {
         map.nodes.compactMap { node in
             guard node.liveness == .joining, let since = uptimes[node.id]?.changedAt,

@@ -37,7 +37,7 @@ extension Controller {
     }
 
     private func nextChange(_ map: ClusterMap, _ group: Group) -> Decision? {
-        // A replaced disk has lost its votes, so remove it from the group (R12).
+        // Remove any member whose disk was replaced, because its Raft log and votes are lost (R12).
         func isLost(_ member: ReplicaID) -> Bool { map[member.node]?.store != member.store }
         if let lost = group.members.first(where: { isLost($0) && $0 != localReplica }), group.voters != [lost]
         {
@@ -102,7 +102,7 @@ extension Controller {
     private func nextRemoval(
         _ map: ClusterMap, _ group: Group, staying: [ReplicaID], makesRoom: Bool
     ) -> Decision? {
-        // Count the nodes that are down too, because they may return.
+        // Include down nodes when computing the required number of voters, because they may return.
         let enough = Self.roundedDownToOdd(min(voterTarget(map), eligibleNodes(map).count))
         guard staying.count >= enough || makesRoom && !staying.isEmpty else { return nil }
         if staying.count >= enough, let learner = group.learners.first {

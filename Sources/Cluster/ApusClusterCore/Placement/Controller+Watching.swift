@@ -42,7 +42,7 @@ extension Controller {
         return hints
     }
 
-    /// Whether a node that is not up is expected back soon.
+    /// Whether the node is not up and its grace period (`downGraceTicks`) has not expired.
     func isExpectedBack(_ node: NodeID) -> Bool {
         uptimes[node].map { !$0.isUp && now < $0.changedAt + settings.downGraceTicks } ?? false
     }

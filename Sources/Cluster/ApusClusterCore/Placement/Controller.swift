@@ -10,9 +10,9 @@ package struct Controller: Sendable {
     package struct Settings: Hashable, Sendable {
         /// How long to wait for a proposal to take effect before repeating it.
         package var retryTicks: UInt64 = 40
-        /// The interval between plans.
+        /// The interval between runs of the `Planner`, in ticks.
         package var planTicks: UInt64 = 10
-        /// How long to wait for a down node to return before its replicas and its vote move to other nodes.
+        /// How long to wait for a down node to return before replacing it as a replica and as a voter.
         package var downGraceTicks: UInt64 = 200
         /// How long a returning node must be up before ownership moves to it. The time doubles with each
         /// further recent outage (D32).
@@ -41,7 +41,8 @@ package struct Controller: Sendable {
         case changeVoters(VoterChange)
         /// Transfer leadership, so that this voter can be removed.
         case handOver(to: ReplicaID)
-        /// Report that the circuit breaker prevents these nodes from being declared down.
+        /// Log that these nodes appear to have failed, but are not declared down because
+        /// `FailureSettings.breakerPercent` is exceeded.
         case spare([NodeID])
     }
 
@@ -62,7 +63,7 @@ package struct Controller: Sendable {
     package let settings: Settings
     private let planner: Planner
     private(set) var now: UInt64 = 0
-    /// Each node's uptime history during this leadership.
+    /// Each node's uptime history since this voter became the leader.
     var uptimes: [NodeID: NodeUptime] = [:]
     /// The pending proposal of each partition. A partition gets no new proposal until its revision changes or
     /// the pending proposal times out.
@@ -143,7 +144,7 @@ package struct Controller: Sendable {
 
     // MARK: Grants
 
-    /// The maximum number of grants per entry, which keeps it below Raft's size limit.
+    /// The maximum number of ownership grants in one Raft entry, chosen to stay below the entry size limit.
     private static let grantsMax = 16_384
 
     /// Returns the grants for unowned partitions, and whether any new or earlier grant is still pending.
@@ -177,7 +178,8 @@ package struct Controller: Sendable {
     // MARK: Moves
 
     private mutating func plan(_ map: ClusterMap, _ unfit: Set<NodeID>) -> [Decision] {
-        // Plan immediately for a newly unfit node, whose shutdown may be waiting for its handovers.
+        // Plan immediately if a node has just become unhealthy or started to shut down, because a shutdown
+        // waits for its handovers.
         let isUrgent = !unfit.isSubset(of: knownUnfit)
         knownUnfit = unfit
         guard now >= nextPlanAt || isUrgent else { return [] }
@@ -211,8 +213,9 @@ package struct Controller: Sendable {
             .map { .ask($0.key, Array($0.value.prefix(Handover.countMax))) }
     }
 
-    /// Converts a promotion to a handover request. Returns nil if the partition has no live owner or an
-    /// earlier request has timed out.
+    /// Converts a promotion to a request that the current owner hand the partition over. Returns nil if the
+    /// move must be proposed directly: it is not a promotion, the owner is not live, or an earlier request
+    /// timed out.
     private mutating func handover(for move: Move, in map: ClusterMap) -> (owner: NodeID, Handover)? {
         guard case .promote(let successor) = move.kind, settings.handoverTicks > 0,
             let partition = map[move.partition], let owner = partition.owner, map.isLive(owner.replica),

@@ -7,8 +7,8 @@ package struct Evidence: Hashable, Sendable {
     package var incarnation: Incarnation
     /// The nodes that have recently reported the suspect as unreachable.
     package var reporters: [NodeID]
-    /// The ticks since the suspect's last heartbeat, in descending order. There is one value for each voter
-    /// at which the heartbeat is overdue.
+    /// For each voter that is missing the node's heartbeats, the ticks since it received the last one. Sorted
+    /// in descending order.
     package var silentTicks: [UInt64]
     /// Whether the leader's last connection attempt was refused.
     package var refusesConnections = false

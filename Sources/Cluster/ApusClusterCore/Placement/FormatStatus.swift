@@ -11,9 +11,10 @@ package struct FormatStatus: Hashable, Sendable {
     package var release: String
     /// The newest version that the node's program can read.
     package var supportedVersion: FormatVersion
-    /// The newest version that the node's operator allows without `apus cluster upgrade`.
+    /// The newest version to which this node's configuration allows an automatic upgrade, without `apus
+    /// cluster upgrade`.
     package var automaticVersion: FormatVersion
-    /// The version that the node's data directory is marked with; `.v1` if it has no mark.
+    /// The format version recorded in the node's data directory, or `.v1` if none is recorded.
     package var markedVersion: FormatVersion
     /// The version with which this node asks all members to mark their data directories, or `.v1` if it is
     /// not coordinating an upgrade.
@@ -44,7 +45,7 @@ package struct FormatStatus: Hashable, Sendable {
         return writer.bytes
     }
 
-    /// Reads the payload of a status frame.
+    /// Decodes the payload of a format status frame.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> FormatStatus {
         var reader = ByteReader(bytes)
         try reader.checkVersion(of: "format status", newest: version)

@@ -30,7 +30,7 @@ package struct FormatUpgrade: Sendable {
     /// The work that the driver performs.
     package enum Effect: Hashable, Sendable {
         case send(FormatStatus, to: NodeID)
-        /// Mark the data directory durably, then call `recordMarkedVersion`.
+        /// Durably record this format version in the data directory, then call `recordMarkedVersion`.
         case mark(FormatVersion)
         case propose(Command)
     }
@@ -76,7 +76,8 @@ package struct FormatUpgrade: Sendable {
         return peer.status.map { .known($0) } ?? .unknown
     }
 
-    /// Records an operator's request to raise the version, even if nodes are configured to keep an older one.
+    /// Records an operator's request to upgrade the format version. The request overrides each node's
+    /// `automaticVersion` limit.
     package mutating func request() { requestExpiry = now + Self.requestTicks }
 
     /// Records that the data directory has been marked with `version`.
@@ -84,7 +85,6 @@ package struct FormatUpgrade: Sendable {
         localStatus.markedVersion = max(localStatus.markedVersion, version)
     }
 
-    /// Sets the disk condition that this node reports with its status.
     package mutating func setLowOnDisk(_ isLow: Bool) { localStatus.isLowOnDisk = isLow }
 
     /// Returns the connected members that are low on disk space.
@@ -153,12 +153,13 @@ package struct FormatUpgrade: Sendable {
         guard isLeader || isRequested, map.formatVersion < localStatus.supportedVersion,
             let statuses = statuses(in: map)
         else { return nil }
-        // A marked node can no longer be rolled back, so the leader completes an interrupted upgrade.
+        // An automatic upgrade may also reach the version already recorded in a node's data directory. This
+        // completes an interrupted upgrade, after which the node cannot be downgraded anyway.
         let limits = statuses.map {
             isRequested
                 ? $0.supportedVersion : min($0.supportedVersion, max($0.automaticVersion, $0.markedVersion))
         }
-        // Release 0.2 cannot read the command, so version 2 is never a target.
+        // Never upgrade to version 2, because release 0.2 cannot decode `raiseFormatVersion`.
         guard let target = limits.min(), target >= .v3, target > map.formatVersion else { return nil }
         return target
     }

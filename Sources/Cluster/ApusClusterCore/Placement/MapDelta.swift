@@ -38,7 +38,6 @@ package enum MapUpdate: Hashable, Sendable {
 extension MapUpdate {
     static let formatVersion: UInt8 = 1
 
-    /// Returns the wire encoding.
     package func encoded() -> [UInt8] {
         var writer = ByteWriter()
         writer.byte(Self.formatVersion)
@@ -55,7 +54,6 @@ extension MapUpdate {
         return writer.bytes
     }
 
-    /// Decodes an update from its wire encoding.
     package static func decode(_ bytes: [UInt8]) throws(WireError) -> MapUpdate {
         var reader = ByteReader(bytes)
         try reader.checkVersion(of: "map update", newest: formatVersion)

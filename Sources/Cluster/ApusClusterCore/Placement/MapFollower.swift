@@ -16,7 +16,8 @@ package struct MapFollower: Hashable, Sendable {
         case old
         /// Earlier updates are missing. Fetch the changes after `version`.
         case gap
-        /// The update is from another cluster or conflicts with the local map, which is unchanged.
+        /// The update was not applied, because it is from another cluster or conflicts with the local map.
+        /// Contains the reason.
         case contradiction(String)
     }
 
@@ -54,7 +55,7 @@ package struct MapFollower: Hashable, Sendable {
 }
 
 extension ClusterMap {
-    /// Returns the reason why the change cannot follow this map, or nil if it can.
+    /// Returns the reason why `change` is inconsistent with this map, or nil if it can be applied.
     fileprivate func violation(of change: MapChange) -> String? {
         switch change {
         case .settings, .voters, .access, .accessRevoked: return nil

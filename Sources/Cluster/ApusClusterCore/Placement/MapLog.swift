@@ -33,8 +33,8 @@ package struct MapLog: Hashable, Sendable {
         }
     }
 
-    /// Returns the updates from `version` to the latest map, `map`: deltas if they are retained, and
-    /// otherwise a snapshot.
+    /// Returns the deltas that bring a node from `version` to `map`. If those deltas are no longer retained,
+    /// returns a snapshot of `map`.
     package func updates(after version: MapVersion, of map: ClusterMap) -> [MapUpdate] {
         if version == map.version { return [] }
         guard deltas.last?.to == map.version, let first = deltas.firstIndex(where: { $0.from == version })

@@ -1,6 +1,7 @@
 import ApusBase
 
-/// Selects the next moves toward the map's targets, within the concurrency limits.
+/// Selects the next replica additions, promotions and removals that move partitions to their target nodes,
+/// within the concurrency limits.
 struct MoveSelection {
     private(set) var moves: [Move] = []
     private let map: ClusterMap

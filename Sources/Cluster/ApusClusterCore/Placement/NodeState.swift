@@ -11,7 +11,8 @@ package struct NodeState: Hashable, Sendable {
         case down = 3
     }
 
-    /// A disk, and the last incarnation that it is known to hold (R15).
+    /// A disk's store ID and the last incarnation confirmed to be stored on it. Used to detect a disk that
+    /// was rolled back (R15).
     package struct StoreRecord: Hashable, Sendable {
         package var store: StoreID
         /// The last confirmed incarnation, or 0 if there is none.
@@ -20,7 +21,7 @@ package struct NodeState: Hashable, Sendable {
 
     package let id: NodeID
     package internal(set) var profile: NodeProfile
-    /// The registered disk.
+    /// The disk with which the node most recently registered.
     package internal(set) var disk: StoreRecord
     /// Replaced disks that are still in some in-sync set. The node may register with them again.
     package internal(set) var formerDisks: [StoreRecord] = []

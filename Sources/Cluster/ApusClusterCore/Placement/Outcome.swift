@@ -3,9 +3,9 @@ import ApusBase
 /// The result of applying one command.
 package enum Outcome: Hashable, Sendable {
     case accepted
-    /// The issued incarnation, which the process must persist and confirm before using it.
+    /// Registration succeeded. The process must persist and confirm the given incarnation before using it.
     case registered(NodeIncarnation)
-    /// The command changed nothing.
+    /// The command was rejected and changed nothing.
     case refused(CommandRejection)
 }
 
@@ -18,7 +18,7 @@ package enum CommandRejection: Error, Hashable, Sendable {
     case oldProgram
     /// A value is invalid or out of range.
     case invalid
-    /// A counter or a list is full.
+    /// A limit has been reached, such as the maximum number of nodes, replicas or access tokens.
     case full
 
     case unknownNode
@@ -26,14 +26,15 @@ package enum CommandRejection: Error, Hashable, Sendable {
     case notUp
     /// The node is registered with a different incarnation or disk.
     case staleIncarnation(NodeIncarnation)
-    /// The partition is in another epoch.
+    /// The command's epoch is not the partition's current epoch, which is the associated value.
     case staleEpoch(Epoch)
     case staleRevision(Revision)
     case staleVersion(MapVersion)
 
     /// The disk was rolled back: it previously held a newer incarnation (R15).
     case rolledBack(held: Incarnation)
-    /// The disk claims an earlier registration, but the cluster does not know the disk or its incarnation.
+    /// The node presented a nonzero incarnation from an unknown disk, or an incarnation that was never
+    /// issued.
     case unknownStore
     /// The disk, or a copy of it, belongs to another node.
     case storeOfAnotherNode(NodeID)
@@ -42,11 +43,12 @@ package enum CommandRejection: Error, Hashable, Sendable {
     case notInSync
     case notLearner
     case alreadyReplica
-    /// The owner cannot leave the in-sync set until another replica is promoted.
+    /// The replica to drop from the in-sync set is the owner. Another replica must be promoted first.
     case isOwner
-    /// Only the owner can request the removal of an in-sync replica (R19).
+    /// The replica to remove is still in the in-sync set. The partition's owner must drop it from the set
+    /// first (R19).
     case isInSync
-    /// An in-sync replica is up or joining, so promote it instead.
+    /// A forced promotion is not allowed, because an in-sync replica is up or joining.
     case notOffline
     case dataLossNotAccepted
 

@@ -5,7 +5,7 @@ package struct PartitionState: Hashable, Sendable {
     /// The maximum number of replicas of one partition, including learners.
     package static let replicasMax = 8
 
-    /// The generation of ownership; 0 before the first grant.
+    /// The ownership epoch, which increases each time an owner is assigned. It is 0 before the first owner.
     package internal(set) var epoch = Epoch(rawValue: 0)
     /// A counter that is incremented on every change to this entry.
     package internal(set) var revision = Revision(rawValue: 0)

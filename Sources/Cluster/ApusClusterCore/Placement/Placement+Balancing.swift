@@ -12,7 +12,7 @@ extension Placement {
             )
             guard load[node] < low else { continue }
             while Double(load[node] + 1) <= share, pullReplica(to: node, widening: false, &held) {}
-            // Exceed the scatter width if the node would otherwise stay below its lower bound.
+            // If the node is still below its minimum load, allow moves that exceed `scatterWidthMax`.
             while load[node] < low, pullReplica(to: node, widening: true, &held) {}
         }
         for node in load.indices where mayKeepReplicas[node] {
@@ -46,7 +46,7 @@ extension Placement {
         return false
     }
 
-    /// Returns each node's movable partitions.
+    /// Returns the partitions assigned to each node, limited to those that may be rebalanced (`isSettled`).
     private func replicasByNode() -> [[Int]] {
         var held = Array(repeating: [Int](), count: load.count)
         for partition in targets.indices where isSettled[partition] {
@@ -119,8 +119,9 @@ extension Placement {
         Double(ownedCounts[node]) / max(ownerShares[node], 0.001)
     }
 
-    /// Finds the shortest chain of owner-to-follower edges from `start` to a node that satisfies `isEnd`, and
-    /// swaps the roles along it.
+    /// Reduces the number of partitions that `start` owns by one, and increases it for a node that satisfies
+    /// `isEnd`. Searches breadth-first from owners to their followers, and promotes the follower at each hop.
+    /// Returns false if no path exists.
     private mutating func swapAlongChain(from start: Int, until isEnd: (Int) -> Bool) -> Bool {
         var ownedBy = Array(repeating: [Int](), count: load.count)
         for partition in targets.indices where !isOffline[partition] {

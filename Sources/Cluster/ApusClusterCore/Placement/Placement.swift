@@ -157,13 +157,15 @@ struct Placement {
             * shares.replicasPerNode[from]
     }
 
-    /// Returns by how many replicas the partition would exceed its zone limit if `node` replaced `old`.
+    /// Returns the number of replicas by which `node`'s zone would exceed `replicasPerZoneMax` if `node` were
+    /// added to the partition, replacing `old` if given.
     func zoneExcess(of node: Int, in partition: Int, insteadOf old: Int? = nil) -> Int {
         let inZone = targets[partition].count { $0 != old && $0 != node && zones[$0] == zones[node] }
         return max(0, inZone + 1 - shares.replicasPerZoneMax)
     }
 
-    /// Returns how many new node pairs would exceed the scatter width if `node` replaced `old`.
+    /// Returns how far adding `node` to the partition would push nodes beyond `scatterWidthMax`, the number
+    /// of peers with which a node may share partitions. `old` is the target being replaced, if any.
     func scatterExcess(of node: Int, in partition: Int, insteadOf old: Int? = nil) -> Int {
         guard limitsScatter else { return 0 }
         var excess = 0

@@ -28,20 +28,21 @@ package struct Planner: Sendable {
         package var removalsMax = 64
         /// The fraction by which a node's load may deviate from its fair share before replicas move.
         package var hysteresis = 0.15
-        /// The number of peers with which a node may share partitions. A small width makes it unlikely that
-        /// two failures affect the same partition (Cidon et al., "Copysets", 2013). It is a soft limit, and
-        /// applies from `scatterNodesMin` nodes.
+        /// The maximum number of peers with which a node shares partitions. A small value makes it unlikely
+        /// that two node failures affect the same partition (Cidon et al., "Copysets", 2013). This soft limit
+        /// applies only to clusters with at least `scatterNodesMin` nodes.
         package var scatterWidthMax = 10
         package var scatterNodesMin = 21
 
         package init() {}
     }
 
-    /// The controller's observations that the map does not contain.
+    /// Information about node availability that the `Controller` tracks outside the partition map.
     package struct Hints: Hashable, Sendable {
         /// The down nodes that are expected to return soon, and therefore keep their replicas.
         package var awaitedNodes: Set<NodeID> = []
-        /// The nodes that should not own partitions, because they have only just returned or are unfit.
+        /// The nodes that should not own partitions, because they restarted recently, are unhealthy or are
+        /// shutting down.
         package var ineligibleOwners: Set<NodeID> = []
         /// The subset of `ineligibleOwners` that reports being unhealthy or shutting down. Ownership moves
         /// off these nodes even if the only alternative is a node that has just restarted.

@@ -80,8 +80,8 @@ extension ClusterMap {
         return candidates.map(\.instance)
     }
 
-    /// Returns the command that grants the partition. It leaves the in-sync set unchanged: only the new
-    /// owner, which can verify its own log, may remove members (R19).
+    /// Returns the command that makes `instance` the partition's owner. The command leaves the in-sync set
+    /// unchanged, because only an owner may remove its members (R19).
     package func promotion(of id: PartitionID, to instance: NodeIncarnation) -> Command? {
         self[id].map { .promote(id, $0.revision, to: instance) }
     }

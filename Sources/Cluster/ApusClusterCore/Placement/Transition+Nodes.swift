@@ -57,7 +57,8 @@ extension Transition {
         let instance = map.nodes[index].instance
         record(.registered(instance))
         if former.store == instance.store {
-            // The logs survive a restart, so the node stays in its in-sync sets. Its ownership ends (R5).
+            // The node restarted with the same disk. Revoke its ownership (R5), but keep it in its in-sync
+            // sets, because its logs are intact.
             changePartitions(where: { $0.owner?.node == node.id }, { $0.owner = nil })
         } else {
             record(.diskReplaced(instance, former: former.store))

@@ -26,7 +26,7 @@ extension Transition {
             if map[replica.node]?.store == replica.store {
                 changePartition(number) { $0.demote(replica) }
             } else {
-                // A replaced disk cannot become a learner.
+                // The replica's disk was replaced, so remove the replica instead of demoting it to a learner.
                 changePartition(number) { $0.inSync.removeAll { $0 == replica } }
                 pruneFormerDisks()
             }

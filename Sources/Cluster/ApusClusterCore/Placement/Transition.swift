@@ -31,7 +31,6 @@ struct Transition {
         changedPartitions.append(number)
     }
 
-    /// Changes the partitions for which `condition` holds.
     mutating func changePartitions(
         where condition: (PartitionState) -> Bool, _ change: (inout PartitionState) -> Void
     ) {

@@ -3,8 +3,9 @@ import ApusBase
 /// Buffers the latest replication frames that arrive before the process has registered and created its
 /// replicas.
 ///
-/// An owner probes as soon as it connects. Dropping that probe would block its commits for
-/// `resendAfterMicros`. Buffering is safe, because it is equivalent to a network delay.
+/// A partition's owner sends a probe as soon as it connects to this node. If the probe were dropped, the
+/// owner could not commit until it resent it after `resendAfterMicros`. Buffering is safe, because it is
+/// equivalent to a network delay.
 package struct EarlyFrames: Sendable {
     package static let countMax = 64
     package static let frameBytesMax = 256 << 10

@@ -8,8 +8,9 @@ import ApusReplicationCore
 /// logic.
 package struct ProcessReplicas: Sendable {
     private var replication: NodeReplication
-    /// The latest record time seen in each partition, which is a lower bound for a new owner's time. It may
-    /// come from a truncated record; a bound that is too high is harmless.
+    /// The latest record timestamp seen in each partition. If this node becomes the owner, its records must
+    /// not have earlier timestamps. The value may come from a record that was later truncated, which is
+    /// harmless.
     private var latestRecordTimes: [UInt64]
     /// Reads a record's time. It is injected, because the store defines the record format.
     private let timeOf: @Sendable (LogRecord) -> UInt64

@@ -35,7 +35,8 @@ package protocol ReplicaEnvironment {
     /// Proposes in-sync set changes in one log entry, and passes `requests` and their outcomes to
     /// `ProcessReplicas.handleOutcomes`.
     func propose(_ commands: [Command], for requests: [MembershipRequest])
-    /// Proposes a replica whose log is ahead as the owner (R20). The result arrives as a map change.
+    /// Proposes `command`, which transfers ownership to `instance` because its log is ahead of the local log
+    /// (R20). The result arrives as a map change.
     func handOver(_ partition: PartitionID, to instance: NodeIncarnation, by command: Command)
 
     // MARK: Host

@@ -58,7 +58,7 @@ package struct ReplicaRound: Sendable {
         case .readLog(let replica, let position, let bytesMax):
             environment.readLog(of: partition, for: replica, after: position, bytesMax: bytesMax)
         case .sendSnapshot(let replica):
-            // Ownership may have ended later in the same round.
+            // Skip the snapshot if a later event in this round ended this node's ownership.
             guard let epoch = action.ownedEpoch else { return }
             environment.sendSnapshot(of: partition, to: replica, in: epoch, epochs: action.epochs)
         case .installSnapshot: environment.installSnapshot(of: partition)

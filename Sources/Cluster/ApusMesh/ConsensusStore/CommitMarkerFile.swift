@@ -2,7 +2,8 @@ import ApusBase
 import ApusStorage
 import Foundation
 
-/// The `witness` file, which stores the last transaction's seal outside the database.
+/// The `witness` file, which stores a copy of the last transaction's `Seal` outside the database, so that
+/// lost transactions can be detected.
 final class CommitMarkerFile {
     private let descriptor: Int32
     private let path: String

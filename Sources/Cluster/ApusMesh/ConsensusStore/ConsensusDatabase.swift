@@ -135,7 +135,8 @@ final class ConsensusDatabase {
         return try decode("the seal") { () throws(WireError) in try Seal.decode(record) }
     }
 
-    /// Reads the whole state and verifies it against the seal, which detects missing and outdated rows.
+    /// Reads the whole Raft state and compares it with the hashes in `seal`. Throws if a row is missing or
+    /// outdated.
     func readState(_ seal: Seal) throws(ConsensusStoreError) -> (Raft.PersistentState, SealBuilder) {
         var write = EncodedRaftWrite(Raft.PersistentState())
         let hardState = try readSingleRow("SELECT id, record FROM hard_state", "the hard state")

@@ -50,7 +50,8 @@ package final class ConsensusStore {
         let database = try ConsensusDatabase(path: path, pagesMax: limits.pagesMax)
         try database.checkIntegrity()
         let seal = try database.readSeal()
-        // The database is written before the witness file, so after a crash it may be one transaction ahead.
+        // Compare the database with the witness file to detect lost transactions. The database is written
+        // first, so after a crash it may be one transaction ahead.
         guard seal == witnessed || seal.sequence == witnessed.sequence + 1 else {
             throw .damaged(
                 path: path,
@@ -87,7 +88,8 @@ package final class ConsensusStore {
             guard witnessed.sequence == 0 else { throw .damaged(path: path, detail: "it is missing") }
         }
         try ConsensusFile.createDirectory(directory, syncName: false)
-        // Sync even if the directory existed, because a crash may have left its entry unsynced.
+        // Sync the parent even if the directory already existed, because an earlier attempt may have crashed
+        // before this sync.
         try ConsensusFile.syncDirectory(ConsensusFile.parent(of: directory))
         let temporary = path + ".new"
         for file in [temporary, path] {

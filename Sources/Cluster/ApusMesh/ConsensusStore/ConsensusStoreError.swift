@@ -16,7 +16,7 @@ package enum ConsensusStoreError: Error, Hashable, Sendable, CustomStringConvert
     case foreign(path: String, owner: ReplicaID)
     /// A newer version of this program wrote the files.
     case newerFormat(path: String, detail: String)
-    /// The write does not follow the stored log, and would make it unreadable.
+    /// The write was rejected because the entry at this index is not contiguous with the stored log.
     case contradiction(at: Raft.Index)
     /// A system call failed.
     case io(operation: String, path: String, reason: String)

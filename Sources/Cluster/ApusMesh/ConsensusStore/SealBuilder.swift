@@ -5,7 +5,7 @@ import ApusClusterCore
 struct EncodedRaftWrite {
     var hardState: [UInt8]?
     var snapshot: [UInt8]?
-    /// The snapshot's last index, after which an empty log continues.
+    /// The index of the last entry included in `snapshot`.
     var snapshotIndex: Raft.Index?
     var removeFrom: Raft.Index?
     var removeThrough: Raft.Index?
@@ -29,7 +29,8 @@ struct EncodedRaftWrite {
     }
 }
 
-/// Updates the `Seal` incrementally. It keeps each entry's hash, so a write needs no reads.
+/// Computes the `Seal` incrementally. It keeps each entry's hash in memory, so removing entries requires no
+/// database reads.
 struct SealBuilder {
     private(set) var seal: Seal
     private var snapshotIndex: Raft.Index = 0
@@ -39,7 +40,8 @@ struct SealBuilder {
 
     init(replica: ReplicaID) { seal = Seal(replica: replica) }
 
-    /// Creates an empty builder at a transaction number. Add the stored records with `apply`.
+    /// Creates an empty builder whose seal has the transaction number `sequence`. Add the stored records with
+    /// `apply`.
     init(replica: ReplicaID, sequence: UInt64) {
         self.init(replica: replica)
         seal.sequence = sequence

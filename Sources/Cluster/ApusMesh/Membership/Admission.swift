@@ -20,8 +20,8 @@ struct Admission: Sendable {
         guard details.formats.canRead(map.constants.formats) else {
             throw .notAdmitted("\(CommandRejection.oldProgram)")
         }
-        // Count the use before assigning an ID. A failed attempt may waste a use, but the limit is never
-        // exceeded.
+        // Record the token use before assigning a node ID. A failed join may then waste a use, but the
+        // token's use limit is never exceeded.
         try changeTokens { table in
             _ = try table.use(request.tokenID, by: details.store, at: now)
         }
@@ -118,7 +118,8 @@ struct Admission: Sendable {
 
     var noAuthorityError: ActorError {
         get async {
-            // Before format version 4, only node 1, which bootstrapped the cluster, has the key.
+            // Find a node to suggest in the error message. From format version 4, all voters have the
+            // authority's key; before that, only node 1 does.
             let (map, me) = (await control.currentMap(), directory.membership?.record.node)
             let voters = map.flatMap { $0.formatVersion >= .v4 ? $0.voters : nil }
             let holder = map?.nodes.first {

@@ -27,8 +27,8 @@ package final class ClusterAdministrator: ClusterAdministration {
         var lastWaiterID: UInt64 = 0
     }
 
-    /// Creates an administrator. `mapTimeout` limits how long the response to a bootstrap or join waits for
-    /// the node's first map, which subsequent commands need.
+    /// Creates an administrator. After a bootstrap or join, it delays its response by up to `mapTimeout`
+    /// until the node has a partition map, so that the operator's next command succeeds.
     package init(
         directory: MemberDirectory, profile: NodeProfile, caller: some SeedCaller,
         mapTimeout: Duration = .seconds(5), clock: @escaping @Sendable () -> Timestamp

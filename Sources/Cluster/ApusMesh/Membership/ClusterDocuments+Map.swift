@@ -80,7 +80,7 @@ extension PartitionsDocument {
             })
     }
 
-    /// Returns the most severe state that applies.
+    /// Returns the partition's status label, choosing the most severe if several apply.
     private static func state(of partition: PartitionState, in map: ClusterMap) -> String {
         if map.isOffline(partition) { return "offline" }
         if partition.owner == nil { return "unowned" }
@@ -96,7 +96,7 @@ extension ClusterSettings {
             inSyncMin: request.inSyncMin ?? inSyncMin, voterTarget: request.voters ?? voterTarget)
     }
 
-    /// The JSON form, which backups store.
+    /// The settings as the JSON document that is stored in backups.
     package var document: ClusterRequest.Settings {
         .init(replicationFactor: replicationFactor, inSyncMin: inSyncMin, voters: voterTarget)
     }

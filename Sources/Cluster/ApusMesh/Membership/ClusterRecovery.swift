@@ -34,7 +34,8 @@ package struct ClusterRecovery: Sendable {
     private var map: ClusterMap?
     private var locks: [DirectoryLock] = []
 
-    /// Examines the directories of stopped members, and of backups that are restored but not yet started.
+    /// Examines data directories and chooses the best replica of each partition. Each directory must belong
+    /// to a stopped member, or contain a restored backup that no node has started from.
     package init(directories: [String]) throws(StoreError) {
         var sources: [StoreExamination] = []
         for directory in directories { sources.append(try examine(directory)) }
@@ -148,8 +149,9 @@ package struct ClusterRecovery: Sendable {
             replica: (inSync.isEmpty ? others : inSync).max {
                 ($0.end.epoch, $0.end.position) < ($1.end.epoch, $1.end.position)
             })
-        // A backup has no epochs, so compare times and positions. It contains only committed records: if it
-        // is ahead of an in-sync replica, the cluster kept running after that replica stopped.
+        // Use a backup if it is ahead of the chosen replica, comparing times and positions because backups
+        // have no epochs. The result counts as stale, because the cluster may have committed more records
+        // after the backup.
         for backup in restored {
             if let end = choice.replica?.end,
                 (end.time, end.position) >= (backup.end.time, backup.end.position)

@@ -30,7 +30,8 @@ package protocol ControlPlane: Sendable {
     /// Returns the upgrade state, including each member's release, or nil if it is unavailable.
     func formatUpgrade() async -> FormatUpgrade?
 
-    /// Starts raising the format version. The map shows the result.
+    /// Starts a format upgrade without waiting for it. The map's `formatVersion` changes when the upgrade
+    /// completes.
     func requestFormatUpgrade() async
 }
 

@@ -11,7 +11,8 @@ package struct JoinTokenTable: Hashable, Sendable {
         package var memberKey: [UInt8]
         package var expiresAt: Timestamp
         package var usesMax: Int
-        /// The disks admitted with this token. They can retry without consuming another use.
+        /// The store IDs of the nodes admitted with this token. These nodes can repeat their join without
+        /// consuming another use.
         package var stores: [StoreID] = []
 
         package init(id: [UInt8], memberKey: [UInt8], expiresAt: Timestamp, usesMax: Int) {
@@ -67,7 +68,7 @@ package struct JoinTokenTable: Hashable, Sendable {
         return entries.count < count
     }
 
-    /// Returns the key that verifies a requester's knowledge of the token.
+    /// Returns the key with which to verify that a join request was created with this token.
     package func memberKey(of id: [UInt8]) throws(Rejection) -> [UInt8] {
         guard let entry = entries.first(where: { $0.id == id }) else { throw .unknown }
         return entry.memberKey

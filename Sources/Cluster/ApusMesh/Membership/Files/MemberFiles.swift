@@ -97,7 +97,8 @@ struct MemberFiles {
             try PartitionStore.storedIdentity(in: dataPath)
         }
         if let identity {
-            // Accept only the identity of an interrupted attempt: it has incarnation 0 and a draft file.
+            // Allow an existing identity file only if an interrupted bootstrap or join left it. In that case
+            // the incarnation is 0 and the draft file exists.
             guard identity.role == .member, identity.incarnation.rawValue == 0,
                 StoreFile.exists(draftPath)
             else {
@@ -111,8 +112,8 @@ struct MemberFiles {
                 throw .inUse(directory: dataPath, what: what)
             }
         }
-        // An interrupted attempt never writes actor records, so any records here are real data and must not
-        // be deleted. Records from a staged backup are the exception, because they can be restored again.
+        // Reject a directory with actor records, because an interrupted attempt never writes any. Records
+        // from a staged backup may be deleted, because they can be restored again.
         let holdsRecords = try mappingStoreError { () throws(StoreError) in
             guard try StagedBackup(directory: dataPath).origin() == nil else { return false }
             return try PartitionStore.containsRecords(in: dataPath)
