@@ -127,7 +127,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
             MessageOptions(priority: priority, deduplicationKey: deduplicationKey))
     }
 
-    /// The former spelling of `send`, with a label for the key.
+    /// Sends a message to another actor. Deprecated: pass the key without the `key:` label.
     @available(*, deprecated, renamed: "send(_:to:of:_:delay:priority:deduplicationKey:)")
     @_disfavoredOverload
     public mutating func send<R: Registry, Other: DurableActor, Body, Reply>(
@@ -156,7 +156,7 @@ public struct Turn<Definition: DurableActor>: ~Copyable, Sendable {
     /// Exempts this actor from its kind's ``RetentionPolicy``. It can still be destroyed explicitly.
     public mutating func keep() { effects.isRetentionExempt = true }
 
-    /// Ends the exemption that ``keep()`` has set.
+    /// Reverses ``keep()``, so that the kind's retention policy applies to this actor again.
     public mutating func unkeep() { effects.isRetentionExempt = false }
 
     /// Records a person's decision in the node's audit log when the turn commits.
@@ -245,11 +245,12 @@ package struct TurnEffects: Sendable {
     package var destroysActor = false
     /// Whether the actor is exempt from retention from now on; nil if that is unchanged.
     package var isRetentionExempt: Bool?
-    /// Whether the turn fails if the run has ended, instead of keeping its messages as undelivered.
+    /// Whether sending to the actor's own queues fails the turn if the run has ended. Otherwise such messages
+    /// are stored as undelivered.
     package var needsRun = false
     package init() {}
 
-    /// Whether the turn has an effect that a part of the actor must check or apply.
+    /// Whether the turn has any effect that an `ActorPart` must validate or apply.
     package var concernsParts: Bool {
         !broadcasts.isEmpty || !messages.isEmpty || !posts.isEmpty || !schedules.isEmpty || !streams.isEmpty
             || !connections.isEmpty || !decisions.isEmpty || !blobs.isEmpty || !countedEvents.isEmpty

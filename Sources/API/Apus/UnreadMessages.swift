@@ -26,7 +26,7 @@ public struct UnreadMessages<Definition: DurableActor>: Sendable {
 }
 
 package protocol UnreadMessageHook {
-    /// Runs `onUnreadMessages`, and returns the numbers of the messages that it took.
+    /// Runs `onUnreadMessages`, and returns the sequence numbers of the messages that the hook removed.
     func handleUnread(
         _ messages: [QueuedMessage], status: StoredRunStatus, now: Timestamp
     ) throws -> (taken: Set<UInt64>, effects: TurnEffects)
@@ -60,7 +60,7 @@ extension Workflow {
         try await driver.endIfQueuesAreEmpty(name, in: scope, output: Payload.null.bytes)
     }
 
-    /// Completes the run with a result if no message is queued, and otherwise returns.
+    /// Completes the run with `output` if no message is queued. Otherwise the run continues.
     public mutating func endIfQueuesAreEmpty(
         _ name: String, returning output: Definition.RunOutput
     ) async throws where Definition.RunOutput: Encodable {

@@ -56,7 +56,7 @@ public struct Webhook<Definition: DurableActor>: Sendable {
     }
 
     /// Responds to the `GET` and `HEAD` requests with which a provider verifies the URL.
-    /// - Parameter verify: Returns a response with a complete body. It receives requests from anyone.
+    /// - Parameter verify: Returns a response with a complete body. The requests are not authenticated.
     public func verification(
         _ verify: @escaping @Sendable (ActorHTTPRequest) async throws -> ActorHTTPResponse
     ) -> Self {
@@ -103,7 +103,7 @@ public struct WebhookMessage<Body: Codable & Sendable>: Sendable {
     public var body: Body
     /// The key of the actor, which is created if it does not exist.
     public var key: [String]
-    /// The provider's ID of the event. An actor receives each ID once within 31 days.
+    /// The provider's ID for the event. The actor ignores deliveries that repeat an ID within 31 days.
     public var eventID: String
     var blobs: [BlobContent] = []
 
@@ -128,7 +128,7 @@ public struct WebhookMessage<Body: Codable & Sendable>: Sendable {
 }
 
 extension WebhookMessage {
-    /// Creates a message for the actor that a key value identifies.
+    /// Creates a message for the actor with `key`, which can be any `ActorKeyConvertible` value.
     @_disfavoredOverload
     public init(_ body: Body, key: some ActorKeyConvertible, eventID: String) {
         self.init(body, key: key.keyParts, eventID: eventID)
@@ -144,28 +144,30 @@ public struct WebhookSignature: Sendable {
     fileprivate var verify: (@Sendable (ActorHTTPRequest) async throws -> ActorHTTPResponse)?
     fileprivate var bodyBytesMax: Int?
 
-    /// The `Stripe-Signature` header, whose timestamp must be within five minutes of the node's clock.
+    /// Verifies the `Stripe-Signature` header. Its timestamp must be within five minutes of the node's clock.
     public static func stripe(secrets: [String]) -> Self { Self(scheme: .init(.stripe, secrets: secrets)) }
 
-    /// The Standard Webhooks headers, or their `svix-` forms, with a timestamp within five minutes.
+    /// Verifies the Standard Webhooks headers or their `svix-` equivalents. The timestamp must be within five
+    /// minutes of the node's clock.
     ///
     /// Each secret is a `whsec_` secret or a `whpk_` public key.
     public static func standardWebhooks(secrets: [String]) -> Self {
         Self(scheme: .init(.standardWebhooks, secrets: secrets))
     }
 
-    /// GitHub's `X-Hub-Signature-256` header.
+    /// Verifies GitHub's `X-Hub-Signature-256` header.
     public static func github(secrets: [String]) -> Self {
         Self(scheme: .init(hubFormat, secrets: secrets), bodyBytesMax: 25 << 20)
     }
 
-    /// Slack's `X-Slack-Signature` header. The node responds to Slack's URL verification itself.
+    /// Verifies the `X-Slack-Signature` header, and responds to Slack's URL verification automatically.
     public static func slack(secrets: [String]) -> Self { Self(scheme: .init(.slack, secrets: secrets)) }
 
-    /// Zoom's `x-zm-signature` header. The node responds to Zoom's URL validation itself.
+    /// Verifies the `x-zm-signature` header, and responds to Zoom's URL validation automatically.
     public static func zoom(secrets: [String]) -> Self { Self(scheme: .init(.zoom, secrets: secrets)) }
 
-    /// Meta's `X-Hub-Signature-256` header. The node confirms verification requests that have `verifyToken`.
+    /// Verifies Meta's `X-Hub-Signature-256` header, and responds to URL verification requests whose token
+    /// equals `verifyToken`.
     public static func meta(secrets: [String], verifyToken: String) -> Self {
         var signature = Self(scheme: .init(hubFormat, secrets: secrets), bodyBytesMax: 3 << 20)
         let tokens = SignatureScheme(hubFormat, secrets: [verifyToken]).secrets.map(\.exact)
@@ -181,7 +183,8 @@ public struct WebhookSignature: Sendable {
     private static let hubFormat: SignatureScheme.Format = .header(
         name: "X-Hub-Signature-256", prefix: "sha256=")
 
-    /// A header with the HMAC-SHA256 of the body, in hexadecimal or base64, after an optional prefix.
+    /// Verifies that `header` contains `prefix` followed by the HMAC-SHA256 of the body, in hexadecimal or
+    /// Base64.
     public static func hmacSHA256(header: String, prefix: String = "", secrets: [String]) -> Self {
         Self(scheme: .init(.header(name: header, prefix: prefix), secrets: secrets))
     }

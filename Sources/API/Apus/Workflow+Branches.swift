@@ -18,8 +18,8 @@ public struct Branch<Definition: DurableActor, Value: Codable & Sendable>: Senda
 }
 
 extension Branch where Value == NoOutput {
-    /// A branch without a result.
-    // Disfavored so that a body's result is not discarded.
+    /// Creates a named branch that returns no result.
+    // Disfavored so that a single-expression closure selects the overload that returns its value.
     @_disfavoredOverload
     public init(
         _ name: String, _ body: @escaping @Sendable (inout Workflow<Definition>) async throws -> Void

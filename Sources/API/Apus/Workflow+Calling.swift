@@ -50,13 +50,13 @@ extension Workflow {
             OutgoingPost(
                 body, to: queue, of: ActorAddress.of(kind, key), delay: delay,
                 options: MessageOptions(priority: priority, deduplicationKey: deduplicationKey)))
-        // Only a call with a timeout ends without a response.
+        // The result is never nil, because the call has no timeout.
         let reply = try await driver.call(name, in: scope, call, within: nil) ?? []
         return try recordReader(for: name).read(Reply.self, from: reply)
     }
 
-    /// Sends a message to a completable queue of another actor, and returns the reply or `nil` after the
-    /// timeout. The message stays queued in that case.
+    /// Sends a message to a completable queue of another actor, and waits up to `timeout` for the reply. On
+    /// timeout, returns `nil` and leaves the message queued.
     public mutating func request<R: Registry, Other: DurableActor, Body, Reply>(
         _ name: String, _ body: Body, to queue: KeyPath<Other.Queues, QueueOf<Body, Reply>>,
         of kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., delay: Duration = .zero,
@@ -84,13 +84,13 @@ extension Workflow {
     ) async throws -> Output {
         let call = try OutgoingCall(action(ActionsOf()), of: ActorAddress.of(kind, key))
         guard let output = try await driver.call(name, in: scope, call, within: nil) else {
-            // Only a call with a timeout can end without a response.
+            // Unreachable: the driver returns nil only on timeout, and this call has none.
             preconditionFailure("call \(name) ended without a response")
         }
         return try recordReader(for: name).read(Output.self, from: output)
     }
 
-    /// Calls another actor, and returns `nil` after the timeout. The action can still execute in that case.
+    /// Calls another actor. Returns `nil` if `timeout` elapses first, although the action may still run.
     public mutating func call<R: Registry, Other: DurableActor, Output: Codable & Sendable>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...,
         within timeout: Duration,

@@ -41,7 +41,7 @@ extension Workflow {
         try await loop(name, state: state, keepsIterations: true, body)
     }
 
-    /// Runs a loop. Unless `keepsIterations` is true, the history keeps no finished iterations.
+    /// Runs a loop. If `keepsIterations` is false, each finished iteration is removed from the history.
     mutating func loop<LoopState: Codable & Sendable, Result: Codable & Sendable>(
         _ name: String, state: LoopState, keepsIterations: Bool,
         _ body: (inout Workflow<Definition>, inout LoopState) async throws -> LoopStep<Result>
@@ -70,7 +70,7 @@ extension Workflow {
                     of: place.loop, after: place.iteration, scope: place.scope, state: place.state,
                     keepsIterations: keepsIterations)
                 place.iteration += 1
-                // Continue from the recorded state, as a replay would.
+                // Decode the state from its JSON, so that this execution and a replay see the same value.
                 state = try record.read(LoopState.self) { try coding.decode(place.state) }
             }
         }

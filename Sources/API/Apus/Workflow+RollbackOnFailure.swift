@@ -1,6 +1,6 @@
 import ApusWorkflowCore
 
-/// Steps with a result that are compensated even if their outcome is unknown (W54).
+/// Step overloads that return a result and support `rollbackOnFailure`.
 extension Workflow {
     /// Performs an effect whose compensation can run even if the step has no result.
     ///
@@ -45,7 +45,7 @@ extension Workflow {
             rollbackOnFailure: rollbackOnFailure, { try await effect(.requiredCurrent) }, rollback: rollback)
     }
 
-    /// Performs an effect and commits its result; the compensation can run even without a result.
+    /// Performs a step with a `commit` turn. `rollback` receives nil if the step produced no result.
     @discardableResult
     public mutating func step<Value: Codable & Sendable>(
         _ name: String, formerly: String? = nil, limit: StepLimit? = nil, retry: RetryPolicy = .default,
@@ -83,7 +83,7 @@ extension Workflow {
     private func failureCompensation<Value: Codable & Sendable>(
         _ rollback: @escaping @Sendable (Value?) async throws -> Void, of name: String
     ) -> @Sendable (OperationResult?) async throws -> Void {
-        // The step's scope may have ended when it is compensated.
+        // Use the root scope, because the step's own scope may have ended before the compensation runs.
         let record = RecordReader(driver: driver, scope: .root, path: path, name: name)
         return { result in try await rollback(try result.map { try record.value(of: $0, as: Value.self) }) }
     }

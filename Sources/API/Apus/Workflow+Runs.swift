@@ -10,7 +10,7 @@ public enum EndOfParent: Sendable {
     case cancels
 }
 
-/// Operations on child runs (W60).
+/// Operations on child runs.
 extension Workflow {
     /// Creates another actor and starts its run, exactly once.
     ///
@@ -39,20 +39,20 @@ extension Workflow {
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...
     ) async throws -> Other.RunOutput where Other.RunOutput: Codable & Sendable {
         guard let output = try await waitForEnd(name, of: try ActorAddress.of(kind, key), within: nil) else {
-            // Only a call with a timeout can end without a response.
+            // Unreachable: the result is nil only on timeout, and this wait has none.
             preconditionFailure("wait \(name) ended without a result")
         }
         return try recordReader(for: name).read(Other.RunOutput.self, from: output)
     }
 
-    /// Waits for the run of another actor that has no result.
+    /// Waits until the run of another actor completes. Use this overload if the run returns nothing.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible...
     ) async throws where Other.RunOutput == Void {
         _ = try await waitForEnd(name, of: try ActorAddress.of(kind, key), within: nil)
     }
 
-    /// Waits for the run of another actor, and returns its result or `nil` after the timeout.
+    /// Waits for the run of another actor, and returns its result. Returns `nil` if `timeout` elapses first.
     public mutating func awaitRun<R: Registry, Other: DurableActor>(
         _ name: String, _ kind: KeyPath<R, Other>, _ key: any ActorKeyConvertible..., within timeout: Duration
     ) async throws -> Other.RunOutput? where Other.RunOutput: Codable & Sendable {
@@ -78,7 +78,7 @@ extension Workflow {
         do { output = try await driver.call(name, in: scope, call, within: timeout) } catch let error
             as ActorError
         {
-            // The target's timeout fires slightly later, but can arrive first if this run was paused.
+            // Treat the target's timeout as our own. It can arrive first if this run was paused.
             if timeout != nil, error == .deadlineExceeded { return nil }
             try await driver.releaseChild(target)
             throw error

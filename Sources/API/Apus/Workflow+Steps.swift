@@ -87,8 +87,8 @@ extension Workflow {
                 rollsBackFailure: rollbackOnFailure, limit: limit, formerName: formerly))
     }
 
-    /// Waits until a step could start at once, so that the actor need not hibernate between an earlier
-    /// operation and that step. Nothing is recorded.
+    /// Waits until `limit` has capacity for the step `name`, so that the actor does not hibernate between the
+    /// operation `earlier` and that step. Records nothing in the history.
     package func reserve(_ limit: StepLimit?, forStep name: String, after earlier: String) async throws {
         try await driver.reserve(limit, forStep: name, after: earlier, in: scope)
     }
@@ -159,7 +159,7 @@ extension Workflow {
         _ rollback: (@Sendable (Value) async throws -> Void)?, of name: String
     ) -> (@Sendable (OperationResult?) async throws -> Void)? {
         guard let rollback else { return nil }
-        // The step's scope may have ended by the time it is compensated.
+        // Use the root scope, because the step's own scope may have ended before the compensation runs.
         let record = RecordReader(driver: driver, scope: .root, path: path, name: name)
         return { result in
             // Nil means that the step failed. This overload compensates only successful steps.

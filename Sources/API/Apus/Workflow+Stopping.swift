@@ -47,7 +47,7 @@ extension Workflow {
         let working = Ending("work") { branch in
             do {
                 let end = WorkEnd<Value, Stop>.finished(try await work(&branch))
-                // Check the encoding here. A later failure would leave the race waiting for a stop.
+                // Catch encoding errors here. If this branch failed, the race would wait for a stop message.
                 _ = try RecordedValue(encoding: end)
                 return end
             } catch {
@@ -77,8 +77,8 @@ extension Workflow {
     }
 }
 
-/// The recorded result of stoppable work. A failure is a result too, because it must end the race, and a
-/// replay must throw it with all of its details.
+/// The recorded outcome of `Workflow.run(_:until:after:where:_:)`. Errors are stored as values, because only
+/// a successful branch ends a race, and because a replay must rethrow them with all their details.
 private enum WorkEnd<Value: Codable & Sendable, Stop: Codable & Sendable>: Codable, Sendable {
     case finished(Value)
     case stopped(Stop)

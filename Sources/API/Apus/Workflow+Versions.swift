@@ -49,7 +49,7 @@ extension Workflow {
         try await removed(name, was: operation, abandoningAttempt: false)
     }
 
-    /// Skips a removed operation. Pass `true` to continue even if a step in it has an unknown outcome.
+    /// Skips a removed operation. With `abandoningAttempt`, an interrupted step does not stall the run.
     public mutating func removed(
         _ name: String, was operation: RemovedOperation, abandoningAttempt: Bool
     ) async throws {

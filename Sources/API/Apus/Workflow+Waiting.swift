@@ -33,7 +33,7 @@ extension Workflow {
         return try Message(taken[0], node: node, index: 0, recordReader(for: name))
     }
 
-    /// Takes the oldest message of a queue, or returns `nil` after the timeout.
+    /// Takes the oldest message from a queue. Returns `nil` if none arrives within `timeout`.
     public mutating func next<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, within timeout: Duration
     ) async throws -> Message<Body, Reply>? {
@@ -62,7 +62,7 @@ extension Workflow {
         return try Message(taken[0], node: node, index: 0, recordReader(for: name))
     }
 
-    /// Takes the oldest message that satisfies a condition, or returns `nil` after the timeout.
+    /// Takes the oldest message that satisfies a condition. Returns `nil` if none arrives within `timeout`.
     public mutating func next<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>,
         within timeout: Duration, where isWanted: @escaping @Sendable (Body) -> Bool
@@ -84,7 +84,7 @@ extension Workflow {
             : .second(try Message(taken[0], node: node, index: 0, recordReader(for: name)))
     }
 
-    /// Takes up to `limit` messages as soon as there is one, or returns an empty array after the timeout.
+    /// Waits for at least one message, and takes up to `limit`. Returns an empty array on timeout.
     public mutating func batch<Body, Reply>(
         _ name: String, from queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, upTo limit: Int,
         within timeout: Duration? = nil
@@ -94,7 +94,7 @@ extension Workflow {
         return try taken.enumerated().map { try Message($1, node: node, index: $0, recordReader(for: name)) }
     }
 
-    /// Collects messages until there are `limit`, or until the oldest has been available for `window`.
+    /// Waits until `limit` messages are queued or the oldest has waited for `window`, and then takes them.
     ///
     /// The result is never empty. The messages stay in their queue until the wait ends.
     public mutating func batch<Body, Reply>(

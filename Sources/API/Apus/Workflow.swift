@@ -81,8 +81,8 @@ public struct Workflow<Definition: DurableActor>: ~Copyable, Sendable {
         return Double.random(in: 0..<1, using: &generator)
     }
 
-    /// Derives the idempotency keys and random numbers of `body` from a recorded result, which can differ
-    /// after a restore. Later operations are unaffected, unless `body` takes a message or throws.
+    /// Mixes `result` into the idempotency keys and random numbers of `body`, so that they change if a
+    /// restore changes `result`. Later operations are unaffected, unless `body` takes a message or throws.
     package mutating func withDerivedKeys<Value>(
         from result: String, _ body: (inout Workflow) async throws -> Value
     ) async throws -> Value {

@@ -37,8 +37,9 @@ extension ActorReference {
         return reference
     }
 
-    /// Throws if a read-only built-in method shadows an action, whose effect would be silently skipped. A
-    /// shadowed query needs no check, because code that uses its result does not compile.
+    /// Throws if the kind has a mutating action with the same name as the read-only built-in method `name`.
+    /// The caller may have meant the action, which would silently not run. For a query, the compiler reports
+    /// the wrong result type.
     func requireUnambiguous(read name: String) throws(ActorError) {
         if Self.action(named: name) is any MutatingAction {
             try requireUnambiguous(name, input: NoInput.self)

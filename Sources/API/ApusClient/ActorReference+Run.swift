@@ -18,7 +18,7 @@ extension ActorReference {
         try PayloadCoding.decode(Definition.RunOutput.self, from: await waitForOutput().bytes)
     }
 
-    /// Waits for a run that has no result.
+    /// Waits until the actor's run completes. Use this overload if the run returns nothing.
     public func awaitRun() async throws where Definition.RunOutput == Void { _ = try await waitForOutput() }
 
     /// Returns the output of the run. Throws unless the run completed.

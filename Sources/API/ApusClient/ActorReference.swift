@@ -38,7 +38,7 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// An asynchronous action, called like any other.
+    /// Returns a callable reference to an asynchronous action.
     public subscript<Input, Output>(
         dynamicMember path: KeyPath<Definition.Actions, ActorAsyncAction<Definition, Input, Output>>
     ) -> BoundAction<Input, Output> {
@@ -123,7 +123,8 @@ public struct ActorReference<Definition: DurableActor>: Sendable {
         return reply
     }
 
-    /// Sends a message, and returns its reply or `nil` after the timeout. The message stays in the queue.
+    /// Sends a message, and waits up to `timeout` for its reply. On timeout, returns `nil` and leaves the
+    /// message queued.
     public func request<Body, Reply>(
         _ body: Body, to queue: KeyPath<Definition.Queues, QueueOf<Body, Reply>>, delay: Duration = .zero,
         priority: UInt8 = 0, deduplicationKey: String? = nil, within timeout: Duration

@@ -31,9 +31,9 @@ extension ApusConnection {
         return id
     }
 
-    /// Sends a message, and returns its reply or `nil` after the timeout.
+    /// Sends a message, and waits up to `timeout` for its reply. A `nil` timeout means no limit.
     ///
-    /// The message stays in its queue after a timeout. A `nil` timeout means no limit.
+    /// On timeout, returns `nil` and leaves the message queued.
     public func request(
         _ actor: ActorAddress, _ queue: String, _ body: Payload, options: MessageOptions = MessageOptions(),
         within timeout: Duration? = nil
@@ -95,7 +95,7 @@ extension ApusConnection {
         try await perform(.read(ListFirings()), on: actor, timeout: timeout)
     }
 
-    /// Sends an operation as a call of its reserved action name, and returns the JSON output.
+    /// Performs a built-in operation by calling the action name reserved for it, and returns the JSON output.
     package func perform(
         _ operation: ActorRequest.Operation, on actor: ActorAddress, timeout: Duration? = nil
     ) async throws(ClientError) -> Payload {
@@ -183,7 +183,8 @@ extension ApusConnection {
         }
     }
 
-    /// Cancels a request from `submit`. Its reply is `cancelled`, unless it has already arrived.
+    /// Cancels a request that `submit` started. Its `reply` closure receives `ClientError.cancelled`, unless
+    /// the request has already completed.
     public func cancel(_ id: UInt64) {
         updateCore { core, now, effects in core.abandon(id, .cancelled, now: now, &effects) }
     }
@@ -227,8 +228,8 @@ extension ApusConnection {
 }
 
 extension RequestFrame.Operation {
-    /// The error for a payload that would make the node close the connection. Rejecting it locally keeps it
-    /// from disrupting other requests after every reconnection.
+    /// An error if the payload is too large or is invalid JSON. Such a request must fail locally, because the
+    /// node would close the connection each time it was resent.
     var payloadError: ActorError? {
         let payload: Payload?
         switch self {
@@ -238,7 +239,7 @@ extension RequestFrame.Operation {
         case .get, .history, .destroy: payload = nil
         }
         guard let payload else { return nil }
-        // The rest of the frame is below 16 KiB: a kind, a key and a name within their limits.
+        // Reserve 16 KiB for the rest of the frame, which is enough for any valid kind, key and name.
         let limit = ClientWire.messageBytesMax - 16 << 10
         guard payload.bytes.count <= limit else { return .tooLarge("the payload", limit: limit) }
         do throws(JSONError) {

@@ -2,15 +2,15 @@ import Apus
 
 /// The agent library's SQL tables. They are created on first use, independently of the actor's `migrations`.
 enum AgentSchema: String {
-    /// The tables of every actor that calls a model.
+    /// The tables that track token usage and model call attempts. Every actor that calls a model has them.
     case usage = "agent_usage"
-    /// The additional tables of a chat.
+    /// The tables that store a chat's exchanges, messages, tool calls and summaries.
     case chat = "agent_exchanges"
-    /// The versions of a chat's `context:` that the model receives.
+    /// The table that stores each version of the `context:` text that a chat sent to the model.
     case contexts = "agent_contexts"
-    /// The parts of a conversation that are no longer sent, because the provider rejected them.
+    /// The table that records which parts of a conversation to omit because the provider rejected them.
     case repairs = "agent_repairs"
-    /// The tasks that this actor has given to other actors, or received from them.
+    /// The tables that track the tasks that this actor delegated to other actors or received from them.
     case links = "agent_links"
     /// The approvers and files of tool calls. They have their own table, because release 0.3 could not write
     /// to `agent_calls` if it had more columns.
@@ -29,13 +29,13 @@ enum AgentSchema: String {
         try db.execute(statements)
     }
 
-    /// Adds a column that an earlier release did not create, unless the table has it.
+    /// Adds a column to the table if it is missing, as in a table that an earlier release created.
     func addColumn(_ definition: String, in db: Database) throws {
         guard try db.rows("\(existenceQuery) AND instr(sql, \(definition))").isEmpty else { return }
         try db.execute(SQL(text: "ALTER TABLE \(rawValue) ADD COLUMN \(definition)"))
     }
 
-    /// An expression for the time of the turn in ISO 8601.
+    /// An SQL expression that evaluates to the current turn's time in ISO 8601 format.
     static var now: SQL { "strftime('%Y-%m-%dT%H:%M:%SZ', 'now')" }
 
     private var statements: SQL {

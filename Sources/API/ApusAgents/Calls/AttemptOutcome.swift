@@ -1,7 +1,8 @@
 import Apus
 import ApusModels
 
-/// The recorded result of one request to a model. A failure is a value, so that its usage is committed too.
+/// The recorded result of one request to a model. Failures are returned rather than thrown, so that the step
+/// also commits their token usage.
 struct AttemptOutcome<Value: Codable & Sendable>: Codable, Sendable {
     enum Result: Codable, Sendable {
         case success(value: Value)
@@ -16,9 +17,9 @@ struct AttemptOutcome<Value: Codable & Sendable>: Codable, Sendable {
 struct AttemptCost: Codable, Sendable {
     /// The most recent token usage that the provider reported.
     var reported: TokenUsage?
-    /// The size of the output that arrived, from which unreported tokens are estimated.
+    /// The number of output bytes received. It is used to estimate tokens that the provider did not report.
     var outputBytes = 0
-    /// Whether the response was complete, so that the provider's count is final.
+    /// Whether the response was complete, in which case `reported` is the final token count.
     var isFinal = false
 }
 
@@ -33,7 +34,8 @@ struct AttemptFailureReason: Codable, Sendable {
     var isRejection = false
     /// Whether the run was interrupted, by a crash for example, instead of the request failing.
     var isInterruption = false
-    /// Whether another model is configured after the one that failed. It is recorded for the replay.
+    /// Whether a fallback model follows the model that failed. It is recorded so that a replay makes the same
+    /// choice after a configuration change.
     var hasFallback: Bool?
     /// Whether the HTTP status indicates that the provider rejected the content of the request.
     var blamesContent: Bool?
@@ -74,13 +76,13 @@ struct RetryState: Codable, Sendable {
     private var failures = 0
     private var interruptions = 0
 
-    /// The number of failed attempts after which the request or the model was changed. They do not count as
-    /// retries.
+    /// The number of failed attempts that were followed by a modified request or a fallback model. They do
+    /// not count against the retry policy.
     private var redirections: Int?
     /// The index of the fallback model for the next attempt, or `nil` for the first model.
     private(set) var fallback: Int?
-    /// The last retryable failure among the models tried in this round. It allows a retry even if the last
-    /// fallback model fails permanently.
+    /// The last retryable failure in the current pass through the models. If it is set, the call is retried
+    /// even if the last fallback model fails permanently.
     private var transient: AttemptFailureReason?
     /// The reason why the last output was invalid. The next request includes it, so that the model can
     /// correct its output.
@@ -90,7 +92,8 @@ struct RetryState: Codable, Sendable {
 
     var attemptCount: Int { failures + interruptions + (redirections ?? 0) }
 
-    /// Counts a failed attempt that is followed by a different request.
+    /// Counts a failed attempt without using up a retry, because the next attempt changes the request or the
+    /// model.
     mutating func countRedirection() { redirections = (redirections ?? 0) + 1 }
 
     /// Counts a failed attempt, and returns the delay before the next one.
@@ -113,7 +116,8 @@ struct RetryState: Codable, Sendable {
             (fallback, transient) = (nil, nil)
             failures += 1
             if reason.isRetryable, !policy.isExhausted(after: UInt64(failures)) {
-                // Rate limits are usually per minute, so the default retries must outlast that window.
+                // Back off longer than the default policy would, because rate limits usually reset once per
+                // minute.
                 if reason.code == .rateLimited, reason.retryAfter == nil, policy == ModelOptions().retry {
                     return .seconds(Double(1 << failures) * (1 + chance / 4))
                 }

@@ -20,7 +20,7 @@ public struct Budget: Hashable, Sendable, Codable {
     /// A budget without limits.
     public static let unlimited = Budget()
 
-    /// Returns the stricter of each pair of limits.
+    /// Returns a budget with the lower step limit and the lower token limit of the two budgets.
     func limited(by other: Budget) -> Budget {
         func stricter(_ first: Int?, _ second: Int?) -> Int? { first.map { min($0, second ?? $0) } ?? second }
         return Budget(steps: stricter(steps, other.steps), tokens: stricter(tokens, other.tokens))
@@ -39,7 +39,7 @@ public struct Usage: Hashable, Sendable, Codable {
     public var outputTokens = 0
     /// The part of ``inputTokens`` that was read from the provider's cache.
     public var cachedInputTokens = 0
-    /// The part of ``outputTokens`` that was reasoning, or `nil` if no provider has reported any.
+    /// The number of ``outputTokens`` spent on reasoning, or `nil` if no provider has reported it.
     public var reasoningTokens: Int?
 
     /// Creates a value with no usage.
@@ -53,7 +53,7 @@ public struct Usage: Hashable, Sendable, Codable {
 public struct BudgetExceeded: Error, Hashable, Sendable, Codable, CustomStringConvertible {
     /// The budget that was exceeded.
     public var budget: Budget
-    /// The usage that counts against the budget, including the grants that other actors hold.
+    /// The usage that counts against the budget, including amounts reserved for other actors.
     public var usage: Usage
 
     public var description: String {

@@ -16,8 +16,8 @@ extension TraceSpan {
         }
     }
 
-    /// Ends the span of a model call.
-    /// - Parameter usage: The provider's latest count, which a failed call may also have.
+    /// Ends the span of a model call. If the call failed, the span records `usage`, the last token count that
+    /// the provider reported.
     func end(_ result: Result<ModelResponse, any Error>, usage: TokenUsage?) {
         let response = try? result.get()
         annotate {

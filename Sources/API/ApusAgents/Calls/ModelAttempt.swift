@@ -3,10 +3,11 @@ import ApusModels
 import ApusTracing
 import Synchronization
 
-/// One request to a model, passed in memory from the turn that counts it to the step that sends it.
+/// One request to a model. A turn records the attempt in the `UsageLedger`, and this object passes the
+/// request in memory to the step that sends it.
 ///
-/// The conversation therefore never enters the run's history, and each counted attempt is sent at most once:
-/// after a crash the turn is replayed without executing, so the step finds no request and reports an
+/// This keeps the conversation out of the run's history, and ensures that each recorded attempt is sent at
+/// most once. After a crash, the replayed turn does not execute, so the step finds no request and reports an
 /// interruption.
 final class ModelAttempt: Sendable {
     typealias Observer = @Sendable (ModelDelta, StepAttempt) async throws -> Void
@@ -25,7 +26,8 @@ final class ModelAttempt: Sendable {
 
     private let state = Mutex(State())
 
-    /// Counts the request in the ledger, and holds it for the step.
+    /// Charges the request to the budget of `scope`. If the budget allows it, keeps the request for the step
+    /// to send.
     func admit(
         _ request: ModelRequest, in scope: String, isRetry: Bool, runsTools: Bool, db: Database
     ) throws -> UsageLedger.Admission {
@@ -36,7 +38,8 @@ final class ModelAttempt: Sendable {
         return admission
     }
 
-    /// Settles an attempt whose step was cancelled, and prevents the request if it has not been sent.
+    /// Records the final usage of an attempt whose step was cancelled, and discards the request if it has not
+    /// been sent.
     func settleAsStopped(in db: Database) throws {
         let last = state.withLock { state in
             defer { state.request = nil }
@@ -74,7 +77,7 @@ final class ModelAttempt: Sendable {
                 result = .failure(reason: reason)
             }
         } else if wasAdmitted {
-            // The step's previous attempt took the request and timed out.
+            // The step is being retried after a timeout. Report the timeout instead of resending the request.
             let message = "the model sent no data for \(options.silence)"
             result = .failure(reason: AttemptFailureReason(code: .interrupted, message: message))
         } else {
@@ -140,7 +143,8 @@ extension Workflow {
         try await reserve(options.limit, forStep: Self.modelStepName, after: turn)
     }
 
-    /// Sends an admitted attempt in a step, and commits its usage together with `commit`.
+    /// Runs the step that sends an admitted request. One turn then records its usage and, on success, calls
+    /// `commit`.
     mutating func send<Value>(
         _ attempt: ModelAttempt, id: Int, to model: any ChatModel, _ options: ModelOptions,
         after retries: RetryState,

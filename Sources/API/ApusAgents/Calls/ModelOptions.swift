@@ -5,7 +5,8 @@ import ApusModels
 public struct ModelOptions: Sendable {
     /// The retry policy for failed attempts. An attempt that a crash interrupted does not use up a retry.
     public var retry: RetryPolicy
-    /// The longest time that an attempt may receive no data. An attempt has no limit on its total duration.
+    /// The inactivity timeout: an attempt fails if the model sends no data for this long. The total duration
+    /// is not limited.
     public var silence: Duration
     /// The time that an attempt may take to finish before a planned handover or shutdown interrupts it.
     public var handoverDelay: Duration
@@ -36,7 +37,7 @@ public struct ModelOptions: Sendable {
 
 /// The error that a model call throws when no retries remain. Every replay throws it again.
 public struct ModelCallFailed: Error, Hashable, Sendable, Codable, CustomStringConvertible {
-    /// The class of the last failure.
+    /// The error code of the last failure.
     public var code: ModelError.Code
     /// The message of the last failure.
     public var message: String

@@ -27,7 +27,8 @@ extension ModelRequest {
 }
 
 extension String {
-    /// Returns the first `bytesMax` bytes of a longer text, followed by a note about the omission.
+    /// Truncates the text to `bytesMax` bytes. If anything is removed, appends a note with the number of
+    /// omitted bytes.
     func truncated(to bytesMax: Int) -> String {
         guard utf8.count > bytesMax else { return self }
         let head = self[...].utf8Prefix(bytesMax: bytesMax)

@@ -3,12 +3,15 @@ import ApusModels
 
 /// Counts model attempts in the actor's database and enforces budgets.
 ///
-/// Scopes form a tree: the actor, its answers, and their sub-agents. An attempt is charged to its scope and
-/// all ancestors. It is charged with an estimate before the request is sent, so a crash cannot hide it.
-/// A grant is a leaf scope whose whole budget counts against its ancestors until it is settled.
+/// Usage is tracked in a tree of scopes: the actor, its answers, and their sub-agents. An attempt is charged
+/// to its scope and all ancestors. An estimate is charged before the request is sent, so the attempt counts
+/// even if the node crashes.
+///
+/// A grant reserves budget for another actor. It is a leaf scope whose whole budget counts against its
+/// ancestors until it is settled with the actual usage.
 struct UsageLedger {
     static let rootScope = "actor"
-    /// The scope of the `generate` call whose tool the current task runs.
+    /// While a tool runs, the usage scope of the `generate` call that invoked it.
     @TaskLocal static var toolScope: String?
     /// The number of rows kept in the attempt log. Deleting older rows does not affect the totals.
     private static let loggedAttemptsMax = 10_000
@@ -62,7 +65,7 @@ struct UsageLedger {
             """)
     }
 
-    /// Deletes a scope and returns its usage, which its ancestors still include.
+    /// Deletes a scope and returns its usage. The totals of its ancestors are unchanged.
     func close(_ scope: String) throws -> Usage {
         let usage = try usage(of: scope)
         try db.execute("DELETE FROM agent_usage WHERE scope = \(scope)")
@@ -88,7 +91,7 @@ struct UsageLedger {
 
     private static func scope(ofGrant id: String) -> String { "grant-\(id)" }
 
-    /// The budget of a grant; `nil` unless the grant is reserved.
+    /// Returns the budget of a grant, or `nil` if the grant does not exist or is already settled.
     func grantBudget(_ id: String) throws -> Budget? { try budget(of: Self.scope(ofGrant: id)) }
 
     /// Reserves up to `limit` from the budgets of `scope` and its ancestors. The unused budget is divided
@@ -101,7 +104,7 @@ struct UsageLedger {
         let reserved = try reservations()
         var callers = 0
         for (name, budget) in try lineage(of: scope) {
-            // Each enclosing loop needs one more step to answer with the result.
+            // Reserve one model call for each enclosing tool loop, so that it can respond to the result.
             if name != Self.rootScope { callers += 1 }
             var used = try usage(of: name)
             used.steps += callers
@@ -141,7 +144,7 @@ struct UsageLedger {
         try add(usage, to: try lineage(of: scope).map(\.name) + [Self.rootScope])
     }
 
-    /// The budgets of the unsettled grants below each scope.
+    /// Returns, for each scope, the budgets of the unsettled grants among its descendants.
     private func reservations() throws -> [String: [Budget]] {
         var reserved: [String: [Budget]] = [:]
         for grant in try db.query(String.self, "SELECT scope FROM agent_usage WHERE scope GLOB 'grant-*'") {
@@ -166,7 +169,7 @@ struct UsageLedger {
         let reserved = try reservations()
         var callers = 0
         for (name, budget) in scopes {
-            // Each enclosing loop needs one more step to answer with the result.
+            // Reserve one model call for each enclosing tool loop, so that it can respond to the result.
             if name != scope, name != Self.rootScope { callers += 1 }
             guard budget != .unlimited else { continue }
             let usage = try usage(of: name).including(reserved[name])
@@ -194,7 +197,7 @@ struct UsageLedger {
         return .admitted(attempt: Int(id))
     }
 
-    /// Replaces the estimate of an attempt with its outcome.
+    /// Records an attempt's outcome, and replaces its estimated usage with the actual usage.
     func settle<Value>(_ attempt: Int, _ outcome: AttemptOutcome<Value>) throws {
         switch outcome.result {
         case .success: try settle(attempt, as: .completed, outcome.cost)
@@ -207,7 +210,7 @@ struct UsageLedger {
         }
     }
 
-    /// The values of the column `outcome`, besides `unknown`.
+    /// The final values of `agent_attempts.outcome`. The column is `unknown` until the attempt is settled.
     enum Result: String, Codable { case completed, failed, rejected, unsent, interrupted, stopped }
 
     /// Records an attempt's outcome and corrects its estimated usage, unless it is already settled.
@@ -219,7 +222,8 @@ struct UsageLedger {
         var tokens = reported
         if result != .unsent, result != .rejected {
             if tokens.inputTokens == 0 { tokens.inputTokens = open.inputTokens }
-            // A provider reports the output at the end, so the count of a partial response is too low.
+            // Estimate from the bytes received, because providers report output tokens only at the end of a
+            // response.
             if !cost.isFinal || tokens.outputTokens == 0 {
                 tokens.outputTokens = max(tokens.outputTokens, estimatedTokens(bytes: cost.outputBytes))
             }
@@ -276,7 +280,7 @@ struct UsageLedger {
 extension Usage {
     /// Returns the usage that would result if all `grants` were fully spent.
     fileprivate func including(_ grants: [Budget]?) -> Usage {
-        // A bound keeps a limit such as `Int.max` from overflowing the sum.
+        // Clamp each limit, so that a value such as `Int.max` cannot overflow the sum.
         func bounded(_ limit: Int?) -> Int { min(max(0, limit ?? 0), 1 << 40) }
         var usage = self
         for grant in grants ?? [] {

@@ -43,7 +43,8 @@ extension Workflow {
         let schema = TypedSchema(output)
         try await checkSchema(schema.problem, unlessRecorded: "\(name)-budget")
         let loop = ToolLoop(model: model, tools: tools, budget: budget, options: options) {
-            // Ignore the finish reason, because replays also run this closure. The loop checks it.
+            // Pass `.stop` so that decoding a recorded response cannot fail on its finish reason. `ToolLoop`
+            // checks the real reason.
             try ModelResponse(message: $0.message, finishReason: .stop).output(schema)
         }
         let request = ModelRequest(system: system, messages: messages, outputSchema: schema.json)

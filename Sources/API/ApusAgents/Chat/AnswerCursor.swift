@@ -1,10 +1,10 @@
-/// One change of an answer, as a reader receives it.
+/// An incremental update of a streamed answer.
 public enum AnswerEvent: Hashable, Sendable, Codable {
     /// The answer begins. Discard any earlier events, because a reader restarts here after a failover.
     case start(id: String)
     /// A model response begins.
     case stepStart
-    /// The output since `stepStart` was withdrawn, because its attempt failed.
+    /// The model attempt failed. Discard the output received since the last `stepStart`.
     case stepReset
     case text(delta: String)
     case reasoning(delta: String)
@@ -13,11 +13,11 @@ public enum AnswerEvent: Hashable, Sendable, Codable {
     case toolArguments(id: String, delta: String)
     /// A tool call is complete, or its state has changed.
     case tool(use: ToolUse)
-    /// The last event.
+    /// The stream is complete. `answer` contains the resulting status, text and usage.
     case end(answer: Answer)
 }
 
-/// Tracks the part of one step that a reader has received, and computes the events that the reader lacks.
+/// Tracks how much of one model response a reader has received, and produces the events for the remainder.
 ///
 /// The stored message is authoritative. If the streamed output differs from it in any way, the step is reset
 /// and sent again, so the reader always ends with exactly the stored content.
@@ -25,14 +25,15 @@ struct AnswerCursor {
     let step: MessageKey
     private var sentParts: [Exchange.Part] = []
     private var hasStarted = false
-    /// The tag of the attempt that is streaming.
+    /// Identifies the model attempt that is streaming. It is part of each tool call's public ID.
     private var attemptTag = ""
-    /// Whether `sentParts` is the stored message, which makes the remaining deltas obsolete.
+    /// Whether the reader has received the complete stored message. If so, later stream deltas are ignored.
     private var isStored = false
 
     init(step: MessageKey) { self.step = step }
 
-    /// Creates a cursor for a reader that has the stored message, but not the current states of its calls.
+    /// Creates a cursor for a reader that already has the step's message, and needs only the current states
+    /// of its tool calls.
     init(step: MessageKey, continuing parts: [Exchange.Part]) {
         self.step = step
         sentParts = parts.map {
@@ -57,14 +58,15 @@ struct AnswerCursor {
             return start() + [.toolStart(id: id, name: name)]
         case .callArguments(let place, let text):
             let id = CallKey(message: step, place: place).publicID(tag: attemptTag)
-            // The start of the call is missing if the stream was trimmed.
+            // Drop the arguments if the reader missed the start of the call, as when the stream was trimmed.
             return sentParts.toolUses.contains { $0.id == id } ? [.toolArguments(id: id, delta: text)] : []
         case .reset: return reset()
         case .changed: return []
         }
     }
 
-    /// Returns the events that bring the reader from the parts already sent to the stored parts.
+    /// Returns the events that update the reader to `stored`. They start with a reset if the output already
+    /// sent is not a prefix of `stored`.
     mutating func reconcile(with stored: [Exchange.Part]) -> [AnswerEvent] {
         var events = isPrefix(of: stored) ? [] : reset()
         if !stored.isEmpty { events += start() }

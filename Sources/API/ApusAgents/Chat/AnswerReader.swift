@@ -79,7 +79,8 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
         }
     }
 
-    /// Relays the stream of the cursor's step. Returns `true` at its end, and `false` at a pause.
+    /// Forwards the current step's live events to `output`. Returns `true` when the stream ends, or `false`
+    /// if `endsAtPause` is set and the answer is waiting for approval.
     private func relay(_ cursor: inout AnswerCursor, endsAtPause: Bool, _ output: Output) async throws -> Bool
     {
         do {
@@ -94,7 +95,7 @@ struct AnswerReader<Definition: ChatAgent>: Sendable {
                 if endsAtPause, stored.isPaused { return false }
             }
         } catch let error as ActorError where error.group == "stream" && error.code != "interrupted" {
-            // The stream has expired, which happens only after its end.
+            // Treat an expired stream as ended, because only ended streams expire.
         }
         return true
     }

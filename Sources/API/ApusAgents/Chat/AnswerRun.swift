@@ -4,8 +4,8 @@ import Synchronization
 
 /// Produces one answer: calls the model and its tools until the model responds without a tool call.
 ///
-/// A stop has already updated the transcript when its signal arrives. Each write of the run therefore checks
-/// that the answer is still running, and the signal only cancels the remaining work.
+/// The `stop` action updates the transcript first, and then signals the run to cancel its remaining work. The
+/// run must therefore check that the answer is still running before each write.
 final class AnswerRun<Definition: ChatAgent>: Sendable {
     /// The maximum number of tool calls in one response. Additional calls get an error result.
     private static var callsMax: Int { 128 }
@@ -35,9 +35,11 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
     private let exchange: Int
     private let planner: StepPlanner
     private let model: any ChatModel
-    /// The latest attempt of this execution, whose usage is settled if a stop cancels its step.
+    /// The latest model attempt. It is kept so that its usage can be recorded if the answer is stopped
+    /// mid-request.
     private let latestAttempt = Mutex<ModelAttempt?>(nil)
-    /// The number of deleted exchanges when the latest summary was planned.
+    /// The number of deleted exchanges when the latest summary was requested. A different count later means
+    /// that the summary may be stale.
     private let deletedCountAtPlan: Mutex<Int?> = .init(nil)
 
     init(exchange: Int, planner: StepPlanner, model: any ChatModel) {
@@ -124,7 +126,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
                     progress.rejectedTokens = tokens
                     return .again
                 }
-                // Do not remove messages that only a fallback model rejects.
+                // Retry with a reduced conversation, but do not remove messages that only a fallback rejects.
                 if reason.blamesContent == true || reason.code == .contextTooLong, !reason.isRetryable,
                     progress.retries.fallback == nil || reason.isReasoningRejected && repair == nil
                 {
@@ -178,7 +180,7 @@ final class AnswerRun<Definition: ChatAgent>: Sendable {
     private func store(_ reply: Reply, at key: MessageKey, in turn: inout Turn<Definition>) throws {
         let count = reply.response.message.toolCalls.count
         guard let row = try runningExchange(turn.db) else {
-            // Failing the step keeps its tool calls from starting before the stop signal arrives.
+            // The answer was stopped, but the signal has not arrived. Fail the step so that no tool runs.
             if count > 0 { throw Unretryable("the answer was stopped") }
             return
         }

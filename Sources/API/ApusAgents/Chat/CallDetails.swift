@@ -6,7 +6,7 @@ struct CallDetails {
     var decidedAt: String?
     var files: [Blob]?
 
-    /// Stores the details. If the call already has a decision, only its files are added.
+    /// Inserts the details. If the call already has a row, sets only its files, and only if it has none.
     func store(for key: CallKey, in db: Database) throws {
         guard decidedAt != nil || files != nil else { return }
         try AgentSchema.details.create(in: db)

@@ -6,11 +6,12 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
     private typealias Work = @Sendable (inout Workflow<Definition>) async throws -> ToolOutput
 
     let toolbox: Toolbox<Definition>
-    /// Whether each call waits for its own stop signal, because no enclosing operation does.
+    /// Whether each tool call must listen for its own stop signal. It is false if the caller already listens
+    /// for one.
     let watchesForStop: Bool
 
     func run(_ calls: [PendingCall], in workflow: inout Workflow<Definition>) async throws {
-        // A single call needs no fork, which saves a commit.
+        // Run a single call directly, which saves the commit that starting branches would need.
         guard calls.count > 1 else { return try await run(calls[0], delegations: 1, in: &workflow) }
         let delegations = toolbox.delegationCount(in: calls.map(\.call))
         try await workflow.fanOut("calls", over: calls) { branch, call in
@@ -23,7 +24,8 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
         _ pending: PendingCall, delegations: Int, in workflow: inout Workflow<Definition>
     ) async throws {
         do { try await perform(pending, delegations: delegations, in: &workflow) } catch {
-            // A deploy check ends its replay with an error inside each unfinished call.
+            // In a deploy check, the replay of an unfinished call throws. Report the call if the new code
+            // could not run it.
             if let report = workflow.reportDeployProblem, let problem = toolbox.rejection(of: pending.call) {
                 report(
                     "a call of the tool \"\(pending.call.name)\" in an unfinished answer "
@@ -56,12 +58,12 @@ struct CallRunner<Definition: ChatAgent>: Sendable {
         let output = try await toolbox.run(site, in: &workflow) { [watchesForStop] scope, work in
             watchesForStop ? try await Self.runUntilStopped(key, work, &scope) : try await work(&scope)
         }
-        // The stored result is final, even if the run is rolled back while other calls continue.
+        // Add a checkpoint, so that a later rollback does not compensate a call whose result is stored.
         if pending.isWorkflow, output != nil { try await workflow.rollbackCheckpoint("result-stored") }
     }
 
-    /// Waits for the decision on a call. The decision is read from the database; a signal only triggers the
-    /// read.
+    /// Waits until a tool call is approved, denied or stopped, and returns whether it may run. Signals only
+    /// wake the run; the decision is read from the database.
     private func waitForApproval(_ key: CallKey, _ workflow: inout Workflow<Definition>) async throws -> Bool
     {
         try await workflow.loop("approval") { loop in

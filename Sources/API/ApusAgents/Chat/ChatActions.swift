@@ -50,7 +50,8 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
     /// Streams the answer to the prompt with the given ID, from its start until it is finished.
     public let follow = ActorStreamAction<Definition, String, AnswerEvent> { context, id, stream in
         let reader = AnswerReader(context: context)
-        // A position makes the client reconnect after a failover. The answer then restarts with `start`.
+        // Send a constant position, which enables the client to reconnect after a failover. The answer is
+        // then streamed again from the beginning.
         try await reader.follow(try await reader.exchange(id: id), endsAtPause: false) { events in
             for event in events { try await stream.yield(event, position: "start") }
         }
@@ -72,7 +73,7 @@ public struct ChatActions<Definition: ChatAgent>: ChatActionGroup {
         }
     }
 
-    /// Returns `self`, so that an agent can use this type directly.
+    /// Returns `self`, so that this type conforms to `ChatActionGroup`.
     public var chat: Self { self }
 
     /// Declares the standard chat actions.

@@ -63,11 +63,12 @@ extension ChatQueueGroup {
 
 /// The queues of a chat.
 public struct ChatQueues: ChatQueueGroup {
-    /// Prompts from other actors, which can wait for the answer. They wait here while the chat is busy.
+    /// The queue through which other actors submit prompts and can await the answers. Prompts stay queued
+    /// while the chat is busy.
     public let prompts = CompletableQueue<Prompt, Answer>(messageBytesMax: 1 << 20)
     let signals = Queue<ChatSignal>(name: "chat-signals", capacity: 10_000)
 
-    /// Returns `self`, so that an agent can use this type directly.
+    /// Returns `self`, so that this type conforms to `ChatQueueGroup`.
     public var chat: ChatQueues { self }
 
     /// Declares the standard chat queues.
@@ -86,17 +87,19 @@ extension ChatEventGroup {
 
 /// The events of a chat.
 public struct ChatEvents: ChatEventGroup {
-    /// The ID of each accepted or deleted prompt, so that other clients can follow the conversation.
+    /// Broadcasts a prompt's ID when it is accepted or deleted, so that other clients can refresh the
+    /// conversation.
     public let prompted = Event<String>()
 
-    /// Returns `self`, so that an agent can use this type directly.
+    /// Returns `self`, so that this type conforms to `ChatEventGroup`.
     public var chat: ChatEvents { self }
 
     /// Declares the standard chat events.
     public init() {}
 }
 
-/// Wakes a part of the run after a command has changed the database. A signal cannot approve a call.
+/// An internal message that wakes the chat's run after an action has changed the database. Approvals are read
+/// from the database, so a forged signal cannot approve a tool call.
 package enum ChatSignal: Hashable, Codable, Sendable, InternalMessage {
     /// An exchange is waiting to be answered.
     case submitted

@@ -1,9 +1,10 @@
 import Apus
 import ApusModels
 
-/// A reduction of a conversation that the provider has rejected. It is stored once the provider accepts it.
+/// Describes which content to leave out of a conversation that the provider has rejected. If the provider
+/// accepts the reduced request, the repair is stored and applies to later requests too.
 struct ContextRepair: Codable, Sendable {
-    /// The exchange of the rejected step, which `position` identifies within it. Provider-specific data is
+    /// `exchange` and `position` identify the step whose request was rejected. Provider-specific data is
     /// removed from all messages before that step.
     var exchange: Int
     var position: Int
@@ -11,7 +12,7 @@ struct ContextRepair: Codable, Sendable {
     /// in exchange 0, the summary is omitted too.
     var omitsFrom: MessageKey
 
-    /// Returns the reductions to try after a rejection, from the smallest to the largest.
+    /// Returns the repairs to try after a rejection, starting with the repair that omits the least.
     static func candidates(
         at step: MessageKey, after reason: AttemptFailureReason, db: Database
     ) throws -> [Self] {
@@ -45,7 +46,7 @@ struct ContextRepair: Codable, Sendable {
 /// Removes the messages that a provider rejected or a user withdrew from a conversation.
 struct ContextFilter {
     private var repairs: [ContextRepair]
-    /// The first omitted position of each affected exchange.
+    /// Maps an exchange number to the position from which its messages are omitted.
     private var omissions: [Int: Int] = [:]
     private var stoppedExchanges: Set<Int> = []
 

@@ -1,13 +1,14 @@
 import Apus
 import ApusModels
 
-/// A text that a chat's `context:` closure returned, with the first step that received it.
+/// One version of the text that a chat's `context:` closure returned, and the first step that sent it to the
+/// model.
 ///
-/// The first version is part of the system prompt. Later versions are messages, because a changed system
-/// prompt would invalidate the provider's signed reasoning.
+/// The first version is part of the system prompt. Later versions are sent as messages, because changing the
+/// system prompt would invalidate the provider's signed reasoning.
 struct ContextVersion: Decodable {
-    /// The maximum total size of the stored versions. Above it, they are deleted and the current text moves
-    /// into the system prompt.
+    /// The maximum total size of the stored versions. When it is exceeded, the old versions are deleted and
+    /// the current text moves into the system prompt.
     private static let outdatedBytesMax: Int = 32 << 10
 
     var exchange: Int
@@ -19,7 +20,8 @@ struct ContextVersion: Decodable {
         .user("[The application has replaced the context in your instructions with this:]\n\(text)")
     }
 
-    /// Stores `text` if it is new, and returns all versions that the model receives.
+    /// Stores `text` if it has changed, and returns the versions to send to the model, oldest first. Older
+    /// versions are kept only if `keepsPrefix` is true.
     static func update(to text: String, at step: MessageKey, keepsPrefix: Bool, db: Database) throws -> [Self]
     {
         try AgentSchema.contexts.create(in: db)

@@ -15,14 +15,14 @@ public struct Prompt: Hashable, Sendable, Codable, ExpressibleByStringInterpolat
 
     /// The text, up to 256 KiB.
     public var content: String
-    /// Identifies the prompt within the chat, so that sending it twice has no effect. The default is
-    /// generated.
+    /// A unique ID within the chat, used to ignore duplicate submissions. If `nil`, an ID is generated.
     public var id: String?
     /// How to handle this prompt if an answer is unfinished. The default is ``BusyPolicy/queue``.
     public var whenBusy: BusyPolicy?
-    /// A further limit for this answer. It cannot raise the chat's own budgets.
+    /// An additional budget for this answer. The chat's own budgets still apply.
     public var budget: Budget?
-    /// The ID of a prompt to edit. That exchange and all later ones are deleted first.
+    /// The ID of an earlier prompt that this prompt replaces. That prompt's exchange and all later exchanges
+    /// are deleted.
     public var replacing: String?
     /// Up to 100 images or other files with 20 MiB in total. They must be blobs of the chat's own actor.
     public var files: [Blob]?
@@ -123,11 +123,11 @@ public struct ToolUse: Hashable, Sendable, Codable {
     public var arguments: String
     /// The call's progress or outcome.
     public var state: State
-    /// The decision, if the call needed approval and received one.
+    /// Whether the call was approved, or `nil` if it needs no approval or is still awaiting a decision.
     public var isApproved: Bool?
     /// The result or error message that the model receives.
     public var output: String?
-    /// For a sub-agent's call that needs approval, the ID of the call that waits for the sub-agent.
+    /// If a sub-agent made this call, the ID of the tool call that invoked the sub-agent.
     public var parentID: String?
     /// The name of the caller who approved or denied the call, unless that caller was anonymous.
     public var decidedBy: String?
@@ -159,7 +159,8 @@ extension [Exchange.Part] {
 
     var text: String { compactMap { if case .text(let text) = $0 { text } else { nil } }.joined() }
 
-    /// Whether the step can only continue after an approval.
+    /// Whether the step is blocked: at least one tool call awaits approval, and no other call can make
+    /// progress.
     var isPaused: Bool {
         let uses = toolUses
         let waiting = uses.filter { $0.state == .awaitingApproval }

@@ -11,7 +11,7 @@ enum LiveEvent: Codable, Sendable {
     case reasoning(text: String)
     case callStart(place: Int, name: String, tag: String)
     case callArguments(place: Int, text: String)
-    /// A new attempt replaces the earlier output.
+    /// A new model attempt is starting, so readers must discard the step's earlier output.
     case reset
     /// The step's rows in the database have changed.
     case changed
@@ -29,7 +29,8 @@ final class LiveWriter: Sendable {
     /// The maximum text size of one event. It fits the stream's value limit even if every byte is escaped.
     private static let pieceBytesMax = 32 << 10
 
-    /// A random value in the public IDs of this attempt's tool calls.
+    /// A random suffix for the public IDs of this attempt's tool calls, which distinguishes them from those
+    /// of other attempts.
     let tag = String(UInt32.random(in: 1 << 28 ... .max), radix: 16)
     private let stream: DurableStream<LiveEvent>
     private let callIDs = Mutex<[String]>([])

@@ -53,7 +53,7 @@ extension _MayDecideNearMisses {
 }
 
 extension _MayDecideNearMisses {
-    /// Calls a `mayDecide` that has no result, and so can reject a caller only by throwing.
+    /// Calls the variant of `mayDecide` that returns `Void`, which rejects a caller by throwing.
     func requireDecision(on use: ToolUse, caller: RequestContext?) async throws {
         try await mayDecide(on: use, caller: caller) as Void
     }

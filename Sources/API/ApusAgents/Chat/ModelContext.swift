@@ -39,8 +39,8 @@ struct ModelContext {
     private static let excerptBytesMin = 256
 
     private let summary: Summary?
-    /// The current prompt, if it has been summarized. The model always receives the current prompt verbatim
-    /// as well.
+    /// The current prompt, if the summary covers it. It is kept because the model must always receive the
+    /// current prompt verbatim.
     private let coveredPrompt: StoredMessage?
     private var recentMessages: [StoredMessage]
 
@@ -72,7 +72,7 @@ struct ModelContext {
     /// Whether any message contains provider-specific data, such as signed reasoning, which can become
     /// invalid if earlier content changes.
     var hasProviderData: Bool {
-        // Only the built-in protocols count. A custom model expects the current context in the system prompt.
+        // Ignore data from custom models, which expect the current context to be in the system prompt.
         let protocols: Set<String?> = ["anthropic", "openai", "openai-output", "openai-responses"]
         return recentMessages.lazy.flatMap(\.message.parts).contains { part in
             switch part {
@@ -83,8 +83,8 @@ struct ModelContext {
         }
     }
 
-    /// Truncates the tool results of the last message, which is never summarized, if the context exceeds
-    /// `tokensMax`.
+    /// If the context exceeds `tokensMax`, truncates the tool results of the last message. Summarizing cannot
+    /// shrink them, because it always excludes the last message.
     mutating func clipResults(toFit tokensMax: Int) {
         guard tokenEstimate > tokensMax, let last = recentMessages.indices.last else { return }
         let limit = max(Self.excerptBytesMin, 4 * tokensMax / max(1, recentMessages[last].calls.count))
@@ -116,7 +116,7 @@ struct ModelContext {
             { add(updates.removeFirst()) }
             messages += stored.modelMessages
         }
-        // No message may follow a response that the provider has paused.
+        // Add the remaining updates, unless the last message is a paused response, which must stay last.
         for update in updates where messages.last?.role != .assistant { add(update) }
         return messages
     }
@@ -147,7 +147,7 @@ struct ModelContext {
         var text = summary.map { "Summary of the earlier conversation:\n\($0.text)\n\n" } ?? ""
         var lastCovered = first.key
         for stored in older {
-            // The first message is always included, so it must fit even if it has many calls.
+            // Truncate the first message to fit, because every summary must cover at least one message.
             let room = stored.key == first.key ? 4 * thresholdTokens - text.utf8.count : .max
             let excerpt = Self.excerpt(of: stored, bytesMax: room)
             let size = estimatedTokens(bytes: text.utf8.count + excerpt.utf8.count)

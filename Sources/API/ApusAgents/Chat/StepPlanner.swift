@@ -19,7 +19,7 @@ struct CallProgress: Codable, Sendable {
     /// The context size to compact to, after the provider has rejected a larger context.
     private(set) var contextTokensMax: Int?
     private var overflows = 0
-    /// Whether summarizing has failed, so that the answer is attempted with the whole context.
+    /// Set after summarizing has failed. The answer then uses the full context.
     var skipsCompaction = false
     /// The size of the last context that the provider rejected as too long.
     var rejectedTokens = Int.max
@@ -29,7 +29,8 @@ struct CallProgress: Codable, Sendable {
     /// The reduction of the conversation that the current attempt uses, if any.
     var repair: ContextRepair?
 
-    /// Handles a context that the provider rejected as too long, and returns whether to try a shorter one.
+    /// Halves the context size limit after the provider rejected `tokens` as too long. Returns whether to
+    /// retry.
     mutating func shrink(from tokens: Int) -> Bool {
         overflows += 1
         contextTokensMax = min(tokens, contextTokensMax ?? tokens) / 2
@@ -46,7 +47,7 @@ struct StepPlanner: Sendable {
         case end
         case respond(attempt: Int, step: MessageKey, contextTokens: Int, repair: ContextRepair?)
         case summarize(attempt: Int, lastCovered: MessageKey, contextTokens: Int)
-        /// The run was restarted while these calls were unfinished.
+        /// Run these tool calls, which were unfinished when the run was restarted.
         case resume(calls: [PendingCall])
     }
 
@@ -54,7 +55,7 @@ struct StepPlanner: Sendable {
     let context: (@Sendable (Database) throws -> String)?
     let options: ChatOptions
 
-    /// Plans the next action, and admits `attempt` if that action is a model call.
+    /// Plans the next action. For a model call, also checks the budget and passes the request to `attempt`.
     func plan<Definition: ChatAgent>(
         _ exchange: Int, _ progress: CallProgress, _ toolbox: Toolbox<Definition>, _ attempt: ModelAttempt,
         in turn: inout Turn<Definition>
@@ -94,7 +95,7 @@ struct StepPlanner: Sendable {
         let summary = repair == nil ? summaryRequest(context, progress) : nil
         if summary == nil, let limit = progress.contextTokensMax { context.clipResults(toFit: limit) }
         let request = try summary?.request ?? request(context, toolbox.definitions, at: row.step, turn.db)
-        // A summary costs tokens, but it is not one of the answer's steps.
+        // Count a summary as a retry, so that it uses the token budget but not the step budget.
         let admission = try attempt.admit(
             request, in: UsageLedger.scope(ofExchange: exchange),
             isRetry: summary != nil || progress.retries.attemptCount > 0, runsTools: true, db: turn.db)
@@ -120,7 +121,8 @@ struct StepPlanner: Sendable {
             instructions: compaction.instructions)
     }
 
-    /// Returns the smallest further reduction that changes the rejected request.
+    /// Returns the next repair to try: the smallest that omits more than `tried` and actually changes the
+    /// request. Returns nil if none remains.
     private func nextRepair(
         after tried: ContextRepair?, _ reason: AttemptFailureReason, at step: MessageKey, _ db: Database
     ) throws -> ContextRepair? {

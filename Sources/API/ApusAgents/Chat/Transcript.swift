@@ -73,7 +73,8 @@ struct Transcript {
 
 /// A range of a chat's transcript.
 public struct TranscriptPage: Hashable, Sendable, Codable {
-    /// Selects the exchanges whose ``Exchange/number`` is lower. The default selects the latest exchanges.
+    /// Selects only exchanges whose ``Exchange/number`` is less than this value. If `nil`, selects the latest
+    /// exchanges.
     public var before: Int?
     /// The maximum number of exchanges, up to 1,000. The default is 50.
     public var limit: Int?
@@ -84,7 +85,7 @@ public struct TranscriptPage: Hashable, Sendable, Codable {
         self.limit = limit
     }
 
-    /// The size at which a page ends. The next page contains the remaining exchanges.
+    /// The content size after which no more exchanges are added to a page.
     static let bytesMax = 1 << 20
 
     var query: SQL {
@@ -99,7 +100,7 @@ public struct TranscriptPage: Hashable, Sendable, Codable {
 extension Exchange {
     init(_ row: ExchangeRow, _ messages: [StoredMessage], usage: Usage) {
         var steps = messages.dropFirst().map(\.visibleParts)
-        // One huge exchange must not make its whole page exceed the size limit of a response.
+        // Shorten the tool results of a very large exchange, so that the page fits in a response.
         if messages.contentBytes > TranscriptPage.bytesMax { steps = steps.map { $0.map(\.abbreviated) } }
         let text = messages.last.flatMap { $0.key == row.step ? $0.message.text : nil } ?? ""
         let files = messages.first?.message.files ?? []

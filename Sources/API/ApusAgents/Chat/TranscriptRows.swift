@@ -108,13 +108,13 @@ struct MessageRow: Decodable, Sendable {
     }
 }
 
-/// A message together with the rows of its tool calls, so that a call is never read without its result.
+/// A transcript message, joined with the rows that store the states and results of its tool calls.
 struct StoredMessage: Sendable {
     let key: MessageKey
     var message: ChatMessage
     /// Each tool call of the message with its row.
     var calls: [(call: ToolCall, row: CallRow)] = []
-    /// The calls of sub-agents that need approval.
+    /// Tool calls of sub-agents that are copied into this transcript so that the user can approve them.
     var relayedCalls: [(call: RelayedCall, row: CallRow)] = []
 
     static func condition(for key: MessageKey) -> SQL {
@@ -140,7 +140,8 @@ struct StoredMessage: Sendable {
     /// The message and its tool results, as a model receives them.
     var modelMessages: [ChatMessage] {
         guard !calls.isEmpty else {
-            // Providers reject a message without content, such as an answer stopped during its reasoning.
+            // Omit an empty message, which providers reject. It occurs if an answer is stopped while
+            // reasoning.
             let isEmpty = message.text.allSatisfy(\.isWhitespace) && message.files.isEmpty
             return isEmpty && !message.hasServerToolParts ? [] : [message]
         }

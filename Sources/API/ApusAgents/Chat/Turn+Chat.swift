@@ -7,7 +7,8 @@ import ApusModels
 extension Turn where Definition: ChatAgent {
     private static var promptBytesMax: Int { 256 << 10 }
     private static var unfinishedAnswersMax: Int { 100 }
-    /// A query that generates a prompt ID. IDs ascend, so that inserting one moves no other index entries.
+    /// A query that generates a prompt ID. IDs increase, so that new entries are appended to the index
+    /// instead of shifting existing entries.
     private static var nextIDQuery: SQL {
         """
         SELECT printf('%08x', coalesce(max(number), 0) + 1) || lower(hex(randomblob(4)))
@@ -69,7 +70,8 @@ extension Turn where Definition: ChatAgent {
         return stopped
     }
 
-    /// Marks a prompt as stopped before the run submits it. Returns `false` if it is already stored.
+    /// Stores a stopped placeholder for a prompt ID, so that the prompt is not answered when it is submitted
+    /// later. Returns `false` if the ID already exists.
     @discardableResult
     func withdraw(_ id: String) throws -> Bool {
         try AgentSchema.chat.create(in: db)
@@ -77,7 +79,8 @@ extension Turn where Definition: ChatAgent {
             .changedRows > 0
     }
 
-    /// Stops answers without affecting the prompts that wait in the queue `prompts`.
+    /// Stops the unfinished answers in the transcript, or only the answer to prompt `id`. Unlike
+    /// `stopAnswers`, ignores prompts that are still in the `prompts` queue.
     @discardableResult
     mutating func stopStoredAnswers(id: String? = nil) throws -> [String] {
         guard try AgentSchema.chat.exists(in: db) else { return [] }
@@ -261,7 +264,7 @@ extension Turn {
         try db.execute("UPDATE agent_calls SET state = 'failed', output = \(output) WHERE \(call.condition)")
     }
 
-    /// Sets the final status of an answer. Ending the stream prevents any later output.
+    /// Stores the final status of an answer, and ends its stream so that no more output can be written.
     mutating func endAnswer(
         _ row: ExchangeRow, as status: AnswerStatus, error: String? = nil,
         reason: ModelResponse.FinishReason? = nil

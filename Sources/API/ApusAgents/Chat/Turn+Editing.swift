@@ -46,7 +46,8 @@ extension Turn where Definition: ChatAgent {
         open(MessageKey(exchange: new.number, position: last + 1).stream)
     }
 
-    /// Deletes the exchanges that an edited prompt replaces, unless that edit is already stored.
+    /// Deletes the exchange `id` and all later exchanges to make room for an edited prompt. Does nothing if
+    /// the edited prompt is already stored, as in a retried request.
     mutating func deleteForEdit(_ id: String, by newID: String?, _ message: ChatMessage) throws {
         let transcript = Transcript(db: db)
         if let known = try newID.flatMap(transcript.exchange(id:)),

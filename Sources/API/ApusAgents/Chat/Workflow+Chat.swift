@@ -101,7 +101,7 @@ private struct ChatLoop<Definition: ChatAgent>: Sendable {
                 return nil
             }
             try turn.db.execute("UPDATE agent_exchanges SET status = 'running' WHERE number = \(number)")
-            // No tool is running, so any remaining budget grant is orphaned.
+            // Release any leftover budget grants. No tool is running, so none is in use.
             try turn.releaseGrants()
             let (ledger, root) = (UsageLedger(db: turn.db), UsageLedger.rootScope)
             try ledger.open(root, parent: nil, budget: options.totalBudget)

@@ -6,7 +6,7 @@ struct SubAgentLink: Codable, Sendable {
     struct Row: Decodable, Sendable { var link: SubAgentLink }
 
     var address: String
-    /// The usage scope of the caller.
+    /// The `UsageLedger` scope to which the sub-agent's usage is charged.
     var scope: String
     /// The tool call that waits for the answer, if it is in the transcript.
     var call: CallKey?
@@ -19,9 +19,9 @@ struct SubAgentLink: Codable, Sendable {
     }
 }
 
-/// A sub-agent's tool call that needs approval, as the caller's transcript stores it.
+/// A copy of a sub-agent's tool call that needs approval, stored in the parent chat's transcript.
 ///
-/// It is the `output` of an additional row of `agent_calls`, which no model receives.
+/// It is encoded in the `output` column of an extra `agent_calls` row, and is never sent to the model.
 struct RelayedCall: Codable, Sendable {
     var link: String
     /// The index of the parent tool call, which waits for the sub-agent, within its message.
@@ -36,7 +36,8 @@ extension Turn {
         if link.call != nil { scheduleRequest(.poll(id: id, stops: false)) }
     }
 
-    /// Frees a grant whose call has ended. The sub-agent is then stopped, and its usage charged.
+    /// Releases the budget grant of a tool call that has ended. If the grant belongs to a sub-agent,
+    /// schedules a request that stops the sub-agent and charges its usage.
     mutating func releaseGrant(_ id: String) throws {
         let ledger = UsageLedger(db: db)
         guard try ledger.grantBudget(id) != nil else { return }
@@ -52,7 +53,8 @@ extension Turn {
         }
     }
 
-    /// Notifies the readers of a step, and the agent that waits for its answer, that a call has changed.
+    /// Notifies the step's stream readers that a tool call has changed. If this chat is a sub-agent and the
+    /// step involves an approval, also notifies the parent chat.
     mutating func publishChange(of step: MessageKey) throws {
         publish(.changed, in: step)
         try reportAttention()

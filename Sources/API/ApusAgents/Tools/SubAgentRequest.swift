@@ -3,13 +3,16 @@ import ApusBase
 
 /// The input of the action through which a chat and its sub-agents coordinate. Clients cannot call it.
 enum SubAgentRequest: Codable, Sendable, InternalMessage {
-    /// Makes the parent chat fetch and store the sub-agent's status.
+    /// Sent to the parent chat, which fetches and stores the status of the delegated task `id`. If `stops` is
+    /// true, the task is also stopped. `failures` counts earlier failed attempts.
     case poll(id: String, stops: Bool, failures: Int = 0)
-    /// Makes the sub-agent ask its parent chat to poll.
+    /// Sent by a sub-agent to itself, so that it sends `poll` to its parent chat.
     case notify(id: String, failures: Int = 0)
-    /// Makes the sub-agent store its parent's address and return its own status.
+    /// Sent to the sub-agent, which stores the parent's address `caller` and returns the task's status. If
+    /// `stops` is true, it stops the task first.
     case status(id: String, caller: String, stops: Bool)
-    /// Makes the sub-agent apply a user's decision. `user` is the encoded `RequestContext`.
+    /// Sent to the sub-agent to approve or deny one of its tool calls. `user` is the encoded
+    /// `RequestContext`.
     case decide(approval: Approval, user: [UInt8]?)
 
     struct Status: Codable, Sendable {
@@ -52,7 +55,8 @@ extension ActionContext where Definition: ChatAgent {
         return SubAgentRequest.Status()
     }
 
-    /// Passes each decision on a sub-agent's call to that sub-agent, which can reject it.
+    /// Forwards approvals and denials of sub-agents' tool calls to those sub-agents. Throws if a sub-agent
+    /// rejects a decision.
     func forward(_ approvals: [Approval], as user: RequestContext?) async throws {
         for approval in approvals {
             guard let key = CallKey(publicID: approval.id),
@@ -120,7 +124,7 @@ extension Turn where Definition: ChatAgent {
         guard let row = try transcript.exchange(id: id) else { return SubAgentRequest.Status() }
         var uses = try transcript.messages(where: "exchange = \(row.number)").flatMap(\.visibleParts.toolUses)
             .filter { $0.state == .awaitingApproval || $0.isApproved != nil }
-        // The results of tools remain private to the sub-agent.
+        // Remove the tool results, which the parent chat's users are not allowed to see.
         for index in uses.indices { (uses[index].output, uses[index].files) = (nil, nil) }
         return SubAgentRequest.Status(uses: uses, usage: try transcript.answer(of: row).usage)
     }
@@ -135,7 +139,8 @@ extension Turn where Definition: ChatAgent {
                 $0.call.link == link && $0.call.use.id == use.id
             })?
             .row {
-                // Statuses can arrive out of order, so a call never returns to an earlier state.
+                // Ignore a status that would move the call to an earlier state, because statuses can arrive
+                // out of order.
                 guard !known.state.isFinished, use.state != .awaitingApproval else { continue }
                 try details.store(for: known.key, in: db)
                 try db.execute(

@@ -20,10 +20,11 @@ extension Tool {
         agent(name, description, kind: kind, key: key, budget: budget, sharesApprovals: false)
     }
 
-    /// A tool that gives a task to a chat of another kind, whose tool calls this chat's users may approve.
+    /// Creates a tool that delegates a task to another chat, optionally letting this chat's users approve
+    /// that chat's tool calls.
     ///
-    /// With `sharesApprovals`, an authenticated user needs no access to the other chat to decide on its
-    /// calls. The `mayDecide` methods of both chats still apply.
+    /// If `sharesApprovals` is true, an authenticated user can approve or deny those calls without access to
+    /// the other chat. The `mayDecide` methods of both chats still apply.
     public static func agent<R: Registry, Other: ChatAgent>(
         _ name: String, _ description: String, kind: any KeyPath<R, Other> & Sendable, key: String? = nil,
         budget: Budget = .default, sharesApprovals: Bool
@@ -82,7 +83,8 @@ where Other.Actions: ChatActionGroup, Other.Actions.Definition == Other {
         return answer.text
     }
 
-    /// Stops the sub-agent and settles its usage. Without a response, the caller releases the grant.
+    /// Stops the sub-agent and charges its usage. If the sub-agent does not respond in time, the grant stays
+    /// reserved and the caller must release it.
     func stop(
         _ task: String, _ site: ToolCallContext<Definition>, _ workflow: inout Workflow<Definition>
     ) async throws {

@@ -3,7 +3,7 @@ import ApusModels
 import ApusTracing
 
 extension Tool {
-    /// The result of a tool that returns nothing.
+    /// The text that the model receives from a tool that returns `Void`.
     private static var emptyResult: String { "Done." }
 
     // MARK: Steps
@@ -172,7 +172,8 @@ extension Workflow {
         _ name: String, _ site: ToolCallContext<Definition>,
         _ body: @escaping @Sendable (inout Workflow<Definition>) async throws -> Output
     ) async throws -> ToolOutput {
-        // A join records any error of its branch, so every failure leads to compensation.
+        // Run the body in a single-branch join, which turns any error into a recorded failure that triggers
+        // compensation.
         let branch = Branch<Definition, ToolOutput>(name) { scope in
             try await UsageLedger.$toolScope.withValue(site.usageScope) {
                 do {

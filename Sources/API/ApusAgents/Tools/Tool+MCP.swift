@@ -3,12 +3,13 @@ import ApusModels
 import ApusProviders
 
 extension Tool {
-    /// The tools of an MCP server. The listing at the start of each answer is a step, and so is each call.
+    /// Offers the tools of an MCP server to the model. The tools are listed in a step at the start of each
+    /// answer, and each call runs as a step.
     /// - Parameters:
-    ///   - name: Identifies the server. The model sees each tool as `NAME_TOOL`.
+    ///   - name: A prefix for the tool names. The model sees each tool as `NAME_TOOL`.
     ///   - client: The client for the server. Create it once and share it.
     ///   - isIncluded: Selects the tools to offer to the model.
-    ///   - needsApproval: Which tools wait for approval.
+    ///   - needsApproval: Selects the tools whose calls need approval.
     ///   - retry: Applies to connection errors and to statuses such as 503. A retry can run a tool twice.
     ///   - timeout: The time limit of one attempt.
     public static func mcp(
@@ -28,7 +29,7 @@ extension Tool {
                     guard !result.isError else { throw ToolError(result.modelText) }
                     var content = ToolContent(result.modelText, files: [])
                     for file in result.files.prefix(ModelRequest.filesMax) {
-                        // The call has had its effect, so it must succeed even if a file cannot be stored.
+                        // Ignore storage errors: the tool has already run, so the call must not fail now.
                         let blob = try? await StepAttempt.current?.blobs.store(
                             file.bytes, contentType: file.contentType)
                         if let blob { content.files.append(blob) }

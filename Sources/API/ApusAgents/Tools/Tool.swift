@@ -16,7 +16,8 @@ import ApusModels
 public struct Tool<Definition: DurableActor>: Sendable {
     enum Content: Sendable {
         case function(ToolFunction<Definition>)
-        /// Lists tools in a step with the given name.
+        /// A named set of tools that is discovered at run time. The closure lists the tools in a step, whose
+        /// name it receives.
         case set(name: String, @Sendable (String, inout Workflow<Definition>) async throws -> [Tool])
     }
 

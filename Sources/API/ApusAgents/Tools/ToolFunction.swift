@@ -16,15 +16,16 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
         @Sendable (inout Workflow<Definition>, ToolCallContext<Definition>) async throws -> ToolOutput
 
     let definition: ToolDefinition
-    /// Whether the execution has operations that must be compensated if the call fails or is stopped.
+    /// Whether the tool runs as a workflow, whose steps are compensated if the call fails or is stopped.
     let isWorkflow: Bool
     /// The approval condition, or `nil` if no call needs approval.
     let needsApproval: (@Sendable (ToolCall) -> Bool)?
-    /// The kind of the operation "tool" in the history.
+    /// The type of workflow operation that a call records in the history, under the name "tool".
     var operation: RemovedOperation = .step
     /// Whether a call runs a sub-agent, which needs a share of the budget.
     var isAgent: Bool = false
-    /// The reason why the schema is incomplete, if it is.
+    /// Explains why no complete JSON schema could be derived from the input type. It is nil if the schema is
+    /// complete.
     var schemaProblem: String?
     /// Validates the arguments of a new call. It rejects ambiguous JSON, which an approver and the tool could
     /// interpret differently.
@@ -34,7 +35,7 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
     /// Decodes the arguments and returns the closure that runs the call. For step and turn tools, that
     /// closure also stores the result.
     let bind: @Sendable (ToolCall) throws -> Execution
-    /// Runs after a call has failed or was stopped; `nil` unless the tool delegates to another actor.
+    /// Stops the remote sub-agent after its call has failed or was stopped. It is nil for other tools.
     var endDelegation:
         (@Sendable (inout Workflow<Definition>, ToolCallContext<Definition>) async throws -> Void)?
 
@@ -62,15 +63,17 @@ struct ToolFunction<Definition: DurableActor>: Sendable {
 /// A tool call, together with the context that the calling loop provides for running it.
 struct ToolCallContext<Definition: DurableActor>: Sendable {
     let call: ToolCall
-    /// The number of calls in the response that run sub-agents.
+    /// The number of sub-agent calls in the same model response. They divide the remaining budget.
     let delegationCount: Int
     /// The call's place in the transcript, if it belongs to a chat.
     var key: CallKey?
-    /// The kind that the tool had when the model called it, if that was recorded.
+    /// The tool's kind when the model called it, if recorded. It is used to detect that a deploy changed the
+    /// tool.
     var workflowKind: WorkflowToolKind?
-    /// Identifies the call's budget grant, if it delegates.
+    /// The ID of the budget grant if the call delegates to another actor, and otherwise empty.
     var delegationID = ""
-    /// The usage scope of a `generate` loop. A chat's scope is found in the database.
+    /// The `UsageLedger` scope of the enclosing `generate` call. It is nil in a chat, which looks up its
+    /// scope in the database.
     var usageScope: String?
     /// Stores the result in the turn that produced it. Returns `false` if the call already has a result.
     var store: @Sendable (inout Turn<Definition>, ToolOutput) throws -> Bool = { _, _ in true }

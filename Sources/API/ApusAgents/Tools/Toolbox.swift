@@ -8,10 +8,10 @@ struct Toolbox<Definition: DurableActor>: Sendable {
     private(set) var definitions: [ToolDefinition] = []
     private var functions: [String: ToolFunction<Definition>] = [:]
 
-    /// Lists the tool sets in steps whose names begin with `name`.
+    /// Collects the tools, and expands each tool set by listing it in a step whose name starts with `name`.
     ///
-    /// A set that a deploy has added during an answer is not listed until the next answer.
-    /// - Throws: ``InvalidTools``, or the `StepFailure` of a listing.
+    /// If a deploy adds a set while an answer is running, the set is skipped until the next answer.
+    /// - Throws: ``InvalidTools``, or a `StepFailure` if a set cannot be listed.
     init(_ tools: [Tool<Definition>], name: String, in workflow: inout Workflow<Definition>) async throws {
         var remaining = Array(tools.reversed())
         var setNames: Set<String> = []
@@ -28,7 +28,8 @@ struct Toolbox<Definition: DurableActor>: Sendable {
                 do { remaining += try await list(step, &workflow).reversed() } catch var failure
                     as StepFailure
                 {
-                    // If the history continues past this failure, the set was optional when the answer began.
+                    // Ignore the failure if the history continues past it: the set was optional before a
+                    // deploy.
                     if name == "tools", recorded["answer"] != nil { continue }
                     failure.message = "cannot list the tools of \"\(setName)\": \(failure.message)"
                     throw failure
@@ -52,7 +53,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         definitions.append(function.definition)
     }
 
-    /// Throws if a tool can need approval, for loops that have no approval command.
+    /// Throws if any tool may require approval. `generate` calls this because it cannot receive approvals.
     func rejectApprovals() throws(InvalidTools) {
         for definition in definitions where functions[definition.name]?.needsApproval != nil {
             throw InvalidTools(
@@ -60,7 +61,7 @@ struct Toolbox<Definition: DurableActor>: Sendable {
         }
     }
 
-    /// The reason why the schema of a tool is incomplete, if there is such a tool.
+    /// The first `schemaProblem` among the tools, or nil if all their schemas are complete.
     var schemaProblem: String? { definitions.compactMap { functions[$0.name]?.schemaProblem }.first }
 
     /// Marks unsafe tool calls as truncated, so that they cannot run even after a deploy. A call is unsafe if
@@ -89,7 +90,8 @@ struct Toolbox<Definition: DurableActor>: Sendable {
 
     func delegationCount(in calls: [ToolCall]) -> Int { calls.count { functions[$0.name]?.isAgent == true } }
 
-    /// Wraps the work of a call, and returns `nil` if the call was stopped or denied.
+    /// Runs the work of a tool call, optionally while listening for a stop signal. Returns `nil` if the call
+    /// was stopped or denied.
     typealias Supervisor =
         @Sendable (
             inout Workflow<Definition>,
@@ -141,8 +143,8 @@ struct Toolbox<Definition: DurableActor>: Sendable {
                 return try await fail(ToolOutput.stopped.content, site, in: &workflow)
             } catch let failure as StepFailure { return try await fail(failure.message, site, in: &workflow) }
         }
-        // Storing the result inside the scope ensures that the steps are compensated exactly when no result
-        // is stored.
+        // Store the result inside the `attempt`, so that the tool's steps are compensated if and only if no
+        // result is stored.
         let start = workflow.now
         let result = try await workflow.attempt("call", rollback: true) { scope in
             let output = try await supervisor(&scope, work)

@@ -6,7 +6,8 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// The body that the AI SDK's `useChat` posts. Only its last message is used, because the actor has the rest.
+/// The request body that the AI SDK's `useChat` posts. Only the last message is used, because the actor
+/// already stores the earlier messages.
 struct ChatRequest: Codable, Sendable {
     struct Message: Codable, Sendable {
         var id: String
@@ -32,7 +33,7 @@ struct ChatRequest: Codable, Sendable {
 
     enum Command {
         case submit(Prompt, files: [Part])
-        /// Answers a prompt again, or for the first time if it never reached the actor.
+        /// Regenerates the answer to a prompt. If the actor never received the prompt, submits it.
         case regenerate(Prompt, files: [Part])
         /// Approves or denies one or more tool calls.
         case decide([Approval])
@@ -42,7 +43,7 @@ struct ChatRequest: Codable, Sendable {
     /// The last message alone, which a client can send instead of `messages`.
     var message: Message?
     var trigger: String?
-    /// The message that the user has edited or regenerates.
+    /// The ID of the message that the user is editing or regenerating.
     var messageId: String?
     var whenBusy: Prompt.BusyPolicy?
 

@@ -30,7 +30,8 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
     let reader: AnswerReader<Definition>
     let request: ActorHTTPRequest
 
-    /// Whether the stream stays open while the answer waits for approval. `useChat` needs it to end there.
+    /// Whether the response stays open while the answer awaits approval. By default it ends, as `useChat`
+    /// requires.
     private var staysOpenForApproval: Bool { request.query("hold") == "true" }
 
     func handlePost() async throws -> ActorHTTPResponse {
@@ -57,7 +58,7 @@ private struct ChatRoutes<Definition: ChatAgent>: Sendable {
             let transcript = Transcript(db: turn.db)
             let known = try prompt.id.flatMap(transcript.exchange(id:))
             let stored = try known.flatMap(transcript.prompt(of:))
-            // A repeated message contains its data URLs again, which must not become new blobs.
+            // Reuse the stored files if the message is a resend, so that its data URLs are not stored twice.
             let isRepeated =
                 prompt.replacing == nil && stored?.text == prompt.content
                 && stored?.files.count == files.count

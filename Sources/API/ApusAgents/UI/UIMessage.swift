@@ -7,7 +7,8 @@ enum UIMessage {
 
     static func answerID(for promptID: String) -> String { promptID + answerSuffix }
 
-    /// Returns the ID of the prompt that an assistant message answers, or `nil` for another ID.
+    /// Converts an assistant message's ID to the ID of its prompt. Returns `nil` if `id` is not an assistant
+    /// message's ID.
     static func promptID(ofAnswer id: String) -> String? {
         id.hasSuffix(answerSuffix) ? String(id.dropLast(answerSuffix.count)) : nil
     }
@@ -74,7 +75,7 @@ enum UIMessage {
 }
 
 extension AnswerReader {
-    /// Returns the exchange that contains a user message or an assistant message.
+    /// Returns the exchange for the given user or assistant message ID.
     func exchange(messageID id: String) async throws -> ExchangeRow {
         try await exchange(id: UIMessage.promptID(ofAnswer: id) ?? id)
     }
@@ -101,7 +102,7 @@ extension AnswerReader {
         let oldest = exchanges.last?.number ?? 0
         let hasOlder = try await !self.exchanges(TranscriptPage(before: oldest, limit: 1).query).isEmpty
         let before = hasOlder ? RawJSON.integer(oldest) : nil
-        // An edited or regenerated exchange can keep its ID, but gets a new number.
+        // Include the exchange numbers, so that clients can detect an edit or regeneration that kept its ID.
         let numbers =
             exchanges.isEmpty ? nil : RawJSON.array(exchanges.reversed().map { .integer($0.number) })
         return [
@@ -111,7 +112,7 @@ extension AnswerReader {
 }
 
 extension Turn where Definition: ChatAgent {
-    /// Stops the answer that a user message or an assistant message identifies, or all answers.
+    /// Stops the answer for the given user or assistant message ID. If `id` is nil, stops all answers.
     mutating func stopAnswers(messageID id: String?) throws -> [String] {
         try stopAnswers(id: id.map { UIMessage.promptID(ofAnswer: $0) ?? $0 })
     }
@@ -141,7 +142,7 @@ extension ToolUse {
         guard let json = RawJSON(parsing: text), json.isObject || json.bytes.first == UInt8(ascii: "[") else {
             return nil
         }
-        // Valid JSON has line breaks only between its tokens.
+        // Removing line breaks is safe, because valid JSON contains them only as whitespace.
         return RawJSON(bytes: json.bytes.filter { $0 != UInt8(ascii: "\n") && $0 != UInt8(ascii: "\r") })
     }
 }
