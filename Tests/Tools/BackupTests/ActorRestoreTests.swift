@@ -293,7 +293,7 @@ final class ActorRestoreTests {
         try await addLedgerEntry()
         var image = try await backUp()
         try await performRequest(.send(queue: "unread", body: Payload("1")))
-        // In the abandoned history, the log reached this position without the message.
+        // Simulate a backup from a diverged log, which reached the current position without the message.
         image.head?.position = try #require(try await backUp().head?.position)
         let failure = await #expect(throws: OperatorFailure.self) {
             try await self.restore.apply(
@@ -398,7 +398,7 @@ final class ActorRestoreTests {
         let (replies, reply) = AsyncStream<Result<ActorReply, ActorError>>.makeStream()
         node.host.submit(ActorRequest(target: address, operation: .awaitRun)) { reply.yield($0) }
         _ = try await restore.apply(image, from: "then")
-        // Stopping fails the requests that still wait.
+        // Stop the node, so that the request fails instead of hanging if the restore did not complete it.
         try await node.stop()
         #expect(try await replies.first { _ in true }?.get() == ended)
     }

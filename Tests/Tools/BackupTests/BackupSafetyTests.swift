@@ -45,7 +45,8 @@ final class BackupSafetyTests {
         ).run()
     }
 
-    /// Writes a backup with one table file, without a node.
+    /// Writes a manifest and a one-byte partition file without starting a node, and returns the partition
+    /// file's name.
     private func writeFakeBackup(_ name: String, cluster: String, position: UInt64) throws -> String {
         let part = BackupManifest.Part(partition: 0, position: position, hash: "1", bytes: 1)
         let manifest = BackupManifest(release: "", cluster: cluster, partitions: 1, seed: "", parts: [part])

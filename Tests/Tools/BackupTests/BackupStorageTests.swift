@@ -37,7 +37,8 @@ final class BackupStorageTests {
 
     deinit { try? FileManager.default.removeItem(atPath: scratchDirectory) }
 
-    /// Returns a new location, the options that it needs, and its folder.
+    /// Returns the URL of a new backup destination, the command-line options to access it, and its
+    /// `BackupFolder`.
     private func open(
         _ storage: Storage, prefix: String = "backups", secret: String = "test-secret"
     ) async throws -> (url: String, options: [String], folder: BackupFolder) {
@@ -74,7 +75,7 @@ final class BackupStorageTests {
         try await command.run()
     }
 
-    /// Stores about 100 distinct pages in actor `a`'s partition, and a count of 1.
+    /// Writes enough text to actor `a` to fill about 100 distinct database pages, and adds 1 to its counter.
     private func fill(_ client: Client<Library>) async throws {
         try await client.archivist("a").write((0..<70_000).map(String.init).joined(separator: " "))
         try await client.archivist("a").add(1)

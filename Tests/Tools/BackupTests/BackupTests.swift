@@ -16,7 +16,8 @@ private struct Payment: Codable, Sendable {
     var to: String
 }
 
-/// An account whose transfers in flight exist only as messages.
+/// A bank account. Money in transit exists only as a message, so a lost or duplicated message changes the
+/// total balance.
 private struct Account: DurableActor {
     struct State: DurableState { var balance = 1000 }
     struct Queues: Declarations { let deposits = Queue<Int>() }
@@ -60,7 +61,8 @@ struct BackupTests {
         return balances
     }
 
-    /// Waits until the balances add up to at least the initial total.
+    /// Waits until no money is in transit, so that the sum is at least the initial total, and returns the
+    /// balances.
     private static func settledBalances(_ client: Client<Bank>) async throws -> [Int] {
         while true {
             let found = try await balances(client)

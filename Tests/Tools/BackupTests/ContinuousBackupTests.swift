@@ -36,7 +36,8 @@ private final class ShippingNode {
         try? FileManager.default.removeItem(atPath: directory)
     }
 
-    /// Starts a new shipper without the previous shipper's memory, as happens after a crash or a failover.
+    /// Replaces the `ContinuousBackup` with a new instance, which discards its in-memory state as a crash or
+    /// failover does.
     func restart(origin: UInt8 = 0, owning partitions: [Int] = [0, 1]) async throws {
         stop()
         var settings = ContinuousBackup.Settings(destination: folder.store)

@@ -13,7 +13,8 @@ struct PackPlanTests {
         var index = PageIndex()
         var packs: [[PageDigest]] = []
 
-        /// Backs up the pages, and returns the number of pages that had to be written.
+        /// Backs up `pages`, and returns the number of pages written. `lost` is the index of a pack to treat
+        /// as missing.
         mutating func save(_ pages: [PageDigest], losing lost: Int? = nil) -> Int {
             let plan = PackPlan(
                 pages: pages, previous: index, isIntact: { $0 != lost }, packPagesMax: packPages)

@@ -8,7 +8,7 @@ import Testing
 
 @testable import ApusS3
 
-/// One server on loopback serves as the bucket and as both credentials endpoints.
+/// A single local server mocks the S3 bucket, the STS endpoint and the container credentials endpoint.
 @Suite("S3 key renewal and retries", .timeLimit(.minutes(2)))
 final class S3RenewalTests: Sendable {
     private let home: String = NSTemporaryDirectory() + "apus-home-\(UUID())"

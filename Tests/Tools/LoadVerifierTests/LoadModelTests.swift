@@ -46,7 +46,7 @@ struct LoadModelTests {
     func doubledIncrementIsReported() {
         #expect(finalFindings(model([(0, 3, 3), (0, 5, 13)]), [0: 13]).duplicateCount == 1)
         #expect(finalFindings(model([(0, 3, 3)]), [0: 6]).duplicateCount == 1)
-        // This counter received no requests.
+        // Counter 1 received no requests, so its value of 2 counts as a duplicate.
         #expect(finalFindings(model([(0, 3, 3)]), [0: 3, 1: 2]).duplicateCount == 1)
     }
 
@@ -70,8 +70,8 @@ struct LoadModelTests {
         }
         #expect(finalFindings(model([(0, 3, 3)], unknown: [4]), [0: 11]).duplicateCount == 1)
         #expect(finalFindings(model([(0, 3, 3)], unknown: [4]), [0: 2]).lostCount == 1)
-        // The counter's excess is less than the sum of the increments with unknown outcomes, but no subset of
-        // those increments adds up to it.
+        // The total of 9 exceeds the acknowledged 3 by 6, which no combination of the unknown 4 and 8
+        // explains.
         #expect(finalFindings(model([(0, 3, 3)], unknown: [4, 8]), [0: 9]).duplicateCount == 1)
         #expect(finalFindings(model([(0, 3, 3)], unknown: [4, 8]), [0: 11]) == LoadFindings())
     }

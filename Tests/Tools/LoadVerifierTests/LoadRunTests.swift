@@ -17,7 +17,8 @@ import Testing
 private final class FaultyService: ActorService {
     enum Fault {
         case none, doubles, loses
-        /// Executes requests that have an idempotency key, but withholds every second result.
+        /// Executes requests that have an idempotency key, but replaces every second response with a `moved`
+        /// error.
         case dropsResponses
     }
 
@@ -125,7 +126,8 @@ struct LoadRunTests {
         let report = try await LoadRun(settings, host: "127.0.0.1", port: gateway.port).run()
         #expect(report.model.acknowledgedCount == 400)
         #expect(report.violations.duplicateCount == (fault == .doubles ? 1 : 0), "\(report.violations)")
-        // Every later increment that overlaps the lost one is also reported.
+        // The exact count varies, because one lost increment can cause later increments to be reported as
+        // lost too.
         #expect((report.violations.lostCount > 0) == (fault == .loses), "\(report.violations)")
         #expect(report.exitCode == (fault == .none ? 0 : 1))
         await gateway.stop(within: .zero)

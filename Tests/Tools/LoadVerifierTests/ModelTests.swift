@@ -66,7 +66,7 @@ struct TransferModelTests {
     func wrongBalanceIsReported() {
         #expect(finalFindings(.paid, [[-30], [30]], balances: [70, 131]).duplicateCount == 1)
         #expect(finalFindings(.paid, [[-30], [30]], balances: [69, 130]).lostCount == 1)
-        // The two errors cancel out in the total.
+        // The total is correct here, but each balance is off by 1.
         #expect(finalFindings(.paid, [[-30], [30]], balances: [69, 131]).isClean == false)
         var model = model(.paid, amount: 120)
         var verdict = LoadFindings()
@@ -114,7 +114,7 @@ struct TransferModelTests {
 
 @Suite("Verifying timers")
 struct AlarmModelTests {
-    /// Checks a one-second timer that was set at second 1.
+    /// Runs the verifier on a timer that was set at time 1 s with a delay of 1 s. Times are in microseconds.
     private func checkTimer(
         _ outcome: AlarmModel.Outcome = .set, firedAt: [UInt64]?, dueAt: UInt64 = 2_000_000
     ) -> (model: AlarmModel, verdict: LoadFindings) {

@@ -61,7 +61,7 @@ struct CommandLineTests {
             ["sql", "agent", "a", "b", "SELECT 1", "--csv"], ["sql", "agent", "a"],
             ["sql", "--write", "agent", "a", "-"], ["actors", "export", "agent", "a", "b", "x.db"],
             ["actors", "import", "agent", "a", "x.db"],
-            // The KIND/KEY form that lists print.
+            // Actors can also be specified as KIND/KEY, the form that `apus actors list` prints.
             ["actors", "show", "order/a%2Fb/c"], ["runs", "recover", "order/o-1"], ["sql", "agent/a/b"],
             ["sql", "agent/a/b", "SELECT 1"], ["actors", "export", "agent/a", "x.db"],
             ["cluster", "init"], ["cluster", "show", "--json"], ["cluster", "nodes"],

@@ -7,7 +7,8 @@ enum ProcessExit: Hashable, Sendable {
     case signalled(Int32)
 }
 
-/// A process that a test started. Signals are sent only to such processes.
+/// A child process of a test, with its captured output. Tests send signals only through this type, so that
+/// they cannot reach an unrelated process.
 final class ChildProcess: Sendable {
     struct NotStarted: Error { var reason: String }
 

@@ -150,7 +150,7 @@ final class ClusterFixture: LoadTarget {
                 .merging(setup.environment) { $1 })
     }
 
-    /// Registers a spawned process as the node, so that the fixture stops it.
+    /// Registers a process from `spawn` as node `index`, so that the fixture stops it during teardown.
     func adopt(_ process: ChildProcess, as index: Int) { members.withLock { $0[index].process = process } }
 
     /// Sends SIGTERM and waits for the process to exit.
@@ -209,7 +209,7 @@ final class ClusterFixture: LoadTarget {
         try await postCommand(client, member, "/cluster/join", body)
     }
 
-    /// Reads the ID of each node.
+    /// Queries each node for its ID, and stores it in `Member.node`.
     private func loadNodeIDs(_ client: HTTPClient) async throws {
         for member in allMembers {
             let answer = try await client.send(.GET, "/cluster", port: member.port)
@@ -285,7 +285,7 @@ final class ClusterFixture: LoadTarget {
         throw DeadlineExceeded(expectation: "a balanced cluster", limit: limit)
     }
 
-    /// Declares a node down through another running node.
+    /// Asks another running node to declare node `index` down.
     func declareDown(_ client: HTTPClient, _ index: Int) async throws {
         let members = allMembers
         guard let other = members.first(where: { $0.index != index && $0.process != nil }) else { return }
@@ -330,7 +330,7 @@ final class ClusterFixture: LoadTarget {
         while ContinuousClock.now < deadline {
             let up = allMembers.filter { $0.process != nil && nodes.contains($0.index) }
             if !up.isEmpty {
-                // Any node serves any client (A60).
+                // Rotate through the running nodes, because any node can serve any request (A60).
                 let member = up[nextIndex.add(1, ordering: .relaxed).oldValue % up.count]
                 do {
                     let answer = try await client.send(

@@ -130,7 +130,7 @@ extension ProcessTests {
                 // The journals have been trimmed, so the node catches up from snapshots.
                 let returned = try #require(fixture.allMembers[0].process)
                 _ = try await returned.line(containing: ": installed", within: .seconds(60))
-                // The returned node must now serve the data that it received.
+                // Cut off the other nodes in turn, so that node 0 must serve the data from those snapshots.
                 try await cut(fixture, counting, attempted, "set n1 * cut", isolatedNodes: [1])
                 try await cut(fixture, counting, attempted, "set * n2 cut", isolatedNodes: [2])
                 try await cut(fixture, counting, attempted, "cut * *", isolatedNodes: [0, 1, 2])
@@ -147,7 +147,7 @@ extension ProcessTests {
             try await network.sendCommand(command)
             let others = fixture.allMembers.indices.filter { !isolatedNodes.contains($0) }
             async let attempt = attempted.attempt(at: isolatedNodes, within: .seconds(3))
-            // When this returns, all partitions of the isolated node have new owners.
+            // These increments block until the isolated node's partitions have new owners.
             if !others.isEmpty { try await counting.incrementEachCounter(at: others) }
             if isLong { try await overflowJournals(fixture, counting, at: others) }
             if isLong {
@@ -183,7 +183,7 @@ extension ProcessTests {
             }
         }
 
-        /// Kills all nodes at once during calls.
+        /// Kills and restarts all nodes while increments are in flight, and then checks the counters.
         private func simulatePowerLoss(_ fixture: ClusterFixture, _ counting: CounterWorkload) async throws {
             try await withThrowingTaskGroup(of: Void.self) { group in
                 group.addTask { try await counting.incrementUntilFinished() }

@@ -19,7 +19,8 @@ extension ProcessTests {
                 try FileManager.default.moveItem(
                     atPath: fixture.dataDirectory, toPath: fixture.directory + "/kept")
                 #expect(try await servesAfterDamage(fixture, expectedStates, rollBack: false) { _ in })
-                // The journal alone restores the state store changes that a power failure lost.
+                // Delete the state store, as if a power failure had lost it. The journal must restore all
+                // data.
                 #expect(try await servesAfterDamage(fixture, expectedStates, rollBack: true) { _ in })
                 var random = SplitMix64(seed: 15)
                 var refused = 0
@@ -83,7 +84,8 @@ extension ProcessTests {
             return String(decoding: bytes ?? Data(), as: UTF8.self)
         }
 
-        /// Damages a copy of the saved directory and starts a node on it.
+        /// Copies the saved data directory, applies `damage` to its journal, and starts a node on the copy.
+        /// If `rollBack` is true, also deletes the state store.
         /// - Returns: `true` if the node serves all data, and `false` if it reports damage and exits.
         private func servesAfterDamage(
             _ fixture: ProcessFixture, _ expectedStates: [String: String], rollBack: Bool,

@@ -7,7 +7,7 @@ extension ProcessTests {
         @Test("Killing the node loses and duplicates nothing")
         func killingTheNodeLosesAndDuplicatesNothing() async throws {
             let demo = try ChildProcess(try Programs.path("demo"), [])
-            // SIGKILL would leave the demo's servers running.
+            // Use SIGTERM, because SIGKILL would leave the demo's servers running.
             defer { demo.send(SIGTERM) }
             let end = try await demo.waitForExit(within: .seconds(240))
             #expect(end == .exited(0), "\(demo.output.text)")

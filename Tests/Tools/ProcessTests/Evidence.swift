@@ -4,7 +4,7 @@ struct Evidence: Sendable {
     /// events.
     struct CounterReply: Sendable {
         var counter: String
-        /// The increment, which also identifies the request, or `nil` for a read.
+        /// The amount of an increment, or `nil` for a read.
         var delta: Int?
         var total: Int
         var startTime: Int
@@ -37,7 +37,8 @@ struct Evidence: Sendable {
         var queuedMessages = 0
     }
 
-    /// The jobs that were sent to one worker in order, identified by the paths that they call.
+    /// The jobs that were sent to one worker, in order. Each job is identified by the URL path that it
+    /// requests.
     struct Jobs: Sendable {
         var worker: String
         var sentPaths: [String]

@@ -8,7 +8,8 @@ extension ProcessTests {
         private static let rounds =
             ProcessInfo.processInfo.environment["APUS_ROUNDS"].flatMap { Int($0) } ?? 10
 
-        /// Covers R1 to R18 as far as SIGKILL can, and W2, W3, W31, A12 and A13 across a change of owner.
+        /// Checks W2, W3, W31, A12 and A13 across a change of owner, and the parts of R1 to R18 that killing
+        /// a process can exercise.
         @Test(
             "R1 R4 R5 R17 A12 A13 W2: failovers after kills and stops lose and duplicate nothing",
             .timeLimit(.minutes(10 + rounds / 2)))

@@ -29,7 +29,7 @@ extension ProcessTests {
             try await ProcessFixture.with { fixture in
                 try await fixture.startNode(environment: ["APUS_EXAMPLE_DAY_SECONDS": "3600"])
                 let waiting = try await startWaitingRuns(fixture)
-                // The mock services hold one attempt open while the node stops.
+                // Delay a mock response, so that one step attempt is still running when the node stops.
                 let slow = #"{"path": "/v1/customers", "times": 1, "status": 200, "delayMs": 600000}"#
                 _ = try await fixture.callServices(client, .POST, "/_fail", slow)
                 _ = try await fixture.sendRetrying(client, .PUT, "/actors/onboarding/held")
@@ -272,7 +272,7 @@ extension ProcessTests {
     }
 }
 
-/// A small file system, for tests that have permission to mount one.
+/// A size-limited tmpfs for full-disk tests. It requires permission to mount file systems.
 enum SmallDisk {
     /// Runs `body` with the mounted directory. If mounting is not permitted, prints a notice and skips it.
     static func with(_ path: String, options: String, _ body: (String) async throws -> Void) async throws {

@@ -11,7 +11,7 @@ final class Load: Sendable {
         var description: String { "\(request) was answered \(response.status) \(response.text)" }
     }
 
-    /// A run that was created.
+    /// A run that a client created, with its expected results.
     private struct CreatedRun {
         var path: String
         var expectedSteps: [String]
@@ -121,7 +121,7 @@ final class Load: Sendable {
         try await Task.sleep(for: .milliseconds(5))
     }
 
-    /// Reads a counter through its description or its query.
+    /// Reads a counter with either a `GET` of the actor or its `getState` query.
     private func readCounter(_ client: HTTPClient, _ random: inout SplitMix64) async throws {
         let (number, counter) = nextCounter()
         let began = nextLogicalTime()
@@ -297,7 +297,7 @@ final class Load: Sendable {
             var final = Evidence.Run(
                 name: run.path, status: status, steps: [], expectedSteps: run.expectedSteps)
             if status != "absent" {
-                // Branches can finish in any order.
+                // Sort the steps into program order, because branches can finish in any order.
                 let order = Dictionary(uniqueKeysWithValues: zip(run.expectedSteps, 0...))
                 final.steps = try await steps(client, run.path).sorted {
                     order[$0.path] ?? .max < order[$1.path] ?? .max

@@ -3,7 +3,8 @@ import NIOHTTP1
 import TestAids
 import Testing
 
-/// The target of a load: nodes that can be killed, and mock services that keep running.
+/// A deployment that `Load` sends requests to: nodes that the test may kill, and mock services that keep
+/// running.
 protocol LoadTarget: Sendable {
     var servicesPort: Int { get }
 

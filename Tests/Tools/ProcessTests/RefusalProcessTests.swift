@@ -8,7 +8,8 @@ import TestAids
 import Testing
 
 extension ProcessTests {
-    /// A node that does not belong in the cluster is rejected with advice (R12, R15, R16, R20, D29, D30).
+    /// Checks that a node that does not belong in the cluster is rejected, with a message that explains the
+    /// fix (R12, R15, R16, R20, D29, D30).
     @Suite("Rejected nodes", .serialized, .timeLimit(.minutes(10)))
     struct RejectedNodeTests {
         private static let lastIndex = 2

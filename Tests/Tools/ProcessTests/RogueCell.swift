@@ -22,7 +22,8 @@ struct RogueCell: Sendable, CustomStringConvertible {
     var path: String { "/actors/rogue/\(key)" }
     var description: String { key }
 
-    /// The request that triggers the bug, or `nil` if the run or a lifecycle hook triggers it.
+    /// The request that triggers the bug, or `nil` if the bug occurs without a specific request, for example
+    /// in the workflow or in `onSleep`.
     var triggerRequest: (method: HTTPMethod, path: String, body: String)? {
         switch bug.place {
         case .action: (.POST, path + "/actions/act", "1")
@@ -34,7 +35,8 @@ struct RogueCell: Sendable, CustomStringConvertible {
         }
     }
 
-    /// The expected final status. Effects and asynchronous actions that block their thread end by timing out.
+    /// The run status that the bug must lead to. A step or asynchronous action that blocks its thread times
+    /// out instead of being quarantined.
     var expectedStatus: String {
         guard bug.deed.isHold else { return "quarantined" }
         return switch bug.place {

@@ -13,13 +13,15 @@ final class RogueHarness: Sendable {
 
     /// The folder of marker files, which tell the nodes to behave as if the code were fixed.
     let markerFolder: String
-    /// The number of acknowledged changes of each faulty actor.
+    /// The number of acknowledged `act` calls before each actor's bug occurred, by actor key.
     private let changeCounts: Mutex<[String: Int]>
-    /// The actors that were parked before they received the message that their run waits for.
+    /// The keys of the actors that rejected their start message because they were already parked. `recover`
+    /// resends it.
     private let awaitingMessage: Mutex<Set<String>>
     private let port: @Sendable (Int) -> Int
 
-    /// Creates a harness. `port` maps any number to the port of a node.
+    /// Creates a harness. `port` returns the port of the node at an index, wrapping around if the index is
+    /// out of range.
     init(
         marks: String, changes: [String: Int] = [:], awaitingMessage: Set<String> = [],
         port: @escaping @Sendable (Int) -> Int
@@ -29,7 +31,7 @@ final class RogueHarness: Sendable {
         self.awaitingMessage = Mutex(awaitingMessage)
     }
 
-    /// Returns a harness for the same actors on other ports.
+    /// Returns a copy of this harness that uses different ports, for use after a node restart.
     func moved(to port: @escaping @Sendable (Int) -> Int) -> RogueHarness {
         RogueHarness(
             marks: markerFolder, changes: changeCounts.withLock { $0 },
@@ -105,7 +107,7 @@ final class RogueHarness: Sendable {
                 if cell.bug.deed.isHold || !answer.text.contains("timed out") { failuresLeft -= 1 }
             }
         } else if cell.bug.place == .onWake {
-            // After its first hibernation, every attempt to wake the actor fails.
+            // Call the actor until a request fails. The bug occurs only once the actor has hibernated.
             while try await sendRequest(client, .POST, cell.path + "/actions/act", "1").status == 200 {
                 changeCounts.withLock { $0[cell.key, default: 0] += 1 }
                 try await Task.sleep(for: .milliseconds(150))
@@ -227,7 +229,8 @@ final class RogueHarness: Sendable {
         try await checkSteps()
     }
 
-    /// Checks the healthy actors' steps, which ran throughout the test. One of them allows only one attempt.
+    /// Unblocks the healthy actors' steps, which ran throughout the test, and checks that each needed only
+    /// one attempt.
     private func checkSteps() async throws {
         try writeMarker("open")
         let client = HTTPClient()

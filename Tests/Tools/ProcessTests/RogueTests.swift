@@ -77,8 +77,8 @@ extension ProcessTests {
             }
         }
 
-        /// Ignores exits whose cause could not be recorded (I21), because the actor was moving or its
-        /// partition could not commit for five seconds.
+        /// The count excludes exits that the node could not attribute durably (I21), because the actor was
+        /// moving or its partition could not commit for five seconds.
         @Test("Memory corruption ends at most three processes, and each names the faulting actor")
         func memoryCorruptionIsContained() async throws {
             let cell = RogueCell(.body, .wild)

@@ -12,7 +12,8 @@ extension ProcessTests {
     struct RoutedClientTests {
         private static let counterCount = 4
 
-        /// The acknowledged totals and the stop flags.
+        /// State that the test's tasks share: each counter's acknowledged total, and flags that end their
+        /// loops.
         private final class Tally: Sendable {
             let totals = Mutex(Array(repeating: 0, count: RoutedClientTests.counterCount))
             let shouldFinish = Atomic<Bool>(false)

@@ -86,7 +86,8 @@ extension ProcessTests {
             try await runCommand(
                 ["backup", "create", "--to", scratchDirectory + "/backups"] + trust + [second])
             #expect(try await increment(client) == "2")
-            // The client knows the other nodes only from the partition map.
+            // Kill the client's only seed node. The client must find the other nodes through the partition
+            // map.
             try await nodes[2].terminateAtOnce()
             #expect(try await increment(client) == "3")
             await client.close()

@@ -74,8 +74,8 @@ extension ProcessTests {
                         // This sleep randomizes the timing. It does not wait for a condition.
                         let pause = Int.random(in: 100...500, using: &random)
                         try await Task.sleep(for: .milliseconds(pause))
-                        // Ten crashes in a row during one step quarantine a run. On a busy machine, a step
-                        // may not finish between two kills.
+                        // Pause after every eighth kill so that steps can finish on a busy machine. Ten
+                        // consecutive crashes during one step would quarantine its run.
                         if number % 8 == 0 { try await Task.sleep(for: .seconds(3)) }
                         try await fixture.killNode()
                         try await fixture.startNode()

@@ -19,7 +19,8 @@ struct SteeringPageTests {
         for command in transcript.commands {
             let expected = Transcript.removingTimes(command.output)
             var printed = try await terminal.execute(command.text)
-            // The page shows settled results, so poll read-only commands.
+            // Repeat read-only commands until they match, because the page shows their output after
+            // background work ends.
             if command.isReadOnly {
                 try await eventually {
                     printed = try await terminal.execute(command.text)

@@ -22,7 +22,8 @@ extension ProcessTests {
             return (run["strikes"] as? [[String: Any]] ?? []).compactMap { $0["reason"] as? String }
         }
 
-        /// Without `PATH`, the node finds only `/usr/bin/addr2line`.
+        /// If `hasPath` is false, `PATH` contains no symbolizer, so the node must fall back to
+        /// `/usr/bin/addr2line`.
         @Test("The log and the actor's record name the function, file and line", arguments: [true, false])
         func trapReportNamesSourceLocation(hasPath: Bool) async throws {
             try await ProcessFixture.with(program: "RogueNode") { fixture in
@@ -33,7 +34,7 @@ extension ProcessTests {
                     .enumerated()
                 {
                     try await call("trap", deed, on: deed, port: port)
-                    // A second request is answered only after the trap is recorded.
+                    // Send a second request to wait until the trap has been recorded.
                     try await call("use", "mutex", on: deed, port: port)
                     // A stack overflow can occur in the function's prologue. The caller's frame then has the
                     // expected line.

@@ -5,7 +5,7 @@ struct Verdict: Sendable {
         case lost(String)
         /// A turn, a completed step or a message took effect twice.
         case doubled(String)
-        /// No serial execution has the observed order.
+        /// The responses arrived in an order that no serial execution can produce.
         case disordered(String)
         /// A run's result does not match its program and messages.
         case wrong(String)
@@ -25,7 +25,8 @@ struct Verdict: Sendable {
     private(set) var contradictions: [String] = []
     private(set) var changeCount = 0
     private(set) var runCount = 0
-    /// The number of runs that failed by exhausting a step's attempts, which kills also consume (W13).
+    /// The number of runs that failed because a step ran out of attempts. Interrupted attempts count too
+    /// (W13).
     private(set) var exhaustedRunCount = 0
     /// The number of effects that were called at least once. `repeatCount` counts the additional calls.
     private(set) var distinctEffectCount = 0
@@ -59,7 +60,8 @@ struct Verdict: Sendable {
         }
     }
 
-    /// Each increment returns the new total, so the increments must be contiguous when sorted by total.
+    /// Detects lost and duplicated increments. In order of their returned totals, each increment's total must
+    /// equal the previous total plus its amount.
     private mutating func checkContiguity(_ counter: String, _ replies: [Evidence.CounterReply], final: Int?)
     {
         var totals: Set<Int> = [0]
@@ -184,7 +186,7 @@ struct Verdict: Sendable {
             }
             due = Array(jobs.sentPaths[..<end])
         }
-        // A failed run receives no more messages, but they must stay queued.
+        // The jobs after a failed job are not processed, and must remain in the queue.
         let left = jobs.failedStep == nil ? 0 : jobs.sentPaths.count - due.count - 1
         if jobs.processedCount < due.count || jobs.queuedMessages < left {
             faults.append(

@@ -37,7 +37,7 @@ extension ProcessTests {
             return evidence
         }
 
-        /// Returns the violations in the correct history after one modification.
+        /// Applies `change` to `correctHistory()`, and returns the violations that the checker reports.
         private func faults(_ change: (inout Evidence) -> Void) -> [String] {
             var evidence = Self.correctHistory()
             change(&evidence)
