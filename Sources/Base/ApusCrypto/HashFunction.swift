@@ -3,7 +3,7 @@ import CApusOpenSSL
 /// A hash function of the system's OpenSSL.
 package enum HashFunction: Sendable {
     case sha256, sha384, sha512
-    /// For checksums that a protocol requires. MD5 does not resist collisions.
+    /// Use only where a protocol requires MD5 checksums. MD5 is not collision-resistant.
     case md5
 
     /// The function's `EVP_MD`.
@@ -16,15 +16,15 @@ package enum HashFunction: Sendable {
         }
     }
 
-    /// Returns the hash, or no bytes if OpenSSL fails.
+    /// Returns the hash, or an empty array if OpenSSL fails.
     package func hash(_ bytes: [UInt8]) -> [UInt8] { bytes.withUnsafeBytes { hash(buffer: $0) } }
 
-    /// Returns the hash, or no bytes if OpenSSL fails.
+    /// Returns the hash, or an empty array if OpenSSL fails.
     package func hash(buffer: UnsafeRawBufferPointer) -> [UInt8] {
         Self.output { EVP_Digest(buffer.baseAddress, buffer.count, $0, $1, handle, nil) == 1 }
     }
 
-    /// Returns the HMAC (RFC 2104), or no bytes if OpenSSL fails.
+    /// Returns the HMAC (RFC 2104), or an empty array if OpenSSL fails.
     package func hmac(_ bytes: [UInt8], key: [UInt8]) -> [UInt8] {
         Self.output { HMAC(handle, key, Int32(clamping: key.count), bytes, bytes.count, $0, $1) != nil }
     }

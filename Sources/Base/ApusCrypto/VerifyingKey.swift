@@ -34,7 +34,8 @@ package final class VerifyingKey: @unchecked Sendable {
         case .rsaPKCS1, .rsaPSS:
             // An exponent of 1 would let anyone forge signatures. The upper limits bound verification time.
             guard hasOddNumber("n", bits: 2_048...8_192), hasOddNumber("e", bits: 2...33) else { return nil }
-        // OpenSSL has checked that the point is on the curve, but also accepts the point at infinity.
+        // Require an uncompressed point. OpenSSL checks that the point is on the curve, but also accepts the
+        // point at infinity.
         case .ecdsa: guard raw.first == 4 else { return nil }
         case .ed25519: break
         }

@@ -2,7 +2,7 @@ import ApusBase
 import Tracing
 
 extension SpanAttributes {
-    /// Names the actor that a span belongs to.
+    /// Sets the attributes that identify the span's actor.
     package mutating func setActor(_ actor: ActorAddress) {
         self["apus.kind"] = actor.kind.name
         self["apus.actor"] = actor.description

@@ -4,8 +4,8 @@ import Synchronization
 
 /// One operation in a distributed trace.
 ///
-/// Without a tracer, it records nothing and only passes its parent's trace context on. A span that is
-/// released before `end` is reported as abandoned, so no path through the engine leaves one open.
+/// Without a tracer, the span records nothing and only propagates its parent's trace context. A span that is
+/// deallocated before `end` is called ends with the error `abandoned`, so spans are never left open.
 package final class TraceSpan: Sendable {
     /// The current task's active span.
     @TaskLocal private static var current: TraceSpan?
@@ -90,7 +90,8 @@ package final class TraceSpan: Sendable {
     }
 
     /// Ends the span. Later calls have no effect.
-    /// - Parameter error: The class of a failure. Never pass a message, because it can contain user data.
+    /// - Parameter error: The error type, if the operation failed. Never pass an error message, because it
+    ///   can contain user data.
     package func end(error: String? = nil) {
         guard let span = recording?.span, !hasEnded.exchange(true, ordering: .relaxed) else { return }
         if let error {
@@ -100,7 +101,7 @@ package final class TraceSpan: Sendable {
         span.end()
     }
 
-    /// Ends the span with the code or the type name of an error.
+    /// Ends the span as failed. It records the code of an `ActorError`, or the type name of any other error.
     package func end(throwing error: any Error) {
         guard recording != nil else { return }
         if error is CancellationError { return end(error: "cancelled") }
@@ -115,7 +116,8 @@ extension TraceSpan? {
         return try await self.bind(body)
     }
 
-    /// Like `enclosing`, for synchronous code.
+    /// Runs the synchronous `body` with this span as the current span, and then ends the span, recording any
+    /// error.
     package func enclosingTurn<Value>(_ body: () throws -> Value) throws -> Value {
         guard let self else { return try body() }
         defer { self.end() }

@@ -1,2 +1,2 @@
-// Nearly every command uses `OperatorFailure` and `NodeLocation`.
+// Re-exported because nearly every command uses `OperatorFailure` and `NodeLocation`.
 @_exported import ApusTransport

@@ -40,7 +40,8 @@ package struct AlarmModel: Sendable {
     /// Whether the timer was acknowledged, and therefore must exist.
     package func isSet(_ number: Int) -> Bool { records[number].outcome == .set }
 
-    /// Checks one timer. `actor` names it in findings, and `end` is `nil` if the actor does not exist.
+    /// Checks a timer's final state `end`, which is nil if its actor does not exist. `actor` is the name to
+    /// use in violation messages.
     package mutating func judge(
         _ number: Int, _ actor: String, _ end: VerifiedAlarm?, _ verdict: inout LoadFindings
     ) {

@@ -25,8 +25,8 @@ package struct CounterTotalsModel: Sendable {
         counter < counters.count ? counters[counter].ranges.last?.upperBound ?? 0 : 0
     }
 
-    /// Records an acknowledged increment. `lowerBound` is the result of `lowerBound(of:)` at the time when
-    /// the request was sent, and `actor` names the counter in findings.
+    /// Records an acknowledged increment. `lowerBound` is the value of `lowerBound(of:)` when the request was
+    /// sent. `actor` is the name to use in violation messages.
     package mutating func acknowledge(
         _ counter: Int, _ actor: String, by amount: Int, total: Int, lowerBound: Int,
         _ verdict: inout LoadFindings

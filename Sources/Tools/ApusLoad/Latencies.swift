@@ -25,7 +25,7 @@ package struct Latencies: Sendable {
         if place < samples.count { samples[place] = micros }
     }
 
-    /// Returns the given percentiles. The maximum (100) is exact.
+    /// Returns the given percentiles. The 100th is exact, and the others are estimated from the sample.
     package func percentiles(_ percents: [Int]) -> [Int] {
         guard !samples.isEmpty else { return percents.map { _ in 0 } }
         let sorted = samples.sorted()

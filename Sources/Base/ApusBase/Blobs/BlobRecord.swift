@@ -1,20 +1,22 @@
-/// The stored description of a blob, in the item space `.blob`. Its content is in the space `.blobChunk`.
+/// The stored metadata of a blob, in the item space `.blob`. The content is stored separately, in
+/// `.blobChunk`.
 ///
-/// Published and pending blobs have different identifier prefixes, so that an activation reads only the
-/// pending ones.
+/// Published and pending blobs have different item ID prefixes, so that an activating actor can load just its
+/// pending blobs.
 package struct BlobRecord: Hashable, Sendable {
     package enum Stage: UInt8, Sendable {
         /// Part of the content is missing.
         case uploading
-        /// The content is complete, and waits for the step result or the message that refers to it.
+        /// The content is complete. The blob is published once the step result or message that refers to it
+        /// is stored.
         case held
         case published
     }
 
-    /// The first byte of an item's identifier.
+    /// The first byte of the item ID under which a record is stored.
     package enum Prefix: UInt8, Sendable {
         case published, pending
-        /// A copy of a published record, under its fingerprint.
+        /// A copy of a published record, keyed by its fingerprint so that a retried upload can find it.
         case fingerprint
 
         package func itemID(_ suffix: String) -> [UInt8] { [rawValue] + suffix.utf8 }
@@ -33,7 +35,7 @@ package struct BlobRecord: Hashable, Sendable {
     package var holder: String?
     /// The time at which a pending blob is deleted. If nil, the actor's next activation deletes the blob.
     package var expiresAt: UInt64?
-    /// Identifies the request and the content, so that a retry finds this blob.
+    /// A hash of the upload request and its content. A retried upload uses it to find the existing blob.
     package var fingerprint: UInt64?
 
     package init(id: String, name: String?, contentType: String) {
@@ -53,7 +55,7 @@ package struct BlobRecord: Hashable, Sendable {
             + (fingerprint.map { [Prefix.fingerprint.itemID("\($0)")] } ?? [])
     }
 
-    /// The identifier of the chunk that contains a byte.
+    /// Returns the item ID of the chunk that contains the byte at `offset`.
     package func chunkID(at offset: Int) -> [UInt8] {
         Array(id.utf8) + TurnOperation.itemID(UInt64(offset / Self.chunkBytes))
     }

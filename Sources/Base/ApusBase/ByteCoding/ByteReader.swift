@@ -14,7 +14,7 @@ package struct ByteReader: Sendable {
         end = bytes.count
     }
 
-    /// Reads a copy of the slice; offsets count from its beginning.
+    /// Creates a reader over a copy of `slice`. Offsets are relative to the start of the slice.
     package init(_ slice: ArraySlice<UInt8>) {
         self.init(Array(slice))
     }

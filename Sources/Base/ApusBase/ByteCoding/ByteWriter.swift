@@ -71,7 +71,7 @@ package struct ByteWriter: Sendable {
     @inlinable
     package mutating func patch<Number: FixedWidthInteger & BitwiseCopyable>(_ value: Number, at offset: Int)
     {
-        // Release builds do not check the bounds of a raw store.
+        // Check the bounds here, because `storeBytes` does not check them in release builds.
         precondition(offset >= 0 && offset <= storage.count - MemoryLayout<Number>.size)
         storage.withUnsafeMutableBytes {
             $0.storeBytes(of: value.littleEndian, toByteOffset: offset, as: Number.self)

@@ -1,5 +1,5 @@
 extension String {
-    /// The longest prefix of whole Unicode scalars whose UTF-8 has at most this many bytes.
+    /// Truncates the string to at most `limit` UTF-8 bytes, without splitting a Unicode scalar.
     package func prefix(bytes limit: Int) -> String {
         guard utf8.count > limit else { return self }
         var end = utf8.index(utf8.startIndex, offsetBy: limit)

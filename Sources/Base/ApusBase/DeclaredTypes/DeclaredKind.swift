@@ -7,7 +7,7 @@ package struct DeclaredKind: Hashable, Sendable {
         package var input: TypeShape?
         /// The result type, or nil if there is none.
         package var output: TypeShape?
-        /// Whether the action returns many values of the type `output`.
+        /// Whether the action returns a stream of `output` values instead of a single value.
         package var isStream: Bool
 
         package init(name: String, input: TypeShape?, output: TypeShape?, isStream: Bool = false) {

@@ -15,7 +15,8 @@ package enum EnumCases {
         )
     }
 
-    /// Returns all values of an enum without payloads, whose representation is the index of its case.
+    /// Returns all cases of an enum without payloads, or nil for any other type. This relies on each case
+    /// being represented in memory by its index.
     package static func all<Value>(of type: Value.Type) -> [Value]? {
         guard let counts = counts(of: type), counts.withPayload == 0, MemoryLayout<Value>.size <= 2 else {
             return nil

@@ -148,7 +148,7 @@ package enum OpenAPIText {
         var found = object(
             fields.map { ($0.name, schema($0.isOptional ? .optional($0.shape) : $0.shape)) },
             required: fields.filter { !$0.isOptional }.map(\.name))
-        // This is the default, but stating it helps tools that generate forms.
+        // JSON Schema allows additional properties by default, but an explicit value helps form generators.
         if !isWhole { found["additionalProperties"] = true }
         return found
     }

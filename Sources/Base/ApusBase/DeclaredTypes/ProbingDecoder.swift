@@ -10,7 +10,8 @@ final class ShapeRecorder {
     private var isIncomplete = false
     /// A shape that the decoder rejects on purpose, to reveal whether the type falls back to another shape.
     private let rejectedShape: TypeShape?
-    /// The index of the case whose key the decoder presents to an enum with associated values.
+    /// When probing an enum with associated values, the index of the case that the decoder pretends to
+    /// contain.
     var caseIndex: Int?
     /// The last nested container, which holds the associated values of the case at `caseIndex`.
     fileprivate(set) var nested: (key: String, recorder: ShapeRecorder)?
@@ -40,11 +41,12 @@ final class ShapeRecorder {
             fields?.append(TypeShape.Field(name: name, shape: shape, isOptional: isOptional))
             return
         }
-        // A presence check, recorded as `unknown`, precedes the call that reveals the field's type.
+        // Replace the `unknown` shape that an earlier presence check recorded. Two different known shapes
+        // conflict, which also gives `unknown`.
         fields?[index].shape = field.shape == .unknown || field.shape == shape ? shape : .unknown
     }
 
-    /// Probes a nested type, reports its shape, and returns a sample value of it.
+    /// Probes a nested type, passes its shape to `record`, and returns a sample value of that type.
     func value<Value: Decodable>(_ type: Value.Type, record: (TypeShape) -> Void) throws -> Value {
         decodeCallCount += 1
         let finding = probe.inferShape(of: type)
@@ -108,8 +110,8 @@ private struct ProbingFields<Key: CodingKey>: KeyedDecodingContainerProtocol {
     let decoder: ProbingDecoder
     private var recorder: ShapeRecorder { decoder.recorder }
     var codingPath: [any CodingKey] { [] }
-    /// The keys in which an enum with associated values looks up its case. A type that reads them may have
-    /// other fields, so its shape is marked as incomplete.
+    /// Returns the key at `caseIndex`, so that an enum's synthesized decoder selects that case. A type that
+    /// inspects its keys may have fields that the probe never sees, so its shape is marked as incomplete.
     var allKeys: [Key] {
         recorder.markIncomplete()
         guard let index = recorder.caseIndex, let keys = EnumCases.all(of: Key.self) else { return [] }

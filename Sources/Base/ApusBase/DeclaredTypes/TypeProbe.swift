@@ -18,7 +18,7 @@ package struct TypeProbe {
     private var enclosingTypes: [ObjectIdentifier] = []
     private let budget: Budget
 
-    /// Bounds the work for types that reject every sample.
+    /// The number of decoding attempts that remain. It bounds the work for types that reject every sample.
     private final class Budget { var remaining = 10_000 }
 
     /// Whether a type provides defaults for its missing fields. It is set only for `storedShape`.
@@ -26,10 +26,10 @@ package struct TypeProbe {
 
     private init() { budget = Budget() }
 
-    /// Returns a more detailed shape, for detecting incompatible changes.
+    /// Returns the shape that is used to detect incompatible changes to a stored type.
     ///
-    /// Scalars have their Swift type as their format, every enum lists its cases, and a field is optional if
-    /// stored values may lack it.
+    /// It is more detailed than `shape(of:)`: scalars include their Swift type name, enums list their cases,
+    /// and a field is optional if stored values may omit it.
     package static func storedShape<Value: Codable>(
         of type: Value.Type, hasDefaults: @escaping (any Any.Type) -> Bool
     ) -> TypeShape {
@@ -73,7 +73,8 @@ package struct TypeProbe {
         return result
     }
 
-    /// Lists the raw values of an enum, or probes each case of its synthesized decoder.
+    /// Infers an enum's shape from its raw values or, if it has none, by decoding each case in turn. Returns
+    /// nil if the type is not an enum or its cases cannot be determined.
     private func enumCases<Value: Decodable>(of type: Value.Type) -> ProbeResult<Value>? {
         guard let counts = EnumCases.counts(of: type) else { return nil }
         if type is any RawRepresentable.Type, let values = EnumCases.all(of: type) {
@@ -112,14 +113,14 @@ package struct TypeProbe {
                 return ProbeResult(shape: Self.refine(shape, type), value: value)
             }
             first = first ?? Self.refine(recorder.shape, type)
-            // Another sample can help only if the type used this one.
+            // If the type never read a sample value, it would fail in the same way for every other sample.
             guard recorder.usedSample else { break }
         }
         return ProbeResult(shape: first ?? .unknown, value: Self.firstEnumCase(type))
     }
 
-    /// Returns `shape` if it is the type's only form, and otherwise `unknown`. A custom decoder may accept
-    /// both strings and numbers, or have fields that depend on other fields.
+    /// Returns `shape`, or `unknown` if the type may also decode from other shapes. For example, a custom
+    /// decoder may accept both strings and numbers, or choose its fields based on another field.
     private func confirmedShape<Value: Decodable>(
         _ shape: TypeShape, of value: Value, _ sample: ProbeSample
     ) -> TypeShape {
@@ -139,8 +140,8 @@ package struct TypeProbe {
         }
     }
 
-    /// Creates a sample of a raw-value enum, whose valid raw values are unknown. For a type of at most one
-    /// byte, the all-zero bit pattern is valid and represents the first case.
+    /// Returns the first case of a raw-value enum that rejected every sample. For a type of at most one byte,
+    /// the all-zero bit pattern is valid and represents the first case.
     private static func firstEnumCase<Value>(_ type: Value.Type) -> Value? {
         guard type is any RawRepresentable.Type, MemoryLayout<Value>.size <= 1 else { return nil }
         return withUnsafeTemporaryAllocation(of: Value.self, capacity: 1) { memory in
@@ -220,7 +221,8 @@ extension Set: ProbedContainer where Element: Decodable {
 
 extension Dictionary: ProbedContainer where Key: Decodable, Value: Decodable {
     fileprivate static func inferShape(using probe: TypeProbe) -> (shape: TypeShape, value: Any) {
-        // Other key types are encoded as an array of alternating keys and values.
+        // `Codable` encodes a dictionary as an object only for these key types. Otherwise it uses an array of
+        // alternating keys and values.
         let isObject =
             Key.self == String.self || Key.self == Int.self || Key.self is any CodingKeyRepresentable.Type
         return (isObject ? .map(probe.inferShape(of: Value.self).shape) : .array(.unknown), [Key: Value]())
@@ -233,7 +235,8 @@ extension TypeShape {
         return .object(fields.map(change), isWhole: true)
     }
 
-    /// Marks optional fields in their shapes, to distinguish them from fields with a default.
+    /// The shape with each optional field's type wrapped in `.optional`. This distinguishes optional fields
+    /// from fields that have a default value.
     fileprivate var withExplicitOptionals: TypeShape {
         mappingFields {
             $0.isOptional ? Field(name: $0.name, shape: .optional($0.shape), isOptional: true) : $0

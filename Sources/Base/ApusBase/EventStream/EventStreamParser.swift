@@ -3,7 +3,7 @@
 /// The result does not depend on where the stream is split into chunks. An event that lacks its closing
 /// blank line is never returned.
 package struct EventStreamParser: Sendable {
-    /// An event exceeds the size limit.
+    /// Thrown when an event exceeds `eventBytesMax`.
     package struct EventTooLarge: Error {}
 
     private let eventBytesMax: Int

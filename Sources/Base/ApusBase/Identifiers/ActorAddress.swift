@@ -19,7 +19,7 @@ public enum AddressError: Error, Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// The name of an actor kind: 1 to 64 ASCII letters, digits, `-` and `_` (A1).
+/// The name of an actor kind, which consists of 1 to 64 ASCII letters, digits, hyphens and underscores.
 public struct ActorKind: Hashable, Comparable, Sendable, CustomStringConvertible {
     /// The maximum length of a kind's name, in bytes.
     public static let bytesMax = 64
@@ -68,7 +68,7 @@ public struct ActorKey: Hashable, Comparable, Sendable, CustomStringConvertible 
     /// The key's parts, in order.
     public let parts: [String]
 
-    /// Creates a key. Throws if `parts` violates the limits on keys.
+    /// Creates a key. Throws an `AddressError` unless there are 1 to 8 parts of at most 128 UTF-8 bytes each.
     public init(_ parts: [String]) throws(AddressError) {
         self.init(unchecked: parts)
         if let validationError { throw validationError }

@@ -1,7 +1,7 @@
 /// A string that is compared by its UTF-8 bytes, for identities such as subjects, users and tags.
 ///
 /// `String` treats canonically equivalent text as equal, such as `K` and the Kelvin sign. Identity providers
-/// and clients do not, so two different users can have equal strings.
+/// and clients do not, so comparing with `String` could confuse two different users.
 package struct ExactString: Hashable, Comparable, Sendable {
     package let text: String
 

@@ -12,7 +12,7 @@ package struct FormatVersion: RawRepresentable, Hashable, Comparable, Sendable, 
     package static let v2 = Self(rawValue: 2)
     /// Adds request fingerprints, interrupted steps and database changes that span several records.
     package static let v3 = Self(rawValue: 3)
-    /// Adds the formats that follow release 0.3; see docs/internals/formats.md.
+    /// Adds the formats introduced after release 0.3. See docs/internals/formats.md.
     package static let v4 = Self(rawValue: 4)
     /// The newest version that this program supports.
     package static let current = v4

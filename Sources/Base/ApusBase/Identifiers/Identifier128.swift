@@ -15,7 +15,7 @@ extension Identifier128 {
         return Self(high: high, low: low)
     }
 
-    /// The 8-4-4-4-12 form, lower case.
+    /// The identifier as a lowercase UUID string.
     public var description: String {
         let digits = Array("0123456789abcdef".utf8)
         var text: [UInt8] = []
@@ -28,7 +28,7 @@ extension Identifier128 {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// Parses the 8-4-4-4-12 form, ignoring case. Returns nil for any other format.
+    /// Parses a hyphenated UUID string, ignoring case. Returns nil for any other format.
     public init?(_ text: String) {
         let bytes = Array(text.utf8)
         guard bytes.count == 36 else { return nil }
@@ -64,7 +64,7 @@ package struct StoreID: Identifier128 {
     package init(high: UInt64, low: UInt64) { (self.high, self.low) = (high, low) }
 }
 
-/// A client's session: the scope of its request sequence numbers (A13).
+/// Identifies a client session. Request sequence numbers are unique within a session.
 public struct SessionID: Identifier128 {
     /// The upper and lower 64 bits.
     public let high: UInt64, low: UInt64

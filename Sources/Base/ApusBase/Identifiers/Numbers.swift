@@ -5,7 +5,8 @@ package struct NodeID: RawRepresentable, Hashable, Comparable, Sendable {
     package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// Counts the starts of one node's process; a lower incarnation of the same node is fenced (R5, R8, R15).
+/// A number that increases each time a node's process starts. Earlier incarnations of the node are fenced off
+/// (R5, R8, R15).
 package struct Incarnation: RawRepresentable, Hashable, Comparable, Sendable {
     package var rawValue: UInt32
     package init(rawValue: UInt32) { self.rawValue = rawValue }
@@ -21,14 +22,14 @@ package struct PartitionID: RawRepresentable, Hashable, Comparable, Sendable {
     package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// The ownership generation of a partition; exactly one node may append in an epoch (R4, R5).
+/// The ownership generation of a partition. Only one node may append to the partition's log in each epoch.
 public struct Epoch: RawRepresentable, Hashable, Comparable, Sendable {
     public var rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
     public static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
-/// The position of a record in its partition's log. The first record has position 1; 0 means "nothing yet".
+/// The position of a record in its partition's log. Positions start at 1, and 0 denotes an empty log.
 package struct LogPosition: RawRepresentable, Hashable, Comparable, Sendable {
     package var rawValue: UInt64
     package init(rawValue: UInt64) { self.rawValue = rawValue }

@@ -1,7 +1,7 @@
 /// The deduplication keys of messages that webhooks deliver.
 package enum WebhookEventKey {
     package static let prefix = "apus:webhook:"
-    /// The start of the caller name under which the gateway sends an event.
+    /// The prefix of the caller name that the gateway uses when it delivers a webhook event to an actor.
     package static let senderPrefix: String = "webhook:"
     /// How long webhook keys are kept. This is longer than for other keys, because Stripe can resend an
     /// event for 30 days.

@@ -3,7 +3,8 @@
 struct BoundCollection: Hashable, Sendable {
     enum Content: Hashable, Sendable {
         case elements([SQLValue])
-        /// The collection cannot be expanded, for this reason.
+        /// The collection cannot be expanded into an `IN` list. The string is the reason for the error
+        /// message.
         case unexpandable(String)
         /// `[UInt8]`, which is a BLOB but may have been meant as a list of numbers.
         case bytes
@@ -20,7 +21,8 @@ struct BoundCollection: Hashable, Sendable {
 
     init(_ content: Content) { self.content = content }
 
-    /// Returns nil for a document that is a single value, such as a struct.
+    /// Extracts the elements of a value that was encoded as `json`. Returns nil if the value is not a
+    /// collection, such as a plain struct.
     init?(_ document: any Encodable, json: String) {
         guard let sequence = document as? any Sequence else {
             guard json.utf8.first == UInt8(ascii: "[") else { return nil }

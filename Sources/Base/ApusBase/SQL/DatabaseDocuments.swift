@@ -20,7 +20,8 @@ package enum DatabaseDocuments {
         package var rows: [[SQLValue]]?
         package var changedRows: Int?
         package var lastRowId: Int64?
-        /// The results of earlier statements of a script, if they returned rows with other columns.
+        /// For a script, the result sets that precede the last one. A new result set starts whenever the
+        /// columns change.
         package var earlier: [Result]?
 
         package init(_ rows: [SQLRow]) {
@@ -35,7 +36,8 @@ package enum DatabaseDocuments {
         /// A result without columns, rows or changes.
         package init() {}
 
-        /// Starts the rows of the next statement. Consecutive statements with the same columns share a table.
+        /// Prepares to collect the rows of the next statement. Consecutive statements with the same columns
+        /// share one result set.
         package mutating func beginRows(columns: [String]) {
             guard columns != self.columns else { return }
             if rows?.isEmpty == false {

@@ -18,7 +18,8 @@ package struct MigrationChecksums: Sendable {
     }
 
     /// Returns an error message if the migration at `index` no longer matches the applied checksum. Returns
-    /// nil if it matches, or if a `formerly` SQL comment accepts the edit.
+    /// nil if it matches, or if the migration acknowledges the edit with the SQL comment `formerly
+    /// <checksum>`.
     package func problem(at index: Int, applied checksum: String) -> String? {
         guard checksums.indices.contains(index), checksums[index] != checksum,
             !migrations[index].text.contains("formerly \(checksum)")

@@ -10,7 +10,7 @@ package enum SQLDate {
     /// Returns nil for dates outside the years 0 to 9999, which the format cannot represent.
     static func text(of date: Date) -> String? {
         let milliseconds = (date.timeIntervalSince1970 * 1000).rounded()
-        // The first millisecond of the year 0, and the last one of 9999.
+        // The range runs from the first millisecond of year 0 through the last millisecond of year 9999.
         guard (-62_167_219_200_000...253_402_300_799_999).contains(milliseconds) else { return nil }
         let total = Int(milliseconds)
         let days = (total - ((total % 86_400_000) + 86_400_000) % 86_400_000) / 86_400_000
@@ -35,7 +35,7 @@ package enum SQLDate {
         {
             return "it looks like YYYYMMDD; convert it to text of the form YYYY-MM-DD"
         }
-        // 31 December 9999 is a common stand-in for "never".
+        // Also accept 31 December 9999, which is often used to mean "never".
         if abs(number) < 1e11 || (253_402_214_400...253_402_300_799).contains(number) { return nil }
         return "it is too large for seconds since 1970; for milliseconds, select column / 1000.0 instead"
     }

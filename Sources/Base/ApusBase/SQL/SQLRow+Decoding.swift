@@ -7,8 +7,8 @@ extension SQLRow {
         guard use.isKeyed else { return try fromColumns.get() }
         if values.count == 1, case .text(let json) = values[0], try isDocument(json, for: type, use) {
             do { return try onlyValue(as: type) } catch {
-                // If the JSON does not decode as the whole value, fall back to the columns. A dictionary then
-                // has the JSON as its only value.
+                // The JSON does not decode as `Row`, so fall back to decoding by column name. For a
+                // dictionary, this gives one entry whose value is the JSON text.
                 guard use.hasMatch, let row = try? fromColumns.get() else { throw error }
                 return row
             }
@@ -26,7 +26,8 @@ extension SQLRow {
         guard json.utf8.first(where: { $0 > 0x20 }) == UInt8(ascii: "{"), type != [String: SQLValue].self
         else { return false }
         if !use.hasMatch || use.isEnumerated { return true }
-        // The column has the name of a property. The JSON may belong to that property or to the whole value.
+        // The column is named like a property, so its JSON could be that property or the whole value. Report
+        // the ambiguity if the JSON's keys look like the type's properties.
         guard !use.missingProperties.isEmpty,
             let members = try? SQLValue.decodeDocument([String: AnyMember].self, from: json).keys,
             members.contains(where: use.missingProperties.contains),
@@ -41,7 +42,8 @@ extension SQLRow {
 
     fileprivate var quotedColumns: String { columns.map { "\"\($0)\"" }.joined(separator: ", ") }
 
-    /// The column for a property: the one with its name, or else one such as `created_at` for `createdAt`.
+    /// Returns the value of the column that matches a property. Without an exact match, case and underscores
+    /// are ignored, so `created_at` matches `createdAt`.
     fileprivate func value(forProperty name: String) -> SQLValue? {
         if let value = self[name] { return value }
         func folded(_ name: String) -> some Sequence<UInt8> {
@@ -68,7 +70,7 @@ private final class ColumnUse {
     var isEnumerated = false
     /// Whether any column matched a property.
     var hasMatch = false
-    /// Properties without a column.
+    /// The properties that the decoder requested but that matched no column.
     var missingProperties: [String] = []
 }
 

@@ -4,7 +4,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// A type whose values SQLite stores as one value, without JSON.
+/// A type that maps directly to a SQLite value, without being encoded as JSON.
 protocol SQLScalar {
     /// The value to store, or nil if SQLite cannot store it exactly.
     var sqlValue: SQLValue? { get }
@@ -35,14 +35,14 @@ extension UInt32: SQLScalar {}
 extension UInt64: SQLScalar {}
 
 extension SQLScalar where Self: BinaryFloatingPoint {
-    // SQLite would store NaN as NULL.
+    // Reject NaN, which SQLite would silently store as NULL.
     var sqlValue: SQLValue? { isNaN ? nil : .real(Double(self)) }
 
     init?(_ value: SQLValue) {
         switch value {
         case .integer(let number): self.init(exactly: number)
         case .real(let number):
-            // Rounding to the nearest `Float` is expected. Overflow and underflow are not.
+            // Allow rounding to the nearest `Float`, but reject overflow to infinity and underflow to zero.
             let rounded = Self(number)
             guard rounded.isFinite == number.isFinite, rounded.isZero == number.isZero else { return nil }
             self = rounded

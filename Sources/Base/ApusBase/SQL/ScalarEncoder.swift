@@ -7,7 +7,7 @@ final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
     let userInfo: [CodingUserInfoKey: Any] = [:]
     private(set) var value = SQLValue.null
     private(set) var isDocument = false
-    /// The wrapped value, if the single value was itself stored as JSON.
+    /// For a wrapper such as an optional, the wrapped value if it was encoded as JSON.
     private(set) var document: (any Encodable)?
 
     func singleValueContainer() -> any SingleValueEncodingContainer { self }
@@ -27,7 +27,7 @@ final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
         (self.value, document) = try SQLValue.encode(value)
     }
 
-    /// Ends the encoding at the first field.
+    /// A keyed container that throws on the first field, because the caller will use `JSONEncoder` instead.
     private struct Fields<Key: CodingKey>: KeyedEncodingContainerProtocol {
         let encoder: ScalarEncoder
         var codingPath: [any CodingKey] { [] }
@@ -44,7 +44,8 @@ final class ScalarEncoder: Encoder, SingleValueEncodingContainer {
         func superEncoder(forKey key: Key) -> any Encoder { encoder }
     }
 
-    /// Ends the encoding at the first element.
+    /// An unkeyed container that throws on the first element, because the caller will use `JSONEncoder`
+    /// instead.
     private struct Elements: UnkeyedEncodingContainer {
         let encoder: ScalarEncoder
         var codingPath: [any CodingKey] { [] }

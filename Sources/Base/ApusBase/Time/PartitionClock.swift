@@ -24,7 +24,8 @@ package struct PartitionClock: Hashable, Sendable {
     package private(set) var now: Timestamp
     private var anchor: ClockReading
 
-    /// - Parameter last: The time of the last record, which is the clock's lower bound.
+    /// Creates a clock that starts at the later of `last` and the wall clock.
+    /// - Parameter last: The timestamp of the partition's last record.
     /// - Parameter reading: The reading at process start. It is trusted because there is no earlier
     ///   reference.
     package init(last: Timestamp, reading: ClockReading) {

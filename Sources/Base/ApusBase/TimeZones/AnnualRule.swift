@@ -42,7 +42,7 @@ struct AnnualRule: ZoneRules, Hashable {
     init(_ text: ArraySlice<UInt8>) throws(WireError) {
         var scanner = Scanner(rest: text)
         try scanner.skipAbbreviation()
-        // POSIX counts hours west of Greenwich as positive.
+        // Negate the offset, because POSIX counts hours west of Greenwich as positive.
         standardOffset = -(try scanner.readSeconds(hoursMax: 24))
         if scanner.rest.isEmpty { return }
         try scanner.skipAbbreviation()
@@ -65,7 +65,8 @@ struct AnnualRule: ZoneRules, Hashable {
         func instant(_ transition: Transition, _ year: Int, from offset: Int) -> Int {
             transition.day.daysSince1970(in: year) * 86_400 + transition.seconds - offset
         }
-        // The sort is stable: where daylight time lasts all year, its start overrides the previous end.
+        // This relies on a stable sort. With permanent daylight saving time, each year's start coincides with
+        // the previous year's end and must sort after it.
         return (year - 2...year + 2).flatMap { year -> [(time: Int, offset: Int)] in
             [
                 (instant(daylight.start, year, from: standardOffset), daylight.offset),

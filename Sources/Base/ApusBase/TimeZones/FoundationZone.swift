@@ -1,10 +1,10 @@
 import Foundation
 
-/// A time zone from the rules that are compiled into Foundation.
+/// A time zone that uses the rules compiled into Foundation.
 ///
-/// System updates do not change these rules on Linux, so they serve only names that have no zone file.
-/// Earlier releases resolved every name this way, including abbreviations, and their schedules must keep
-/// firing.
+/// On Linux, system updates do not change these rules, so they are only a fallback for names without a zone
+/// file. The fallback keeps schedules from earlier releases firing, because those can use names such as
+/// abbreviations.
 package struct FoundationZone: ZoneRules {
     private let zone: TimeZone
 
@@ -34,7 +34,8 @@ package struct FoundationZone: ZoneRules {
     package func transition(after time: Int) -> Int? {
         zone.nextDaylightSavingTimeTransition(after: Date(timeIntervalSince1970: Double(time)))
             .map { Int($0.timeIntervalSince1970.rounded()) }
-            // At the instant of a transition, Foundation may return that same transition.
+            // Discard a result that is not later than `time`. Foundation can return one if `time` is exactly
+            // a transition.
             .flatMap { $0 > time ? $0 : nil }
     }
 }

@@ -30,7 +30,7 @@ package final class ZoneDatabase: Sendable {
     /// Increases whenever the rules of a cached zone change.
     package var generation: UInt64 { cache.withLock { $0.generation } }
 
-    /// Searches another directory before all others.
+    /// Adds a directory to the front of the search path.
     package func prepend(directory: String) { cache.withLock { $0.directories.insert(directory, at: 0) } }
 
     /// Returns a `FixedOffset`, a `ZoneFile` or, as a last resort, a `FoundationZone`. Letter case is
@@ -46,7 +46,8 @@ package final class ZoneDatabase: Sendable {
         if found == nil { found = FoundationZone(name) }
         guard let found else { return nil }
         return cache.withLock { cache in
-            // Keep the first result, so that only `reload` changes the rules of a zone.
+            // If another thread cached the zone in the meantime, use its result, so that only `reload`
+            // changes a zone's rules.
             if let first = cache.zones[key] { return first.rules }
             if cache.zones.count < Self.zonesMax { cache.zones[key] = (name, found) }
             return found
@@ -71,8 +72,8 @@ package final class ZoneDatabase: Sendable {
             ?? linkTarget(of: name, in: directories).flatMap { ownFile(for: $0, in: directories) }
     }
 
-    /// Resolves a former name such as `Canada/Pacific`. Some systems have the files of such names only in the
-    /// package `tzdata-legacy`, but always list them in `tzdata.zi` as `L TARGET NAME`.
+    /// Resolves a legacy alias such as `Canada/Pacific` from its `L TARGET NAME` line in `tzdata.zi`. Some
+    /// systems have no zone file for an alias unless `tzdata-legacy` is installed.
     private static func linkTarget(of name: String, in directories: [String]) -> String? {
         let name = name.lowercased()
         for directory in directories {
@@ -87,7 +88,7 @@ package final class ZoneDatabase: Sendable {
 
     private static func ownFile(for name: String, in directories: [String]) -> ZoneFile? {
         let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
-        // Without dots and empty parts, a name cannot refer to a path outside the directory.
+        // Reject dots and empty components, so that a name cannot escape the zone directory.
         let isPlain = parts.allSatisfy { part in
             !part.isEmpty
                 && part.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "_+-".contains($0)) }

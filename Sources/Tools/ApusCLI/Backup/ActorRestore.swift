@@ -16,7 +16,8 @@ struct ActorRestore {
     let node: NodeConnection
     let folder: BackupFolder
     let operatorName: String
-    /// The state store from which `image(in:)` has read the actor. It also contains the blobs.
+    /// The backup's state store file, set by `image(in:)`. It is kept so that the actor's blobs can be read
+    /// from it later.
     var backupFile: ScratchFile?
 
     // MARK: Images
@@ -98,8 +99,8 @@ struct ActorRestore {
 
     // MARK: Restoring
 
-    /// Replaces the actor's data. `createdAt` is the time of the backup that contains the image.
-    /// - Returns: Whether the actor stays parked because it was parked before.
+    /// Replaces the actor's data with `image`. `createdAt` is the time of the backup that contains the image.
+    /// - Returns: True if the actor was already parked before the restore, and therefore remains parked.
     func apply(
         _ image: ActorImage, from source: String, createdAt: Date? = nil, isUndo: Bool = false
     ) async throws(OperatorFailure) -> Bool {
@@ -132,8 +133,8 @@ struct ActorRestore {
         return staysParked && image.head != nil
     }
 
-    /// Uploads the backup's blobs that the actor lacks. Newer blobs are kept, because queued messages and the
-    /// image for `--undo` may refer to them.
+    /// Uploads the blobs that are in the backup but missing from the actor. Blobs created after the backup
+    /// are kept, because queued messages and the image for `--undo` may refer to them.
     private func restoreBlobs(of image: ActorImage) async throws(OperatorFailure) {
         guard let backupFile, let head = image.head else { return }
         do {
@@ -183,9 +184,9 @@ struct ActorRestore {
         return pieces
     }
 
-    /// Parks the actor and saves its current image. `check` throws if that image must not be replaced.
-    /// - Returns: Whether the actor was parked for another reason, and whether this is a new restore instead
-    ///   of a resumed one.
+    /// Parks the actor and saves its current image for `--undo`. `check` can throw to abort the restore.
+    /// - Returns: `staysParked` is true if the actor was already parked for another reason. `isNew` is false
+    ///   if an interrupted restore is being resumed.
     private func parkAndSave(
         in replaced: ReplacedImages, isUndo: Bool, check: (ActorImage) throws(OperatorFailure) -> Void
     ) async throws(OperatorFailure) -> (staysParked: Bool, isNew: Bool) {
@@ -211,8 +212,8 @@ struct ActorRestore {
             try check(image)
             try await replaced.save(image, isUndo: isUndo, staysParked: staysParked)
         } catch {
-            // If the actor is partly restored, an interrupted restore that used another backup folder has
-            // already saved the original image there.
+            // The actor is partly restored by an interrupted restore from another backup folder. That folder
+            // already has the original image, so continue without saving one.
             if case .refused(let refusal) = error, refusal.is(.halfRestored) { return (false, false) }
             if parked.changed { _ = try? await sendCommand(.release) }
             throw error

@@ -15,11 +15,11 @@ extension BackupFolder {
             .mapConcurrently { try await Catalog($0) }.sorted { $0.startedAt < $1.startedAt }
     }
 
-    /// Selects the newest data up to a time.
+    /// Returns the newest restore point at or before the requested time.
     /// - Parameters:
-    ///   - text: The value of `--at`.
+    ///   - text: The value of `--at`, or nil for the newest data.
     ///   - cluster: The value of `--cluster`.
-    ///   - actor: The only actor to restore, if any. Gaps in other partitions then do not matter.
+    ///   - actor: The actor, when restoring a single one. Gaps in other partitions are then ignored.
     func restorePoint(
         at text: String?, of cluster: String?, for actor: ActorAddress? = nil
     ) async throws -> RestorePoint {
@@ -81,8 +81,8 @@ extension BackupFolder {
         return try await restorePoint(named: backupName(at: second, of: cluster))
     }
 
-    /// Throws if another copy of the cluster, such as a staging copy, was writing to the folder around that
-    /// time.
+    /// Throws if an older continuous backup overlaps `catalog` and was still written within a day of `time`.
+    /// This happens if two copies of a cluster, such as production and staging, share the folder.
     private static func requireNoConcurrentBackup(
         of catalog: Catalog, among older: ArraySlice<Catalog>, at time: UInt64
     ) throws {

@@ -2,8 +2,8 @@ import ApusBackup
 import ApusS3
 import Foundation
 
-/// A folder with backups, on disk or in a bucket: a manifest for each backup, named by its time, and the
-/// partitions' files in `parts/`.
+/// A backup folder, on disk or in a bucket. It contains one manifest per backup, named after the backup's
+/// time, and the partition files in `parts/`.
 struct BackupFolder: Sendable {
     /// A backup, or the reason why its manifest is unusable.
     struct Entry: Sendable {
@@ -52,8 +52,8 @@ struct BackupFolder: Sendable {
         return nil
     }
 
-    /// Returns the newest backup up to a time, which can be as coarse as a day or an hour. `cluster`
-    /// restricts the search to the clusters with that ID prefix.
+    /// Returns the name of the newest backup at or before `time`. A partial time, such as a date alone,
+    /// includes that whole period. `cluster` restricts the search to cluster IDs with that prefix.
     func backupName(at time: String?, of cluster: String? = nil) async throws(OperatorFailure) -> String {
         var known = try await backupNames()
         if let cluster {
@@ -118,11 +118,12 @@ struct BackupFolder: Sendable {
 
     // MARK: Adding and deleting backups
 
-    /// Completes a backup whose files have been written.
+    /// Writes the manifest, which completes the backup. The partition files must already be stored.
     /// - Returns: The name of the backup.
     func save(_ manifest: BackupManifest) async throws(OperatorFailure) -> String {
         try await store.sync(PartitionArchive.directory)
-        // Another command's `--keep`, or a bucket lifecycle rule, can delete files during a backup.
+        // Check that all files still exist. Another command's `--keep`, or a bucket lifecycle rule, can
+        // delete files during a backup.
         let stored = try await store.list(PartitionArchive.directory)
         if let file = manifest.files.first(where: { stored[$0] == nil }) {
             throw .ended("the backup failed: \(file) disappeared from \(path); try again")
@@ -148,7 +149,8 @@ struct BackupFolder: Sendable {
         }
     }
 
-    /// Deletes all but the newest backups of one cluster, and the files that only they used.
+    /// Deletes all but the newest `count` backups of a cluster, and then the files that no remaining backup
+    /// uses.
     func pruneToNewest(_ count: Int, of cluster: String) async throws {
         var all: [(name: String, manifest: BackupManifest)] = []
         for entry in try await backups() {
@@ -166,7 +168,8 @@ struct BackupFolder: Sendable {
         // Delete manifests first, so that an interruption cannot leave a backup with missing files.
         for name in expired.sorted() { try await store.delete(name + ".json") }
         try await store.sync("")
-        // A recent file that no backup lists may belong to another cluster's backup that is still running.
+        // Keep files that no manifest has listed for one day. They may belong to another cluster's backup
+        // that is still running.
         let unused = try await store.list(PartitionArchive.directory).filter { name, file in
             !used.contains(name) && Self.isBackupFile(name)
                 && (released.contains(name) || -file.modifiedAt.timeIntervalSinceNow > 86_400)
@@ -176,7 +179,8 @@ struct BackupFolder: Sendable {
         }
     }
 
-    /// Deletes the partly written files of killed backups. `files` is the listing from before this backup.
+    /// Deletes temporary files that interrupted backups left behind. `files` is the directory listing taken
+    /// before the current backup started.
     func deleteAbandonedFiles(among files: [String: StoredFile]) async {
         for (name, file) in files where name.hasSuffix(".new") && Self.isBackupFile(name) {
             if -file.modifiedAt.timeIntervalSinceNow > 4 {
@@ -192,7 +196,6 @@ struct BackupFolder: Sendable {
 }
 
 extension S3Options {
-    /// Opens a backup folder.
     func folder(
         at location: String, environment: [String: String] = ProcessInfo.processInfo.environment
     ) throws(OperatorFailure) -> BackupFolder {

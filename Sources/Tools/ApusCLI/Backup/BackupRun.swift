@@ -82,8 +82,8 @@ final class BackupRun: Sendable {
                     """
                 )
             }
-            // Send a keep-alive request every 20 s for nodes of earlier releases, which have no leases and
-            // abort a backup after a period without requests.
+            // Send a keep-alive request every 20 s. Nodes of earlier releases do not support leases, and
+            // abort a backup that stays idle for too long.
             let reminder = Task { [nodes, session] in
                 while (try? await Task.sleep(for: .seconds(20))) != nil {
                     for node in nodes { _ = try? await node.send(.POST, "/backup/flow", session) }

@@ -4,7 +4,7 @@ import ApusStorage
 import ApusWorkflowCore
 import Foundation
 
-/// The messages in an actor's image.
+/// The queued and consumed messages in an actor image, used to check whether a restore would lose any.
 struct ImageMessages {
     private struct Identity: Hashable {
         var number: UInt64
@@ -14,7 +14,7 @@ struct ImageMessages {
     private let queuedMessages: [QueuedMessage]
     private let history: [HistoryEntry]
     private let run: RunRecord?
-    /// The highest message number that a restore of this image replaces.
+    /// Restoring this image replaces all messages with numbers up to and including this one.
     private let lastNumber: UInt64
 
     init(_ image: ActorImage) {

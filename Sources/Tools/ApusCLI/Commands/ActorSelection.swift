@@ -29,7 +29,7 @@ struct ActorSelection: ParsableArguments {
         do throws(AddressError) { _ = try singleAddress } catch { throw ValidationError(error.description) }
     }
 
-    /// The actor, if the arguments name a single one.
+    /// The actor named by the KIND and KEY arguments, or nil if a filter is used instead.
     var singleAddress: ActorAddress? {
         get throws(AddressError) {
             guard let actorKind else { return nil }
@@ -37,7 +37,7 @@ struct ActorSelection: ParsableArguments {
         }
     }
 
-    /// An actor and its run, as they were when they were selected.
+    /// A selected actor, with its run ID and run status at the time of selection.
     struct Target: Sendable {
         var address: ActorAddress
         var run: String?

@@ -114,7 +114,7 @@ private struct ActorDeletion: Sendable {
         }
     }
 
-    /// Predicts the outcome from the actor's description.
+    /// Fetches the actor and returns the outcome that deleting it would have, without deleting it.
     private func predictOutcome(_ target: ActorSelection.Target) async throws(OperatorFailure) -> Outcome {
         let actor: ActorDocument = try node.decode(from: await node.perform(.describe, on: target.address))
         if actor.kept == true, !includesKept { return .kept }

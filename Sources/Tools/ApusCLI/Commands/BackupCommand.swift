@@ -75,8 +75,8 @@ struct BackupCommand: AsyncParsableCommand {
         }
 
         /// Returns the delay until the next backup, measured from the start of a successful backup or the end
-        /// of a failed one. Failures are retried sooner, so that a restart or failover does not skip a
-        /// period.
+        /// of a failed one. Failures are retried with backoff, so that a brief outage does not delay the
+        /// backup by a whole interval.
         static func nextDelay(every period: Duration, failures: Int) -> Duration {
             failures == 0 ? period : min(period, .seconds(5 << min(failures, 8)))
         }

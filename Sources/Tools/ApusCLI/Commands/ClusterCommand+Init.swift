@@ -56,7 +56,8 @@ extension ClusterCommand {
                 }
                 var seeds: [(NodeLocation, ClusterDocument)] = []
                 for location in seed where location != common.node {
-                    // The membership check needs no token.
+                    // Connect to the seed without a token, because `GET /cluster` reports membership without
+                    // one.
                     let other = NodeConnection(location, caFile: node.caFile)
                     seeds.append((location, try await Self.fetchCluster(other, within: wait)))
                 }

@@ -50,7 +50,8 @@ extension ClusterCommand {
             }
         }
 
-        /// Writes the file atomically, because a node may be waiting for it.
+        /// Writes the token file atomically, so that a node that is waiting for the file never reads a
+        /// partial token.
         private func write(_ token: String, to file: String) throws {
             let temporary = file + ".new"
             try? FileManager.default.removeItem(atPath: temporary)

@@ -99,7 +99,8 @@ struct FilterOptions: ParsableArguments {
         }
     }
 
-    /// Parses `NAME=VALUE`. Spaces after the operator are ignored only if a space also precedes it.
+    /// Converts a `--where` condition such as `total>=100` to a query parameter. Spaces after the operator
+    /// are part of the value, unless a space also precedes the operator.
     private static func parseCondition(_ condition: String) throws(ValidationError) -> (String, String) {
         let text = condition.unicodeScalars.drop { $0 == " " }
         let name = text.prefix { !"=<>^! ".unicodeScalars.contains($0) }

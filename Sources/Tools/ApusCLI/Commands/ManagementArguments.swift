@@ -3,7 +3,8 @@ import ApusProtocol
 import ArgumentParser
 import Foundation
 
-/// The options that all management commands share: the node, the actors and the name to record.
+/// The options that all management commands share: the node, the target actors and the operator name for the
+/// audit log.
 struct ManagementArguments: ParsableArguments {
     @OptionGroup var common: CommonOptions
     @OptionGroup var actors: ActorSelection

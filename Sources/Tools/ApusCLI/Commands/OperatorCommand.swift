@@ -31,7 +31,8 @@ package struct OperatorCommand: AsyncParsableCommand {
 }
 
 extension AsyncParsableCommand {
-    /// Runs the program, unless its command line repeats a single-value option.
+    /// Parses the command line and runs the command. Unlike `main()`, it rejects a single-value option that
+    /// is given twice.
     package static func runProgram() async {
         do {
             var command = try parseStrictly(Array(CommandLine.arguments.dropFirst()))

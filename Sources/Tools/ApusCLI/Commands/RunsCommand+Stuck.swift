@@ -34,7 +34,8 @@ extension RunsCommand {
             }
         }
 
-        /// Fetches awaited runs transitively, because a deadlock can include runs outside the filter.
+        /// Adds the runs that `runs` await, directly or indirectly, to the await graph. A deadlock can
+        /// involve runs that the filter excludes.
         private func followAwaits(of runs: inout StuckRuns, _ node: NodeConnection) async throws {
             var pending = runs.awaitGraph.unvisitedRuns
             while !pending.isEmpty {

@@ -81,7 +81,7 @@ struct OpenRuns: ParsableArguments {
     static let unfinishedStatuses =
         ActorFilter.going + ["rollingBack", "paused", "stalled", "quarantined", "parked"]
 
-    /// Saves the runs to a file, one per line, and returns their number.
+    /// Saves the selected runs to a file, one per line, and returns how many were saved.
     func save(
         to path: String, _ node: NodeConnection, statuses: [String] = Self.unfinishedStatuses
     ) async throws -> Int {

@@ -41,7 +41,8 @@ struct SQLCommand: AsyncParsableCommand {
     /// Whether the first argument has the form `KIND/KEY`.
     private var hasCombinedAddress: Bool { kind.contains("/") }
 
-    /// The target actor. If only one argument follows a plain kind, it is the key rather than SQL.
+    /// The target actor. The last argument is normally the SQL, except in `apus sql KIND KEY`, where it is
+    /// the key.
     private var address: ActorAddress {
         get throws(AddressError) {
             try ActorAddress(

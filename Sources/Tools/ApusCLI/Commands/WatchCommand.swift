@@ -50,7 +50,7 @@ extension RunsCommand {
             return Style.isTerminal ? TerminalDisplay() : LineDisplay()
         }
 
-        /// Displays the run from its change events.
+        /// Subscribes to the actor's change events and updates the display until the run ends.
         /// - Throws: An `ActorError` in the `event` group if the node is too old to stream changes.
         private func observe(
             _ node: NodeConnection, _ address: ActorAddress, _ display: inout any RunDisplay
@@ -86,7 +86,8 @@ extension RunsCommand {
             return snapshot
         }
 
-        /// Displays the run by polling.
+        /// Polls the run and updates the display until the run ends. This is the fallback for nodes that
+        /// cannot stream changes.
         private func poll(
             _ node: NodeConnection, _ address: ActorAddress, _ display: inout any RunDisplay
         ) async throws -> RunSnapshot? {
@@ -123,9 +124,8 @@ private struct RunObservation {
     enum Update {
         /// The payload of `ClientWire.changesEvent`.
         case event(Payload)
-        /// The connection was lost.
         case connectionLost
-        /// A tick each second, which refreshes relative times.
+        /// Sent every second, so that the display refreshes its relative times.
         case tick
     }
 

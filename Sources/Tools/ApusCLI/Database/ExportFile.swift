@@ -1,6 +1,7 @@
 import Foundation
 
-/// Writes an exported database next to its destination, and replaces the destination when it is complete.
+/// Writes an exported database to a temporary file, which atomically replaces the destination once the export
+/// is complete.
 final class ExportFile {
     private let path: String
     private let temporaryPath: String
@@ -17,7 +18,7 @@ final class ExportFile {
 
     deinit { unlink(temporaryPath) }
 
-    /// Appends a chunk. An offset of 0 restarts the file.
+    /// Appends a chunk. A chunk at offset 0 first discards everything written so far.
     func write(_ bytes: Data, at offset: Int) throws(OperatorFailure) {
         do {
             if offset == 0 { try file.truncate(atOffset: 0) }

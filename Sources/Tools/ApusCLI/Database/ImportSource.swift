@@ -1,7 +1,7 @@
 import ApusStorage
 import Foundation
 
-/// A database file or an SQL dump, prepared for upload. The original and the files next to it are not
+/// A database file or an SQL dump, prepared for upload. The original file and its journal files are never
 /// modified.
 final class ImportSource {
     private static let signature = Array("SQLite format 3\0".utf8)
@@ -17,7 +17,7 @@ final class ImportSource {
 
     init(path name: String) throws(OperatorFailure) {
         self.name = name
-        // SQLite looks for the write-ahead log next to the target of a symbolic link.
+        // Resolve symbolic links, because SQLite keeps the write-ahead log next to the link's target.
         path = URL(filePath: name).resolvingSymlinksInPath().path
         do {
             if try !header().starts(with: Self.signature) { try loadScript() }
@@ -25,7 +25,8 @@ final class ImportSource {
             guard header.count == Self.headerBytes else {
                 throw OperatorFailure.ended("\(name) is truncated")
             }
-            // Bytes 16 and 17 are the page size, and byte 20 is the number of reserved bytes in each page.
+            // Convert the file if it has a journal, a page size other than 4096 (header bytes 16 and 17), or
+            // reserved space in each page (byte 20).
             if hasLog || header[16] != 0x10 || header[17] != 0 || header[20] != 0 { try makeNormalizedCopy() }
             initialModificationDate = modificationDate
             let opened = try FileHandle(forReadingFrom: URL(filePath: path))
@@ -49,7 +50,8 @@ final class ImportSource {
         guard bytes.count == count, !isLast || modificationDate == initialModificationDate && !hasLog else {
             throw .ended("\(name) changed during the import; nothing was imported")
         }
-        // Clear the WAL mode flags. Without a log, the file differs from an ordinary one only in these bytes.
+        // Switch the header from WAL mode to rollback journal mode. This is safe because the file has no
+        // write-ahead log.
         if offset == 0 { bytes.replaceSubrange(18..<20, with: [1, 1]) }
         return bytes
     }
@@ -95,13 +97,15 @@ final class ImportSource {
         path = built
     }
 
-    /// Makes a copy with 4 KiB pages that includes the content of a write-ahead log.
+    /// Copies the database to a temporary file with 4 KiB pages, including any changes in its write-ahead
+    /// log.
     private func makeNormalizedCopy() throws {
         let connection: Connection
         if !hasLog {
             connection = try Connection(unchanging: path)
         } else if hasSidecarFile("-shm"), !hasSidecarFile("-journal") {
-            // Another program may be writing, so SQLite's locks are needed.
+            // A `-shm` file means that another process may be writing, so open the original with SQLite's
+            // locking.
             connection = try Connection(readOnly: path)
         } else {
             // Open a copy, because SQLite modifies the files when it recovers a journal.

@@ -6,7 +6,8 @@ import Foundation
 extension NodeConnection {
     /// The maximum number of export attempts. An export restarts if the node has dropped its snapshot.
     private static let exportAttemptsMax = 20
-    /// The maximum number of import attempts. An import restarts if the actor moves, which loses the chunks.
+    /// The maximum number of import attempts. An import restarts if the actor moves to another node, because
+    /// the uploaded chunks are lost.
     private static let importAttemptsMax = 3
     /// How long the node may take to check, migrate and store a large change.
     private static let largeChangeTimeout = Duration.seconds(4 * 3_600)
@@ -60,12 +61,13 @@ extension NodeConnection {
     }
 
     private func upload(_ source: ImportSource, to address: ActorAddress) async throws(OperatorFailure) {
-        // The version distinguishes concurrent imports, and is the idempotency key of the last chunk.
+        // A random ID that distinguishes this import from concurrent ones. It is also the idempotency key of
+        // the last chunk.
         let version = UUID().uuidString
         for offset in stride(from: 0, to: source.size, by: DatabaseDocuments.chunkBytesMax) {
             let count = min(DatabaseDocuments.chunkBytesMax, source.size - offset)
-            // Build the JSON directly. Base64 needs no escaping, and an encoder's scan would dominate the
-            // time.
+            // Build the JSON by hand for speed. Base64 needs no escaping, but an encoder would still scan
+            // every byte.
             var body = Array(
                 #"{"offset":\#(offset),"size":\#(source.size),"version":"\#(version)","bytes":""#.utf8)
             body += try source.read(count, at: offset).base64EncodedData()

@@ -2,7 +2,7 @@ import ApusProtocol
 import ApusStorage
 import Foundation
 
-/// Reads SQL scripts as editors and shells save them: in UTF-8 or UTF-16, with or without a byte-order mark.
+/// Reads SQL scripts encoded in UTF-8 or UTF-16, with or without a byte-order mark.
 enum SQLScriptText {
     /// Decodes a script. `source` names it in error messages.
     static func text(of bytes: [UInt8], from source: String) throws(OperatorFailure) -> String {

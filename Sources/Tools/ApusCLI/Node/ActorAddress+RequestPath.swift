@@ -8,10 +8,11 @@ extension ActorAddress {
         "\(Self.pathPrefix)\(kind)/" + key.parts.map(ActorKey.percentEncoded).joined(separator: ",")
     }
 
-    /// Rewrites a path that starts with a `requestPath` for nodes before 0.3; nil for any other path.
+    /// Converts a `/v2/actors/` path to the form that nodes before release 0.3 expect. Returns nil for any
+    /// other path.
     ///
-    /// Those nodes match route words literally from the end of the path, so every later key part that is a
-    /// lowercase word has its first letter percent-encoded.
+    /// Those nodes could mistake a key part for a route segment such as `actions`. To prevent that, each
+    /// all-lowercase part after the first has its first letter percent-encoded.
     package static func legacyPath(of path: String) -> String? {
         guard path.hasPrefix(pathPrefix) else { return nil }
         var segments = path.dropFirst(pathPrefix.count).split(

@@ -10,13 +10,13 @@ package struct NodeConnection: Sendable {
     package let location: NodeLocation
     /// The time at which `sendWithRetries` stops retrying. The default is one minute after each call starts.
     var deadline: ContinuousClock.Instant?
-    /// Whether `sendWithRetries` repeats a request that needs a newer format version.
+    /// Whether `sendWithRetries` retries a request that was rejected because the cluster's format version is
+    /// too old.
     var waitsForUpgrade: Bool = true
     private let httpClient: HTTPCaller
     private final class Reachability: Sendable { let hasConnected = Atomic(false) }
     /// Whether a connection to the node has ever been made.
     private let reachability = Reachability()
-    /// The access token.
     let token: String?
     let caFile: String?
 
@@ -70,8 +70,8 @@ package struct NodeConnection: Sendable {
 
     static let responseTimeout = Duration.seconds(30)
 
-    /// Sends a request, and retries it after transient failures if the node has ever been reached. `key` is
-    /// the idempotency key, which an idempotent request does not need.
+    /// Sends a request and retries it after transient failures. If the node has never been reached, it fails
+    /// immediately instead. Pass an idempotency key as `key` unless the request is already idempotent.
     func sendWithRetries(
         _ method: HTTPMethod, _ path: String, _ body: [UInt8] = [], key: String? = nil
     ) async throws(OperatorFailure) -> [UInt8] {
@@ -151,7 +151,7 @@ package struct NodeConnection: Sendable {
         return try await send(method, path, body, key: key, within: time)
     }
 
-    /// Performs a read, and returns its output with the JSON that the node sent.
+    /// Performs a read operation, and returns both the decoded output and the raw JSON response.
     package func read<Read: ReadOperation>(
         _ read: Read, of address: ActorAddress
     ) async throws(OperatorFailure) -> (output: Read.Output, json: [UInt8]) {

@@ -6,7 +6,7 @@ package struct ProjectError: Error, Hashable, CustomStringConvertible {
     package var description: String
 }
 
-/// The location from which a new project gets Apus.
+/// The source of a new project's Apus dependency: a local checkout or a Git repository.
 package enum ApusSource: Hashable, Sendable {
     /// The path of a checkout.
     case path(String)
@@ -44,7 +44,7 @@ package enum ApusSource: Hashable, Sendable {
         return last.hasSuffix(".git") ? String(last.dropLast(4)) : last
     }
 
-    /// The name by which SwiftPM distinguishes Apus from other packages.
+    /// The SwiftPM package identity of Apus, which is the lowercased name of its directory or repository.
     var identity: String {
         guard case .path(let path) = self else { return packageName.lowercased() }
         return NSString(string: path).lastPathComponent.lowercased()

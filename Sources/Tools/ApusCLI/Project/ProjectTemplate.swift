@@ -7,7 +7,8 @@ package struct ProjectTemplate {
     private let apus: ApusSource
 
     package init(name: String, apus: ApusSource) throws(ProjectError) {
-        // SwiftPM identifies a package by the name of its directory.
+        // Reject a name that collides with the Apus dependency, because SwiftPM identifies packages by
+        // directory name.
         guard !["apus", apus.identity].contains(name.lowercased()) else {
             throw ProjectError(
                 description: "the name \"\(name)\" is used by the Apus package; choose another directory name"
@@ -51,7 +52,8 @@ package struct ProjectTemplate {
         }
     }
 
-    /// Adapts a line of the template, or returns nil to omit it. `Scripts/new-project` has the same rules.
+    /// Substitutes the project name and the Apus dependency into a template line. Returns nil to omit the
+    /// line. Keep this in sync with `Scripts/new-project`.
     private func render(_ line: String) -> String? {
         if line.contains(#".package(name: "apus""#) {
             return "        .package(\(apus.requirement), traits: [])"

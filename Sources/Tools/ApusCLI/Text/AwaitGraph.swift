@@ -22,7 +22,8 @@ struct AwaitGraph {
 
     /// The runs that are part of a cycle, or that wait for a run in a cycle.
     ///
-    /// These remain after repeatedly removing every run that waits for no remaining run.
+    /// As in a topological sort, runs that wait for nothing are removed repeatedly. The runs that remain are
+    /// deadlocked.
     var deadlockedRuns: Set<ActorAddress> {
         var waiters: [ActorAddress: [ActorAddress]] = [:]
         for (actor, others) in awaitedRuns {

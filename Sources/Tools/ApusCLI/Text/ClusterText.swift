@@ -181,8 +181,8 @@ package enum ClusterText {
         return table.lines(style)
     }
 
-    /// Returns an error message if the node or a seed already belongs to a cluster, which forbids
-    /// bootstrapping (D29).
+    /// Returns the reason to reject `cluster init` if the node or any seed already belongs to a cluster, or
+    /// nil otherwise (D29).
     package static func rejectionReason(
         for own: ClusterDocument, at node: NodeLocation, seeds: [(NodeLocation, ClusterDocument)]
     ) -> String? {

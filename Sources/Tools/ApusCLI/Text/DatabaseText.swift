@@ -89,7 +89,8 @@ package enum DatabaseText {
         return result
     }
 
-    /// Formats RFC 4180 CSV. NULL is an empty cell, and text that looks like a formula gets an apostrophe.
+    /// Formats the result as RFC 4180 CSV. NULL becomes an empty cell. Text that a spreadsheet would run as a
+    /// formula is prefixed with an apostrophe.
     package static func csv(_ result: DatabaseDocuments.Result) -> String {
         let rows = (result.rows ?? []).map { row in
             row.map { value in

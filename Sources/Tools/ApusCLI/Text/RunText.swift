@@ -42,7 +42,7 @@ package struct RunText: Sendable {
         _ run: RunDocument, _ entries: [EntryDocument], _ now: Instant
     ) -> [(String, String)] {
         guard let explanation = run.explanation else {
-            // Earlier releases provide no explanation.
+            // Nodes of earlier releases send no explanation, so derive one from the history.
             return (waitDescription(run, entries, now).map { [$0] } ?? []) + problems(run)
         }
         let isOver = run.hasEnded && run.status != .failed
@@ -96,7 +96,8 @@ package struct RunText: Sendable {
                 table.addNote(indent + Phrases.oneLine(branch.name), .faint)
                 continue
             }
-            // A compensation has no name of its own, and runs only if the run fails.
+            // Label a compensation "undo", because it has no name. Show "ready" instead of "due", because it
+            // runs only on rollback.
             let isUndo = entry.kind == "rollback"
             let status = isUndo && entry.status == "due" ? "ready" : entry.status
             table.add([

@@ -4,11 +4,12 @@ import ApusProtocol
 /// Finds the runs that need attention: those that are blocked or deadlocked, and those that have spent much
 /// longer at one operation than other runs of their kind.
 package struct StuckRuns {
-    /// The threshold, as a multiple of the median age of the runs at the same operation.
+    /// A run is stuck if it has spent this many times longer at an operation than the median run at that
+    /// operation.
     private static let medianMultiplier = 10.0
     /// The threshold in seconds if there are no comparable runs, and the maximum threshold for steps.
     private static let defaultThreshold = 3_600.0
-    /// The minimum thresholds in seconds. Waits for external input get more time.
+    /// The minimum thresholds in seconds, for ordinary operations and for waits on external input.
     private static let (thresholdMin, waitThresholdMin) = (60.0, 3_600.0)
 
     private struct OperationKey: Hashable {
@@ -30,7 +31,7 @@ package struct StuckRuns {
     /// Adds an unfinished run.
     package mutating func add(_ actor: ActorAddress, _ run: RunDocument?) {
         awaitGraph.add(actor, run)
-        // Sleeping and paused runs are idle on purpose.
+        // Skip sleeping and paused runs, which are intentionally idle.
         guard let run, ![.sleeping, .paused].contains(run.status) else { return }
         runs.append((actor, run))
         ages[Self.operationKey(actor.kind, run), default: []].append(now - run.since)

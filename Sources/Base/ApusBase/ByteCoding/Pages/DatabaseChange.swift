@@ -17,8 +17,8 @@ extension DatabaseChange {
     /// SQLite's maximum page count.
     private static let pagesMax = 1_073_741_823
 
-    /// Writes format version 1: both sizes and the change count, then for each change the gap to the previous
-    /// page number, both hashes and the delta.
+    /// Encodes the change in format version 1. The two page counts and the number of changed pages come
+    /// first. Each page follows as its distance from the previous page number, its two hashes and its delta.
     package func encode(into writer: inout ByteWriter) {
         writer.byte(1)
         writer.varint(UInt64(pagesBefore))

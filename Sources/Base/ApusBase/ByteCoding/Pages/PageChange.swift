@@ -10,7 +10,8 @@ package struct PageChange: Hashable, Sendable {
     /// The contents of a page that was never written.
     package static let zeros = [UInt8](repeating: 0, count: PageDelta.pageBytes)
 
-    /// Returns nil if the page is unchanged. Pass the old page's hash as `hashed` if it is already known.
+    /// Computes the change from `old` to `new`, or returns nil if they are equal. Pass the hash of `old` as
+    /// `hashed` to avoid recomputing it.
     package init?(page: UInt32, from old: [UInt8], hashed: UInt64? = nil, to new: [UInt8]) {
         guard let delta = PageDelta(from: old, to: new) else { return nil }
         self.init(

@@ -10,7 +10,8 @@ package struct PageDelta: Hashable, Sendable {
     /// The number of unchanged bytes that ends a run. Shorter gaps are cheaper to copy than a new run header.
     private static let equalBytesToEndRun = 4
 
-    /// Returns nil if the pages are equal. Both must be `pageBytes` long.
+    /// Computes the delta from `old` to `new`, or returns nil if they are equal. Both pages must be
+    /// `pageBytes` long.
     init?(from old: [UInt8], to new: [UInt8]) {
         var writer = ByteWriter()
         old.withUnsafeBytes { old in

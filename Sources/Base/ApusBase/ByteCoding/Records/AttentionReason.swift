@@ -1,8 +1,9 @@
-/// A reason why an actor needs a person's attention although its run has not failed.
+/// A reason why an actor needs human attention even though its run has not failed.
 ///
-/// Each reason that a chat reports is an item in `ItemSpace.attention`. Dead letters are found in the queues.
+/// A chat stores each of its reasons as an item in `ItemSpace.attention`. `deadLetters` is not stored, but
+/// derived from the actor's queues.
 package enum AttentionReason: String, CaseIterable, Sendable {
-    /// The chat's latest answer that was not stopped has failed.
+    /// The chat's most recent answer failed. Stopped answers are ignored.
     case failedAnswer
     /// A tool call awaits approval.
     case approval
@@ -10,7 +11,8 @@ package enum AttentionReason: String, CaseIterable, Sendable {
     case deadLetters
 
     package static let storedReasons: [Self] = [.failedAnswer, .approval]
-    /// The value of each item, which consists only of an encoding version.
+    /// The body of every attention item. It contains only a format version, because the item ID names the
+    /// reason.
     package static let itemValue: [UInt8] = [1]
 
     package var itemID: [UInt8] { Array(rawValue.utf8) }

@@ -84,7 +84,8 @@ package struct AttributeSchema: Hashable, Sendable {
 
     /// The attributes, sorted by name so that reordering the declarations causes no backfill.
     package let attributes: [Attribute]
-    /// A hash of the declarations. Stored attributes with another signature are derived again.
+    /// A hash of the declarations. An actor's attributes are recomputed if they were stored with a different
+    /// signature.
     package let signature: UInt64
 
     package init(_ attributes: [Attribute]) {

@@ -39,7 +39,7 @@ package struct AttributeValue: Hashable, Comparable, Sendable {
         case .date(let millis): bytes = fixed(.date, UInt64(bitPattern: millis) ^ Self.signBit)
         case .boolean(let flag): bytes = [AttributeType.boolean.rawValue, flag ? 1 : 0]
         case .number(let number):
-            // Negative zero must equal zero.
+            // Normalize negative zero, so that both zeros have the same encoding.
             let bits = (number == 0 ? 0 : number).bitPattern
             bytes = fixed(.number, bits & Self.signBit == 0 ? bits | Self.signBit : ~bits)
         }
@@ -78,7 +78,7 @@ package struct AttributeValue: Hashable, Comparable, Sendable {
         return index - start
     }
 
-    // Both initializers ensure that the bytes decode.
+    // The fallback is unreachable, because both initializers produce valid bytes.
     package var content: Content { Self.decode(bytes) ?? .boolean(false) }
 
     private static func decode(_ bytes: [UInt8]) -> Content? {

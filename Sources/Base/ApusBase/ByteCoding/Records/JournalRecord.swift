@@ -47,7 +47,7 @@ package struct JournalRecord: Hashable, Sendable {
         self.body = body
     }
 
-    /// The record's bytes and its link in the hash chain.
+    /// Returns the encoded record and its hash, which becomes the next record's `previousHash`.
     package func encoded() -> (bytes: [UInt8], hash: UInt64) {
         var writer = ByteWriter(capacity: Self.headerBytes + body.count)
         writer.raw(repeatElement(0, count: Self.headerBytes))

@@ -20,7 +20,7 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     case deduplication = 4
     /// Turns of unfinished asynchronous actions; identifier: the request, then the turn's name.
     case actionTurn = 5
-    /// Events for later subscribers; identifier: the event's name, then its number.
+    /// Events that are retained for future subscribers; identifier: the event's name, then its number.
     case event = 6
     /// Unacknowledged messages to other actors; identifier: the stream, then the message number.
     case outbox = 7
@@ -52,7 +52,8 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     case retention = 18
     /// The trace in which the actor was created (`TraceContext`); one item with an empty identifier.
     case trace = 23
-    /// Steps that wait for or hold a slot of a limit or of their node (`ClaimRecord`); identifier: a number.
+    /// Steps that are waiting for or holding a slot in a shared or per-node limit (`ClaimRecord`);
+    /// identifier: a number.
     case claim = 19
     /// The limits whose keys hash to the partition (`LimitHeader`, `LimitEntry`); identifier: the key, then
     /// the position of the entry's request.
@@ -62,7 +63,8 @@ package enum ItemSpace: UInt8, CaseIterable, Sendable {
     /// The reasons why a chat needs attention; identifier: the name of the `AttentionReason`.
     case attention = 29
 
-    /// Whether its items belong to the partition itself (`TurnOperation.ofPartition`), not to an actor.
+    /// Whether the items in this space belong to the partition rather than to an actor. See
+    /// `TurnOperation.ofPartition`.
     package var isPartitionLevel: Bool {
         self == .outbox || self == .inbox || self == .call || self == .claim || self == .limit
             || self == .connectedActor
@@ -113,7 +115,7 @@ extension TurnOperation {
 
 /// Builds the body of a `.turn` record: the actor, then its operations.
 package struct TurnBody: Sendable {
-    /// The most operations that a node writes into one record. Readers accept any number.
+    /// The maximum number of operations that a node writes into one record. Readers do not enforce the limit.
     package static let operationsMax = 1 << 20
     private var writer: ByteWriter
     package private(set) var operationCount = 0
@@ -203,7 +205,7 @@ package struct TurnBody: Sendable {
         return ActorID(rawValue: actor)
     }
 
-    /// Reads a body: the actor (nil for a creation) and its operations.
+    /// Decodes a record body into its actor ID and operations. The ID is nil if the record creates the actor.
     package static func decode(
         _ body: [UInt8]
     ) throws(WireError) -> (actor: ActorID?, operations: [TurnOperation]) {

@@ -13,7 +13,7 @@ package struct ValueEdit: Hashable, Sendable {
     /// The maximum ratio of skipped old bytes to the length of the match that follows them.
     private static let skipRatioMax = 4
 
-    /// Returns nil if the edit would be larger than half of the new value.
+    /// Computes the edit from `old` to `new`. Returns nil if it would be larger than half of `new`.
     package init?(from old: [UInt8], to new: [UInt8]) {
         var writer = ByteWriter(capacity: 64)
         writer.byte(1)
