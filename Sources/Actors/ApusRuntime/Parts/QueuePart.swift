@@ -12,15 +12,16 @@ protocol QueueHost: TurnHost {
     var isParked: Bool { get }
     var isQuarantined: Bool { get }
     func isRunWaiting(on queue: String) -> Bool
-    /// Gives the waiting run a message that was never stored, and calls `then` after the commit.
+    /// Delivers a message directly to the waiting run without storing it in the queue. Calls `then` after the
+    /// commit.
     func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void)
     /// Lets the run take queued messages, if it is waiting for any.
     func messagesArrived()
-    /// Offers a stored webhook event to `onUnreadMessages`, because the run has ended.
+    /// Passes a webhook event that arrived after the run ended to `onUnreadMessages`.
     func offerLateEvent(_ message: QueuedMessage)
 
     var waiterCount: Int { get }
-    /// Holds a request until its message is completed.
+    /// Defers the response to `request` until the message is completed or the timeout expires.
     func wait(for message: UInt64, _ timeoutMillis: UInt64?, _ request: ShardRequest)
     func notifyWaiters(of message: UInt64, _ result: Result<ActorReply, ActorError>)
 }
@@ -57,8 +58,9 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         }
     }
 
-    /// Adds a message to the mailbox; nil if the queue is full.
-    /// - Parameter identity: the sending request. Its key distinguishes messages with equal bodies.
+    /// Adds a message to the mailbox and returns it. Returns nil if the queue is full.
+    /// - Parameter identity: The sending request, whose idempotency key distinguishes messages with equal
+    ///   bodies.
     private func enqueue(
         _ message: OutgoingMessage, requester: [UInt8]? = nil, identity: RequestIdentityID? = nil,
         origin: UInt64? = nil, _ host: any TurnHost
@@ -192,7 +194,7 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             }
             rules.capacity += min(.max - rules.capacity, Self.webhookBytesMax / (256 + body.bytes.count))
         } else if isRefused {
-            // The end of the run must be durable before a client learns of it (A12).
+            // Reply after the commit, so that the client never sees an uncommitted end of the run (A12).
             return host.whenCommitted { request.reply(.failure(.runEnded)) }
         }
         expire(in: [queue], host)
@@ -342,7 +344,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         [.deleteMessage(message.number)] + storeReply(message.requester, .failure(error), host)
     }
 
-    /// Returns the operations that store the reply to a message, for a sender that repeats its request.
+    /// Returns the operations that store a message's reply, so that a retried request receives the same
+    /// reply.
     func storeReply(
         _ requester: [UInt8]?, _ result: Result<ActorReply, ActorError>, _ host: any PartHost
     ) -> [TurnOperation] {
@@ -358,7 +361,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
             || queue?.rules.deadLetterQueue != nil
     }
 
-    /// Returns a taken message to its original place in its queue.
+    /// Puts a received message back in its queue under its original number, for redelivery after
+    /// `visibility`.
     func reinsert(
         _ message: TakenMessage, after visibility: Duration, delivery: UInt64, _ host: any PartHost
     ) -> TurnOperation {
@@ -372,8 +376,8 @@ final class QueuePart: ActorPart, QueueSource, @unchecked Sendable {
         return .put(queued)
     }
 
-    /// Replaces a message with a new one at the end of another queue.
-    /// - Returns: the operation that stores the new message; nil if that queue is full.
+    /// Moves a message to the end of `queue`, under a new message number.
+    /// - Returns: The operation that stores the moved message, or nil if `queue` is full.
     func requeue(
         _ message: QueuedMessage, in queue: String, _ rules: QueueRules, _ host: any TurnHost
     ) -> TurnOperation? {

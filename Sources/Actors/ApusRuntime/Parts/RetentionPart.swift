@@ -9,11 +9,11 @@ import Logging
 /// passed. After a crash, an actor therefore expires a little late, and never early. Hibernation stores the
 /// exact time.
 final class RetentionPart: ActorPart {
-    /// The last use in this activation; nil if there was none, or the kind has no policy.
+    /// When the actor was last used in this activation. Nil if it is unused or has no retention policy.
     private(set) var lastUse: Timestamp?
     /// The last-use time most recently written by this activation.
     private var storedUse: Timestamp?
-    /// Whether the actor is exempt; nil until this is read from storage, which most activations never need.
+    /// Caches whether the actor is exempt from retention. Loaded lazily, because few activations need it.
     private var cachedIsExempt: Bool? = false
 
     func restore(_ host: any PartHost) { cachedIsExempt = nil }

@@ -35,7 +35,7 @@ final class RunningAction: @unchecked Sendable {
     let stream: StreamStart?
     /// The HTTP request if this is an `onRequest` handler, and nil otherwise.
     let httpRequest: RawRequest?
-    /// The first request, followed by its retries.
+    /// The request that started the action, followed by any retries that arrived while it was running.
     var requests: [ShardRequest]
     var task: (any ActionTask)?
     /// The tracing span of the action's code.
@@ -75,7 +75,7 @@ final class RunningAction: @unchecked Sendable {
         return turnNames.insert(Array(name.utf8)).inserted ? .given(name) : nil
     }
 
-    /// Ends the action and releases its task, which refers back to the action.
+    /// Ends the action and releases its task, which breaks their retain cycle.
     func close(cancelling: Bool) {
         hasEnded = true
         span.take()?.end(error: cancelling ? "cancelled" : nil)

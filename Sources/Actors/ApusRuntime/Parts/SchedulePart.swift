@@ -65,7 +65,7 @@ final class SchedulePart: ActorPart {
         }
     }
 
-    /// Validates a schedule's time zone. A rule that the actor already stores is always accepted.
+    /// Validates a schedule's time zone, unless the schedule is already stored with the same rule.
     private func checkTimeZone(of schedule: Schedule, _ host: any PartHost) throws(ActorError) {
         let (rule, stored) = (schedule.rule, table[schedule.name]?.rule)
         guard let zone = rule.timeZone, rule != stored else { return }
@@ -97,7 +97,8 @@ final class SchedulePart: ActorPart {
         (table.cancel(name) + table.endBlockedFirings(of: name)).operations
     }
 
-    /// Runs a turn, and keeps the due times of schedules that it sets again with the same rule.
+    /// Runs a turn. If the turn sets an existing schedule with an unchanged rule, the schedule keeps its due
+    /// time.
     func keepingDueTimes(_ host: any PartHost, _ perform: () -> RecordableTurn?) -> RecordableTurn? {
         let earlier = table.schedules
         guard var turn = perform() else { return nil }
@@ -118,7 +119,7 @@ final class SchedulePart: ActorPart {
 
     // MARK: Firing
 
-    /// When the next schedule fires while the actor is in memory.
+    /// Returns the time at which the actor's timer must fire the next schedule, or nil if none may fire.
     func nextFiringTime(_ host: any ScheduleHost) -> Timestamp? {
         table.isEmpty || !host.mayFireSchedules
             ? nil : table.timerDeadline.map { max($0, postponedUntil ?? $0) }
@@ -169,8 +170,8 @@ final class SchedulePart: ActorPart {
         }
     }
 
-    /// Runs a synchronous scheduled action and writes its outcome in one record. The action's effects are
-    /// applied after the next due time, so that an action can change its own schedule.
+    /// Runs a synchronous scheduled action and writes its outcome in one record. The operations that advance
+    /// the schedule are written first, so that the action's changes to its own schedule take precedence.
     private func perform(_ firing: Firing, _ advance: [TurnOperation], _ host: any TurnHost) {
         do {
             var (output, turn) = try host.turns.perform(.action(firing.action), mayExceedOutboxLimit: true) {

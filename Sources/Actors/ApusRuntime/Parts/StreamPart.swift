@@ -11,15 +11,16 @@ protocol StreamHost: TurnHost {
     var appliedPosition: LogPosition { get }
     /// Notifies the readers of the actor's streams that new events are committed.
     func streamsAdvanced()
-    /// Ends the readers of the destroyed actor, after the events in `registry` that they can still receive.
+    /// Sends the remaining events in `registry` to the readers of a destroyed actor, and then closes the
+    /// readers.
     func streamsDestroyed(_ registry: StreamRegistry)
 }
 
 /// The durable streams of one actor.
 ///
-/// Changes join the actor's pending operations, so they commit atomically with the turn or the step outcome
-/// that caused them. Emitted values have no such record, so the part writes one. At most one of these records
-/// is in flight, and the next one carries all values that were emitted in the meantime.
+/// Changes are added to the actor's pending operations, so they commit atomically with the turn or step
+/// outcome that caused them. Values emitted by a running step need records of their own. At most one such
+/// record is in flight, and the next contains all values emitted in the meantime.
 ///
 /// `@unchecked Sendable`: other threads call only `snapshot`, which reads `sharedState` under its lock.
 final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
@@ -27,7 +28,8 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         var registry = StreamRegistry()
         /// The storage from which older events are read, or nil until the actor has stored a stream.
         var storage: (any ActorStorage)?
-        /// The attempt whose commit turn is running. It is completed if that turn succeeds.
+        /// The step attempt whose commit turn is running. Its stream output is marked complete if the turn
+        /// succeeds.
         var committingWriter: StreamRegistry.Writer?
     }
 
@@ -76,7 +78,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
     // MARK: Turns
 
     func byteCount(of effects: TurnEffects, _ host: any TurnHost) -> Int {
-        // Besides its value, a change can write a header, a final event and a deletion.
+        // Estimate generously, because a change can also write a header, a final event and a deletion.
         effects.streams.reduce(0) { total, change in
             if case .append(_, let value) = change { total + value.count + 96 } else { total + 8_192 }
         }
@@ -103,8 +105,8 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
 
     // MARK: Steps
 
-    /// Appends a value of a running attempt.
-    /// - Parameter resume: called when the attempt may emit its next value.
+    /// Appends a value that a running step attempt emits.
+    /// - Parameter resume: Called when the attempt may emit its next value.
     func emit(
         _ value: [UInt8], to stream: StreamSettings, by writer: StreamRegistry.Writer, _ host: any PartHost,
         resume: @escaping () -> Void
@@ -116,7 +118,7 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
         if uncommittedBytes > Self.uncommittedBytesMax { blockedWriters.append(resume) } else { resume() }
     }
 
-    /// Runs the commit turn of an attempt, which sees the attempt as completed.
+    /// Runs a step's commit turn. Stream reads inside the turn see the attempt's output as complete.
     func withCommitTurn<Value>(_ writer: StreamRegistry.Writer?, _ turn: () throws -> Value) rethrows -> Value
     {
         guard let writer else { return try turn() }
@@ -198,11 +200,11 @@ final class StreamPart: ActorPart, StreamSource, @unchecked Sendable {
 
     private func flush(_ host: any StreamHost) {
         guard host.id != .partition else {
-            // The actor is still being created, or its creation has failed.
+            // The actor has no ID yet. Retry in the next round, unless its creation has failed.
             if host.isActive { host.scheduleNextRound { self.flush(host) } }
             return
         }
-        // An actor that is leaving memory writes nothing more. Its next activation notifies the readers.
+        // Write nothing if the actor is being unloaded. Its next activation notifies the readers.
         let isRecorded = host.pendingByteCount == 0
         guard isRecorded || host.isActive, !isDestroyed else { return }
         let marks = sharedState.withLock { shared in

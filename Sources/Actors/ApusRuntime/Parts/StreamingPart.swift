@@ -24,7 +24,7 @@ final class StreamingPart: ActorPart, ActionOwner {
         let action: RunningAction
         var credit: Int
         var hasStarted = false
-        /// The parts that wait for credit. Their tasks are suspended.
+        /// The reply parts that wait for flow-control credit, each with the closure that resumes its task.
         var blockedParts: Deque<(part: ReplyPart, resume: Resume)> = []
 
         init(_ action: RunningAction, credit: Int) { (self.action, self.credit) = (action, credit) }
@@ -34,13 +34,13 @@ final class StreamingPart: ActorPart, ActionOwner {
     /// The streams whose replies have not started, in deadline order. Started streams are removed lazily.
     private var unstartedStreams: Deque<Stream> = []
     private var actionsByIdentity: [RequestIdentityID: RunningAction] = [:]
-    /// The requests whose turn results are stored, oldest first.
+    /// Finished requests whose stored turn results must be deleted after the retention period, oldest first.
     private var finishedRequests: Deque<(identity: RequestIdentityID, time: Timestamp)> = []
     private let actions: ActionPart
 
     init(_ actions: ActionPart) { self.actions = actions }
 
-    /// Whether a handler has yet to start its reply. A handover waits for that, but not for open streams.
+    /// Whether any handler has not started its reply. A handover waits only for these handlers.
     var hasUnstartedReply: Bool { !unstartedStreams.isEmpty }
 
     // MARK: Starting
@@ -57,7 +57,8 @@ final class StreamingPart: ActorPart, ActionOwner {
         if let identity = action.identity,
             let earlier = actionsByIdentity.updateValue(action, forKey: identity)
         {
-            // A retry cannot join the earlier attempt, because it would miss the parts sent so far.
+            // Replace the earlier attempt. A retry cannot join it, because it would miss the parts already
+            // sent.
             fail(earlier, .streamInterrupted, host)
         }
         let stream = Stream(action, credit: start.credit)
@@ -65,7 +66,8 @@ final class StreamingPart: ActorPart, ActionOwner {
         unstartedStreams.append(stream)
         host.touch()
         host.deadlinesChanged()
-        // Confirm ownership explicitly, because no commit would stop a former owner from serving stale state.
+        // Confirm ownership first. The handler may never write a record, so a former owner could otherwise
+        // serve stale state.
         host.confirmOwnership(
             host.onShard { [self] isOwner in
                 guard isOwner else { return fail(action, .moved, host) }

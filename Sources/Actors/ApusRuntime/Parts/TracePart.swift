@@ -15,7 +15,7 @@ final class TracePart: ActorPart {
 
     func restore(_ host: any PartHost) { isLoaded = false }
 
-    /// Sets the origin of a new actor, and returns the operations that store it.
+    /// Sets the trace context in which a new actor is created, and returns the operations that store it.
     func create(in trace: TraceContext?, _ host: any PartHost) -> [TurnOperation] {
         origin = trace
         guard let trace, host.admission.version >= .v3 else { return [] }

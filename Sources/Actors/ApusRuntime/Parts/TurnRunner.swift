@@ -128,12 +128,14 @@ struct TurnRunner {
         return try perform(place) { (try database.rows(sql, .read, in: database.turnNumber), nil) }.value
     }
 
-    /// Checks that the turn's record will be admitted, while the turn can still fail without any effect.
+    /// Throws if the turn would exceed `RecordAdmission.turnBytesMax`. Called while it can still be rolled
+    /// back.
     private func checkSize<Value>(_ byteCount: Int, returning value: Value) throws {
         var bytes = byteCount
         // Skip the slow casts below unless the return value could push the turn over the limit.
         guard bytes + 2 * RecordedValue.bytesMax > RecordAdmission.turnBytesMax else { return }
-        // A recorded value is stored in the history, and again as the response to a message.
+        // Count a recorded value twice, because it can be stored both in the history and as a message's
+        // reply.
         if let value = value as? RecordedValue { bytes += 2 * value.bytes.count }
         if case .output(let output)? = value as? ActorReply { bytes += output.bytes.count }
         guard bytes <= RecordAdmission.turnBytesMax else {
@@ -142,14 +144,14 @@ struct TurnRunner {
         }
     }
 
-    /// Runs a validation that decodes a user's type, and therefore counts as user code.
+    /// Runs a validation with trap protection, because it calls a user-defined decoder.
     func validate(_ body: () throws -> Void) throws(ActorError) {
         do { try host.runUserCode(.value, body) } catch { throw error as? ActorError ?? .internalError }
     }
 
     // MARK: Errors
 
-    /// The storable form of an error. Describing a user's error runs user code.
+    /// Converts an error for storage. User-defined errors are converted with trap protection.
     func failureRecord(of error: any Error) -> FailureRecord {
         let isBuiltIn = error is StepFailure || error is ActorError || error is CancellationError
         var failure =
@@ -170,7 +172,8 @@ struct TurnRunner {
             guard bytes + error.message.utf8.count > RecordedValue.bytesMax else { return error }
             return .tooLarge("the error of \(subject)", limit: RecordedValue.bytesMax)
         }
-        // Expose limit errors. The size is checked after user code returns, so user code cannot catch them.
+        // Pass database limit errors to the caller. They can occur at commit, where user code cannot catch
+        // them.
         if let error = error as? DatabaseError, error.reason == .limit {
             return ActorError(error.reason.rawValue, error.message, group: "database")
         }

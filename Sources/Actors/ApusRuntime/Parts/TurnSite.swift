@@ -27,7 +27,7 @@ enum TurnSite {
     }
 }
 
-/// The origin of a turn, which receives an error if the turn traps.
+/// The request or message that started a turn. It receives an error if the turn traps.
 enum TurnCaller {
     case request(ShardRequest)
     /// A message from another actor. The closure acknowledges its batch.

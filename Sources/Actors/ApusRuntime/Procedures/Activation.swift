@@ -54,7 +54,7 @@ struct Activation: ActorProcedure {
             operations += parts.traces.create(in: trace, actor) + checksums
             operations += created.operations
             operations += woken.operations + actor.addToOutbox(posts)
-            // A client that lost the response must learn from its retry that it created the actor (A13).
+            // Store the response, so that a retry also reports that this client created the actor (A13).
             if let request {
                 operations += parts.deduplication.storeOutcome(
                     request, .reply(ReplyRecord.creationReply), actor)
@@ -67,8 +67,9 @@ struct Activation: ActorProcedure {
         if !events.isEmpty { actor.whenCommitted { partition.subscriptions.publish(events, of: address) } }
     }
 
-    /// Writes the record whose position becomes the actor's identifier.
-    /// - Parameter content: called after the actor has inherited the tombstone's deduplication entries.
+    /// Writes the actor's creation record, and uses its log position as the actor's ID.
+    /// - Parameter content: Returns the record's other operations. Called after the actor has inherited the
+    ///   tombstone's deduplication entries.
     func writeFirstRecord(
         at time: Timestamp, replacing tombstone: Tombstone?, wake: WakeTime, _ content: () -> [TurnOperation]
     ) throws(ActorError) {
@@ -116,7 +117,8 @@ struct Activation: ActorProcedure {
         }
     }
 
-    /// Finds the version 2 formats that an earlier release has stored in a version 1 cluster.
+    /// Returns the format version 2 feature that the actor's stored data already uses, if any. An earlier
+    /// release wrote such data even in version 1 clusters.
     private func storedFeature(_ stored: StoredActor) throws -> RecordAdmission.Feature? {
         if try stored.stateEdits.count > 0 || parts.database.pages.pageCount() > 0
             || !actor.storage.items(in: .schedule).isEmpty
@@ -171,7 +173,8 @@ struct Activation: ActorProcedure {
             }
             let known = error as? ActorError
             let reason = "the database migration failed: \(known?.message ?? "\(error)")"
-            // A migration that was cancelled at the end of the epoch may succeed in the next one.
+            // Do not report a migration that the end of the epoch cancelled. It may succeed in the next
+            // epoch.
             if !actor.lifecycle.isLost, partition.actors.unreadableActors[actor.id]?.reason != reason {
                 shard.logger.error("\(address): \(reason)")
                 markUnreadable(reason)
@@ -225,7 +228,7 @@ struct Activation: ActorProcedure {
     /// Retries the work that was waiting for a format upgrade.
     func resumeAfterUpgrade(_ entry: UpgradeWaitlist.Entry) {
         guard run.record.parking == nil else { return }
-        // The migration or the quarantine was waiting for the upgrade. Reload the actor with its code.
+        // The actor was parked only until the upgrade, so reload it with user code enabled.
         if actor.isParked { return actor.deactivation.reload(.releaseAndReload) }
         if entry.repeatsWakeHook { performWakeHook() }
         if entry.resumesRun, actor.lifecycle.isActive, run.record.status == .stalled {

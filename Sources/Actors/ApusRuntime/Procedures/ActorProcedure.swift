@@ -13,6 +13,6 @@ extension ActorProcedure {
     var parts: ActorParts { actor.parts }
     var run: ActorRun { actor.run }
 
-    /// Removes the leaving actor from memory once its records are committed and applied.
+    /// Removes a deactivating actor from memory once its records are committed and applied.
     func unloadWhenCommitted() { actor.whenCommitted { partition.actors.unload(actor) } }
 }

@@ -89,7 +89,8 @@ struct CodeCompatibility: ActorProcedure {
         let stored = isNewActor ? nil : try actor.storage.item([], in: .migration)
         var (problems, updated) = checksums.compare(with: stored, applied: .max)
         if !problems.isEmpty {
-            // A restore may have replaced the database with a version from before the edited migration.
+            // Compare again with only the applied migrations, because a restored database may predate the
+            // edited one.
             let applied = ActorDatabase.migrationCount(try parts.database.pages.page(1))
             (problems, updated) = checksums.compare(with: stored, applied: applied)
         }
@@ -102,7 +103,8 @@ struct CodeCompatibility: ActorProcedure {
         return updated == stored ? [] : [.put(.migration, id: [], updated)]
     }
 
-    /// Blocks the next due schedules that this code cannot fire, and reports all work that must wait.
+    /// Blocks due schedules that the deployed code cannot run, and updates the actor's stalled status. In a
+    /// replay check, only reports the problems.
     func reviewPendingWork(at time: Timestamp? = nil) {
         guard actor.lifecycle.isActive else { return }
         if let check = actor.replayCheck { return checkPendingWork(check) }
@@ -127,7 +129,7 @@ struct CodeCompatibility: ActorProcedure {
         }
     }
 
-    /// Checks all schedules and queued messages, for a deploy check.
+    /// Reports to a replay check each schedule and queued message that the code cannot handle.
     private func checkPendingWork(_ check: ReplayFindings.Reporter) {
         let mailbox = parts.queues.mailbox
         let messages = actor.hasRunEnded ? [] : mailbox.counts.flatMap { mailbox.messages(in: $0.queue) }

@@ -25,7 +25,7 @@ struct CodeFaults: ActorProcedure {
             // End the turn here, because the thread that started it will never return.
             actor.endTurnWithoutThread { if let caller { notifyCaller(caller, isAction: isAction) } }
         }
-        // A running turn must end before the next activation begins.
+        // Wait for any running turn to end before reloading the actor.
         actor.whenOutsideTurn {
             guard actor.id != .partition else { return partition.actors.creationTrapped(actor) }
             if !addStrike(reason, isLast: !loss.isTrap) { actor.deactivation.reload() }
@@ -52,7 +52,8 @@ struct CodeFaults: ActorProcedure {
         }
     }
 
-    /// Abandons a step attempt or an asynchronous action, whose code may block its thread permanently.
+    /// Stops waiting for a timed-out step attempt or action, whose code may never return. Quarantines the
+    /// actor if such code blocks too many threads.
     func abandon(_ userCode: any UserCode) {
         let count = shard.executor.abandonThreads(userCode)
         guard count >= Self.overdueThreadsMax else { return }

@@ -27,7 +27,7 @@ extension CommandCondition {
         var entry = try actor.indexEntry()
         let (test, status) = (compiled.filter(for: actor.address.kind.name), entry.run.status)
         if test?.matches(entry) == true { return nil }
-        // A step that keeps failing alternates between these two statuses.
+        // A step that keeps failing alternates between `running` and `retrying`, so match either status.
         if status == StoredRunStatus.running.name, entry.run.error != nil {
             entry.run.status = StoredRunStatus.retrying.name
             if test?.matches(entry) == true { return nil }
@@ -39,7 +39,7 @@ extension CommandCondition {
 }
 
 extension DescribedActor {
-    /// The current properties of the actor, as a search sees them.
+    /// Builds a search index entry from the actor's current data.
     fileprivate func indexEntry() throws -> IndexEntry {
         switch self {
         case .live(let actor):

@@ -31,7 +31,8 @@ struct Deactivation: ActorProcedure {
             }
         }
         guard !stays else {
-            // The extra delay keeps a short idle timeout from repeating the hook constantly.
+            // Try again later. The extra delay prevents a short idle timeout from running `onSleep` in a
+            // tight loop.
             actor.lastActivity = (shard.reading.wall + .milliseconds(250)).rawValue
             return actor.armTimer()
         }
@@ -73,7 +74,7 @@ struct Deactivation: ActorProcedure {
     func abandonTasks() {
         guard case .leaving = actor.lifecycle else { return }
         run.tasks.forEach(actor.cancel)
-        // The responses that wait for the actor's last commit still need its slot.
+        // Unload only after the commit, because responses that wait for it still use the actor's slot.
         shard.whenCommitted(partition, .call { partition.actors.unload(actor) })
     }
 
@@ -104,7 +105,8 @@ struct Deactivation: ActorProcedure {
             } else if let place = taken[sender.message] {
                 operations.append(run.setRequester(identity.encoded, of: place.index, at: place.next))
             } else {
-                // The message is completed, and its sender gets the reply after the commit.
+                // The message is already completed. Keep its sender, which receives the reply after the
+                // commit.
                 actor.slot.queue.add(sender)
                 continue
             }
@@ -203,7 +205,7 @@ struct Deactivation: ActorProcedure {
             return try actor.instance.destroy(now: actor.now, caller: nil)
         }
         if let turn, turn.destroysActor { return actor.record(turn) { shard.counters.expirations += 1 } }
-        // The hook has failed or an approval is pending, so the next attempt follows after another period.
+        // `onDestroy` failed or an approval is pending. Postpone the expiry.
         if let end = policy.fixedExpiry(of: run.record) {
             partition.sweeper.expirySweep.postpone(
                 actor.id, by: end.since(Timestamp(rawValue: run.record.statusChangedAt)))
@@ -212,11 +214,12 @@ struct Deactivation: ActorProcedure {
     }
 
     /// Replaces the actor with a tombstone, or deletes it if it has no stored responses.
-    /// - Parameter extra: the response to the destroying request, and messages that leave with it.
+    /// - Parameter extra: The operations that store the destroying request's response and its outgoing
+    ///   messages.
     func destroy(recording extra: [TurnOperation], _ then: @escaping () -> Void) {
         actor.commit.removeAll()
         var extra = extra + run.cancelChildren()
-        // Running requests fail now, and must get the same response when they are repeated.
+        // Store a `destroyed` outcome for each running action, so that a retry receives the same error.
         for action in parts.actions.runningActions + parts.streaming.runningActions {
             if let identity = action.identity {
                 extra += parts.deduplication.storeOutcome(identity, .destroyed, actor)
@@ -283,7 +286,7 @@ struct Deactivation: ActorProcedure {
         let stored = actor.commit.run
         guard !stored.status.hasEnded, stored.status != .paused, stored.parking == nil else { return stored }
         var stalled = RunCore(stored, wake: .atOnce)
-        // `begin` preserves the failure of a run that is rolling back.
+        // Call `begin` first, to preserve the original failure of a run that is rolling back.
         stalled.begin()
         stalled.stall(error.stallReason, isQuarantined: false, at: actor.now)
         let operations: [TurnOperation] = [
@@ -298,7 +301,8 @@ struct Deactivation: ActorProcedure {
     /// The time at which this process must reactivate the unloaded actor, or nil if it needs no timer.
     var nextWake: UInt64? {
         let (wake, lifecycle) = (actor.commit.wake, actor.lifecycle)
-        // The delay keeps a record that is rejected in every activation from causing a busy loop.
+        // Wait one second after a rejected record, to avoid a busy loop if every activation fails the same
+        // way.
         if actor.commit.isDiscarded, !lifecycle.isCommandOnly {
             return (shard.reading.wall + .seconds(1)).rawValue
         }

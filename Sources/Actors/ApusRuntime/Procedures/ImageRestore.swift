@@ -27,7 +27,8 @@ struct ImageRestore: ActorProcedure {
         }
     }
 
-    /// Returns a piece of the stored actor. The database is read with a separate request.
+    /// Returns chunk `number` of the parked actor's image in Base64. The image excludes the database, which
+    /// is exported separately.
     func readImage(_ number: UInt64) throws -> String {
         try requireParked()
         try rejectIfPartlyRestored()
@@ -74,7 +75,7 @@ struct ImageRestore: ActorProcedure {
             let outcome = SteeringOutcome(changed: true, detail: parking.reason)
             actor.record(operations) { request.reply(.success(.output(outcome.document))) }
         }
-        // Memory still holds the old data, so the next request must load the actor again.
+        // Unload the actor, because its in-memory data predates the restore.
         partition.actors.unreadableActors[actor.id] = nil
         actor.lifecycle.leave()
         unloadWhenCommitted()
@@ -92,16 +93,17 @@ struct ImageRestore: ActorProcedure {
         let (last, mailbox) = (QueuedMessage.lastNumber(at: head.position), parts.queues.mailbox)
         let queued = mailbox.numbers.union(mailbox.movedMessages.map(\.origin))
         actor.recordInBatches(parts.deduplication.forgetRestoredWork { $0 > last && !queued.contains($0) })
-        // The image contains these messages in their original queues, so delete the moved copies.
+        // Delete messages that were moved to another queue after the backup. The image restores the
+        // originals.
         let moved = mailbox.movedMessages.filter { $0.origin <= last }.map(\.number).sorted()
         run.replaceRecord(by: restored)
         parts.streams.runReplaced(actor)
-        // A restore can add the exemption from retention, but never removes it.
+        // Keep the retention items, so that a restore never removes an exemption.
         let deletions = ActorImage.spaces.filter { $0 != .retention }.map { space -> TurnOperation in
             let end = space == .message ? TurnOperation.itemID(last) : [UInt8](repeating: 0xFF, count: 32)
             return .deleteRange(space, from: [], through: end)
         }
-        // The actor derives its attributes from the restored state when it is released.
+        // Delete the search attributes. They are derived again from the restored state after the release.
         let attributes = actor.admission.version >= .v3 ? [AttributePart.operation(nil)] : []
         return returned + moved.map(TurnOperation.deleteMessage) + deletions + attributes
             + [.set(.state, head.state), .set(.input, head.input)]

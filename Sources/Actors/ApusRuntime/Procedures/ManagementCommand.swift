@@ -108,8 +108,8 @@ struct ManagementCommand {
         return true
     }
 
-    /// Defers the command until the state store has applied the actor's records. Returns false if it already
-    /// has.
+    /// Retries the command after the state store has applied the actor's records. Returns false without
+    /// deferring it if they are already applied.
     private func deferUntilApplied() -> Bool {
         let (partition, request) = (actor.partition, request)
         guard actor.appliedPosition < actor.lastPosition else { return false }
@@ -222,7 +222,8 @@ struct ManagementCommand {
         actor.lifecycle.leave(actor.lifecycle.isCommandOnly ? nil : .release)
         actor.lifecycle.endCommandOnlyMode()
         actor.whenCommitted { actor.partition.actors.unload(actor) }
-        // The actor may not wake again, so the backfill derives the attributes that a restore has deleted.
+        // Request a backfill of the attributes that a restore deleted, because the actor may never wake
+        // again.
         guard !actor.kind.attributeSchema.isEmpty, actor.parts.attributes.record == nil else { return }
         actor.afterTurnOrUnload { [partition = actor.partition] in
             if partition.isServing { partition.shard.partitions.requestBackfill(partition.id) }

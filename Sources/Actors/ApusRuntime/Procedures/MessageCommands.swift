@@ -13,7 +13,7 @@ struct MessageCommands {
     private static let batchBytesMax = 1 << 20
 
     let actor: LiveActor
-    /// Adds the command to the run's record, and prepares the response with this detail.
+    /// Adds the command to the run record, and prepares a response that contains `detail`.
     let recordCommand: (_ detail: String) -> RunChange
 
     private var queues: QueuePart { actor.parts.queues }
@@ -32,8 +32,8 @@ struct MessageCommands {
         return nil
     }
 
-    /// Moves dead letters to the end of their original queue, and resets their attempt counts.
-    /// - Parameter number: nil for the oldest messages that fit into the queue and into one batch.
+    /// Moves dead letters to the end of their original queue, and resets their attempt counts. If `number` is
+    /// nil, moves as many of the oldest messages as fit in the queue and in one batch.
     func redeliver(_ number: UInt64?, from queue: String, to named: String?) throws(ActorError) -> String? {
         let (target, rules) = try source(of: queue, named: named)
         let letters = queues.mailbox.messages(in: queue).filter { number ?? $0.number == $0.number }
@@ -60,7 +60,8 @@ struct MessageCommands {
         return nil
     }
 
-    /// Finds the queue whose dead-letter queue is `queue`. Messages do not store their original queue.
+    /// Finds the queue that declares `queue` as its dead-letter queue, because messages do not store their
+    /// original queue. If several queues do, `named` must select one.
     private func source(of queue: String, named: String?) throws(ActorError) -> (String, QueueRules) {
         let declared = actor.kind.queues
         guard declared[queue] != nil else {

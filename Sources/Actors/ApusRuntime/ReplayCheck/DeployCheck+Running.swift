@@ -6,7 +6,7 @@ import ApusWorkflowCore
 import Foundation
 
 extension DeployCheck {
-    /// The number of actors in memory at once.
+    /// The number of actors that are read from a state file at a time.
     private static let pageSize: Int = 32
 
     /// Checks every actor and every message in transit in `files`, and adds the results to this value.
@@ -44,7 +44,7 @@ extension DeployCheck {
     }
 
     private static func messagesInTransit(in file: StateStoreCopy) throws -> [ActorMessage] {
-        // The outbox also contains watermarks, which do not decode as messages.
+        // Skip items that do not decode as messages, such as the outbox's watermarks.
         try [ItemSpace.outbox, .call].flatMap { try file.items(of: .partition, space: $0) }
             .compactMap { try? ActorMessage.decode($0.body) }.filter { !$0.isResponse }
     }
@@ -61,7 +61,7 @@ extension DeployCheck {
 }
 
 extension ReplayChecker {
-    /// Performs the `DeployCheck` in a file, and writes the result next to it.
+    /// Runs the JSON-encoded `DeployCheck` at `path`, and writes the result to `path` plus `.result`.
     package static func performCheck(in path: String, with registry: some Registry) async throws {
         var check = try JSONDecoder().decode(DeployCheck.self, from: Data(contentsOf: URL(filePath: path)))
         try await check.run(with: registry)

@@ -5,7 +5,7 @@ import Synchronization
 
 /// A read-only store that contains one actor at a time, and discards all records.
 final class ReplayCheckStore: HostStore {
-    /// Reads the actor's items in an inclusive range of identifiers, which may have no end.
+    /// Reads the actor's items between two inclusive IDs. A nil upper bound reads to the end of the space.
     typealias ItemReader = @Sendable (ItemSpace, [UInt8], [UInt8]?) throws(StoreError) -> [StoredItem]
 
     let identity: StoreIdentity

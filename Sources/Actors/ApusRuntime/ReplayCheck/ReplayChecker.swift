@@ -10,7 +10,7 @@ import Synchronization
 /// decoding, migrations and replay. The replay ends at the first unrecorded operation, and no step, action or
 /// message is executed.
 package final class ReplayChecker {
-    /// The time limit for one actor without a database.
+    /// The time limit for checking one actor whose kind has no SQL migrations.
     private static let timeout: Duration = .seconds(10)
     private static let migrationTimeout: Duration = .seconds(600)
 
@@ -81,8 +81,8 @@ package final class ReplayChecker {
     }
 }
 
-/// Collects the problems of the actor that is being checked. Each actor has its own epoch, which identifies
-/// late reports about earlier actors.
+/// Collects the problems of the actor that is being checked. Each actor is checked in a new epoch, so that
+/// late reports about earlier actors can be ignored.
 package final class ReplayFindings: Sendable {
     private struct Check {
         var epoch: Epoch = Epoch(rawValue: 0)
@@ -102,7 +102,7 @@ package final class ReplayFindings: Sendable {
             }
         }
 
-        /// Ends the check of the actor.
+        /// Adds `problem`, if any, and returns the collected problems to the waiting checker.
         func finish(_ problem: String?) {
             problem.map(add)
             findings.check.withLock { check in

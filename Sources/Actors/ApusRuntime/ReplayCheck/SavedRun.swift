@@ -50,7 +50,7 @@ package struct SavedRun: Codable, Sendable {
         }
     }
 
-    /// Reads one line of a file of runs.
+    /// Decodes and validates a run from one line of a JSON Lines export.
     package init(line: String) throws {
         self = try JSONDecoder().decode(Self.self, from: Data(line.utf8))
         _ = (try actor, try items)

@@ -7,7 +7,7 @@ import ApusWorkflowCore
 /// Computes when the hibernated actors of one kind in one partition expire.
 struct ExpiryRule {
     let kind: any ActorKindDefinition
-    /// When usage tracking began. Every actor is assumed to have been in use until then.
+    /// When usage tracking began for this kind. No actor's retention period starts earlier.
     let trackingStart: UInt64
     let partition: PartitionID
     let store: any HostStore
@@ -66,7 +66,8 @@ struct ExpiryRule {
         guard run.status.hasEnded else {
             return try store.history(of: actor.id, in: partition, run.lineage).contains(where: \.awaitsResult)
         }
-        // The wake time may be a stream's expiry, which does not prevent the actor from expiring.
+        // Check the schedules, because the wake time may be only a stream's expiry, which is not pending
+        // work.
         guard actor.wakeAt != nil else { return false }
         return try store.schedules(of: actor.id, in: partition).wakeTime != nil
     }

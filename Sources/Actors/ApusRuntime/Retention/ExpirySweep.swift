@@ -7,9 +7,10 @@ import Logging
 
 /// Finds and destroys a partition's actors whose retention period has ended.
 ///
-/// Expiry times are not stored, so a changed policy applies to existing actors. A scan keeps the times of the
-/// next hour in memory, and the earliest later time starts the next scan. Actors in memory are reviewed when
-/// they hibernate, and while they are in use if their period counts from the end of the run.
+/// Expiry times are computed rather than stored, so a changed policy applies to existing actors. A scan keeps
+/// only the next hour's expiries in memory, and schedules another scan for the earliest expiry after that. An
+/// active actor is checked when it hibernates, and also while in use if its period starts at the end of its
+/// run.
 final class ExpirySweep {
     private static let horizon = Duration.hours(1)
     /// The maximum delay before the first scan, which lets clients reconnect after a failover. It is also the
@@ -29,8 +30,8 @@ final class ExpirySweep {
     private var kindsToScan: [String] = []
     private var cursor: ActorAddress?
     private var nextScan: UInt64?
-    /// The earliest next attempt to destroy each actor that was postponed, for example because its
-    /// `onDestroy` failed.
+    /// The earliest retry time of each actor whose destruction was postponed, for example because `onDestroy`
+    /// failed.
     private var retryTimes: [ActorID: UInt64] = [:]
     private var eventWarnings: LogThrottle = LogThrottle(every: .seconds(60))
 
@@ -92,13 +93,14 @@ final class ExpirySweep {
 
     /// Returns when a hibernated actor expires if it stays unused, or nil if it cannot expire.
     func expiry(of actor: StoredActor, exactUntil horizon: UInt64 = .max) throws -> UInt64? {
-        // A run whose step is queued looks like one that waits for a message, but is not idle.
+        // Never expire an actor that this code cannot load, or whose run has a queued step and only appears
+        // idle.
         guard partition.actors.statusOverride(of: actor.id) == nil, partition.claims[actor.id].isEmpty else {
             return nil
         }
         let time = try rules?[actor.address.kind.name]?.expiry(of: actor, exactUntil: horizon) {
-            // Warn only during a sweep. A call without a horizon may merely describe an actor that is far
-            // from expiring.
+            // Warn only during a sweep, which passes a horizon, and not when an actor is merely being
+            // described.
             guard horizon != .max else { return }
             eventWarnings.logIfDue(shard.reading.monotonic) { [shard] _ in
                 shard.logger.warning(
@@ -137,8 +139,8 @@ final class ExpirySweep {
 
     private func scheduleScan(by time: UInt64) { nextScan = min(nextScan ?? time, time) }
 
-    /// Does a bounded part of the work that is due.
-    /// - Returns: the actors to pass to `expire`.
+    /// Collects one batch of due expiries or, if none are due, scans the next page of actors.
+    /// - Returns: The expired actors, which the caller must pass to `expire`.
     func step() -> [ActorID] {
         var due: [ActorID] = []
         while due.count < Self.actorsPerStep, let id = upcomingExpiries.popDue(now.rawValue) {

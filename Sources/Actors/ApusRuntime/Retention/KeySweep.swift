@@ -5,7 +5,7 @@ import ApusStorage
 import Logging
 
 /// Deletes the expired idempotency keys and client sessions of a partition's hibernated actors, without
-/// waking them. An actor in memory deletes its own.
+/// waking them. Active actors do this in `DeduplicationPart`.
 final class KeySweep {
     /// The delay before the first sweep. It is short, so that a node that restarts often still sweeps.
     private static let firstDelay = Duration.hours(1)

@@ -1,12 +1,13 @@
 import Apus
 import ApusBase
 
-/// Runs the background deletions of one partition in small steps, each after the previous one is committed.
+/// Deletes a partition's expired actors and idempotency keys in the background. Each small batch starts after
+/// the previous batch is committed.
 final class Sweeper {
     private unowned let partition: OwnedPartition
     let expirySweep: ExpirySweep
     private let keySweep: KeySweep
-    /// Whether a step waits for its records to be committed.
+    /// Whether a batch of deletions is waiting for its commit.
     private(set) var isStepping = false
 
     init(_ partition: OwnedPartition) {
@@ -56,7 +57,7 @@ final class Sweeper {
 /// They are separate from the shard's other timers, so that tests that advance to the next deadline skip
 /// them.
 final class SweepTimers {
-    /// The pause after each step, which leaves most of the shard's time to requests.
+    /// The pause between sweep batches, which leaves most of the shard's time for requests.
     private static let pauseMicros: UInt64 = 2_000
 
     private var timers = TimerCore<PartitionID>()
@@ -69,7 +70,7 @@ final class SweepTimers {
         refresh(shard)
     }
 
-    /// Runs one step of the most overdue partition.
+    /// Runs one sweep batch for the most overdue partition.
     func fire(on shard: Shard) {
         let now = shard.reading.wall.rawValue
         let partition = timers.popDue(now)

@@ -20,26 +20,26 @@ struct ActorRun {
     var input: [UInt8]? { run.state.input }
     /// The history of the previous run, if the run was restarted in this activation.
     var previousEntries: [HistoryEntry]? { run.state.commands.previousEntries }
-    /// Whether the next record must store `record`.
+    /// Whether `record` has changed and must be written with the actor's next log record.
     var isChanged: Bool { run.state.core.isChanged }
     var isClosed: Bool { run.state.core.isClosed }
     /// Whether the run has ended, is paused or stalled, or belongs to a parked actor.
     var isStopped: Bool { run.execution.isStopped }
-    /// Whether all branches of the code are waiting.
+    /// Whether every branch of the workflow is suspended in a wait.
     var isWaiting: Bool { run.state.core.isWaiting }
     /// Whether every branch is waiting or running a step attempt.
     var isQuiescent: Bool { run.state.core.isQuiescent }
     /// The number of running step attempts.
     var runningAttemptCount: Int { run.state.core.runningAttemptCount }
     var runningSteps: [StepExecution] { run.steps.runningSteps }
-    /// The longest time that a running attempt has requested to finish before a handover.
+    /// The longest grace period that any running attempt has requested before a handover.
     var handoverDelay: Duration { runningSteps.map(\.handoverDelay).max() ?? .zero }
     var tasks: [Task<Void, Never>] { run.execution.tasks }
 
     // MARK: Lifecycle
 
     /// Prepares the run of a new actor.
-    /// - Parameter sender: the actor whose call creates this one.
+    /// - Parameter sender: The calling actor, which is recorded as the parent if `parent` is set.
     func create(parent: ParentLink?, by sender: ActorAddress? = nil) {
         if let parent { run.state.core.link(to: parent, isNew: true) }
         if let sender, parent != nil { run.state.core.addLink(parent: sender.description) }
@@ -68,10 +68,10 @@ struct ActorRun {
     func close(isCancelled: Bool = true) { run.execution.close(isCancelled: isCancelled) }
     /// Abandons quarantined code without resuming or cancelling it. Its tasks stay in memory.
     func abandonWithoutCancelling() { run.execution.abandonWithoutCancelling() }
-    /// Makes the run due in the next activation.
+    /// Marks the run as due, so that it replays as soon as the actor is next activated.
     func scheduleReplay() { run.state.core.scheduleReplay() }
 
-    /// Records a change of the run's history or status, and executes the code again.
+    /// Records a change to the run's history or status, and then replays the workflow.
     func recordAndReplay(_ change: RunChange) { run.execution.recordAndReplay(change) }
 
     /// Resumes a run that stalled because it needed a newer format.
@@ -96,12 +96,12 @@ struct ActorRun {
     func unpark() { run.state.core.unpark() }
     /// Records a trap or a hang, and returns whether the actor has reached the quarantine limit.
     func addStrike(_ reason: String) -> Bool { run.state.core.addStrike(reason, at: run.now) }
-    /// Returns the operations that cancel the child runs which end with this run.
+    /// Returns the operations that cancel the child runs that were started with `endsWithParent`.
     func cancelChildren() -> [TurnOperation] { ChildRuns(run: run).cancelAll() }
 
-    /// When a restart must wake the actor for this run.
+    /// Returns the wake time to store for the run, so that it continues after hibernation or a node restart.
     func wakeTime(after stored: WakeTime, isLeaving: Bool = false) -> WakeTime {
-        // A ready message makes the run due, because the record that takes it may never be committed.
+        // Wake immediately if a message is ready, because a crash could lose the record that delivers it.
         let isDue = run.state.core.isWaiting && run.messages.firstArrival != nil
         return run.state.core.wakeTime(after: stored, isLeaving: isLeaving) {
             isDue ? 0 : run.messages.nextVisibility(for: $0)
@@ -110,7 +110,7 @@ struct ActorRun {
 
     // MARK: Events
 
-    /// When a wait next ends, or a delayed message becomes available to it.
+    /// The earliest time at which a wait times out or an awaited delayed message becomes available.
     var nextEventTime: UInt64? { run.waits.nextEventTime }
     /// When the run or a schedule next needs the actor's timer.
     func nextDeadline() -> UInt64 { run.waits.nextDeadline() }
@@ -124,7 +124,8 @@ struct ActorRun {
 
     func offerMessages() { run.messages.offer() }
     func isWaiting(on queue: String) -> Bool { run.messages.firstWait(on: queue) != nil }
-    /// Gives the waiting code a message that was never stored, and calls `then` after the commit.
+    /// Delivers a message directly to the waiting workflow without storing it in the queue. Calls `then`
+    /// after the commit.
     func deliverDirectly(_ message: QueuedMessage, _ then: @escaping () -> Void) {
         run.messages.deliverDirectly(message, then)
     }
@@ -146,8 +147,9 @@ struct ActorRun {
     // MARK: Commands
 
     func commands(_ request: RunCommands.Request) -> RunCommands { RunCommands(run: run, request: request) }
-    /// Delays a command that abandons steps until the replay has found the steps that a crash interrupted.
-    /// - Returns: whether the command must wait for `RunEvent.commandsReady`.
+    /// Defers a command that would interrupt steps until the replay has identified the steps that were
+    /// running at the last crash.
+    /// - Returns: Whether the command must wait for `RunEvent.commandsReady`.
     func deferCommandIfReplaying() -> Bool { run.catchUp.delayCommand() }
 }
 

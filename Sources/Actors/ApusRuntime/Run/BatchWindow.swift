@@ -2,10 +2,9 @@ import Apus
 import ApusActorCore
 import ApusBase
 
-/// Decides when a wait for a batch ends.
+/// Decides when a run that waits for a batch of messages receives it.
 ///
-/// The messages stay in their queue until then, so the wait stores nothing, and a cancelled wait loses
-/// nothing.
+/// The messages stay in their queue until the batch is due, so cancelling the wait loses no messages.
 struct BatchWindow {
     let queue: String
     private let size: Int
@@ -14,13 +13,14 @@ struct BatchWindow {
     init(_ window: Duration, size: Int, in queue: String, of host: any RunHost) {
         let rules = host.kind.queues[queue]?.rules
         self.queue = queue
-        // End the batch before the queue overflows or its messages expire.
+        // Cap the size and the window, so that the batch ends before the queue overflows or messages expire.
         self.size = max(1, min(size, rules?.capacity ?? size))
         windowMicros = UInt64(
             clamping: min(window, rules?.retention.map { $0 / 2 } ?? window).wholeMicroseconds)
     }
 
-    /// Returns when the batch became full or its window ends; nil while no message is available.
+    /// Returns the earlier of the time at which the batch became full and the end of its window. Returns nil
+    /// if no message is available.
     func dueTime(in mailbox: MailboxCore) -> UInt64? {
         let arrivals = mailbox.readyMessages(in: queue).prefix(size).map(\.availableAt)
         guard let first = arrivals.min(), let last = arrivals.max() else { return nil }

@@ -43,13 +43,15 @@ struct CatchUp {
         }
     }
 
-    /// Whether a sleep or a `next` may end without checking for earlier events.
+    /// Whether an overdue sleep or receive may complete immediately, because no other branch or schedule can
+    /// have an earlier event.
     var isAheadOfOtherEvents: Bool {
         run.state.catchUp == nil
             || run.forks.isEmpty && run.host.nextScheduleTime.map { $0 > run.now } ?? true
     }
 
-    /// Whether the replay has yet to reach, and record, a step that a crash may have interrupted.
+    /// Whether a step may have been running at the last crash that the replay has not reached and recorded
+    /// yet.
     private var hasUnrecordedSteps: Bool {
         run.state.catchUp != nil && !run.state.core.isClosed && run.state.core.hasUnreachedCrashSite
     }
@@ -71,7 +73,7 @@ struct CatchUp {
         run.host.armTimer()
     }
 
-    /// Queues the next part of the catch-up if the code is ready for it.
+    /// Schedules the next overdue event once the workflow has finished reacting to the previous one.
     func continueIfReady() {
         guard let catchUp = run.state.catchUp, !catchUp.isCheckQueued else { return }
         let hasWaiters = catchUp.hasWaitingCommands || !catchUp.branchEnds.isEmpty

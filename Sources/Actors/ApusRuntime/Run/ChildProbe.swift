@@ -13,7 +13,8 @@ final class ChildProbe: Sendable {
     }
 
     /// Records one child's response. A child that cannot be reached counts as running.
-    /// - Parameter wasCreated: whether a missing actor has been destroyed, rather than not created yet.
+    /// - Parameter wasCreated: Whether the child is known to have been created. If so, a missing actor counts
+    ///   as ended.
     func record(_ child: String, _ result: Result<ActorReply, ActorError>, wasCreated: Bool) {
         switch result {
         case .success(.document(let document)):

@@ -4,7 +4,7 @@ import ApusBase
 import ApusProtocol
 import ApusWorkflowCore
 
-/// Starts child runs, and cancels those that end with this run.
+/// Starts child runs, and cancels those started with `endsWithParent` when the parent run ends.
 struct ChildRuns {
     /// The recorded state of the call that starts a child.
     private enum Progress { case new, sent, answered }
@@ -31,11 +31,13 @@ struct ChildRuns {
             throw error
         }
         guard endsWithParent else { return }
-        // The next record stores the adoption. Until then, a replay or `startingChildren` finds the child.
+        // Add the child to the run record. This needs no immediate write, because after a crash the child is
+        // found by replay or in `startingChildren`.
         try await performIfOpen(scope) {
             // An actor that already existed is not this run's child.
             guard isOwn else { return run.state.core.stopExpecting(child: child) }
-            // A replay also reaches ended children that were already removed from the run record.
+            // Replay also reaches children that have ended and were pruned, so only a new child may stall the
+            // run.
             let isLinked = progress == .answered && run.host.formatVersion >= .v3
             if !run.state.core.adopt(child: child, isKnownLinked: isLinked), progress == .new {
                 run.stall(Self.tooManyChildren)
@@ -43,7 +45,7 @@ struct ChildRuns {
         }
     }
 
-    /// Builds the call that starts a child; nil if the run has no room for another child.
+    /// Builds the call that starts a child. Returns nil if the run has reached its limit on children.
     private func prepare(
         _ start: OutgoingCall, _ name: String, in scope: WorkflowCore.Node, _ endsWithParent: Bool
     ) -> Start? {
@@ -63,7 +65,7 @@ struct ChildRuns {
         return (call, .new)
     }
 
-    /// Returns the operations that cancel the children which end with this run.
+    /// Returns the operations that cancel the children that were started with `endsWithParent`.
     func cancelAll() -> [TurnOperation] {
         let children = run.state.core.takeChildren()
         if children.unlinked.isEmpty, children.linked.isEmpty { return [] }
@@ -90,7 +92,7 @@ struct ChildRuns {
             path: HistoryPath(run.state.core.history.path(of: scope).components + [.name(name)]))
     }
 
-    /// Performs synchronous work on the shard, unless the code of the scope has been closed.
+    /// Runs `body` on the shard. Throws `RunClosed` if `scope` is closed.
     @concurrent private func performIfOpen<Value: Sendable>(
         _ scope: WorkflowCore.Node, _ body: @escaping @Sendable () -> Value
     ) async throws -> Value {
@@ -106,7 +108,8 @@ struct ChildRuns {
     private static let probesMax = 32
     private static let tooManyChildren = "the run has more than \(RunCore.childrenMax) child runs"
 
-    /// At the limit, forgets children whose runs have ended. Stalls the run if all of them are still running.
+    /// Makes room under the child limit by removing children whose runs have ended. Stalls the run if none
+    /// have.
     @concurrent private func pruneEndedChildren(in scope: WorkflowCore.Node) async throws {
         var candidates: [String] = try await performIfOpen(scope) {
             run.state.core.record.startingChildren + run.state.core.record.children

@@ -6,15 +6,15 @@ import Logging
 
 /// Tracks the compensations of a run's steps, and runs them (W50 to W54).
 ///
-/// The history stores which compensations are due. Their code is known only after an execution has reached
-/// their steps.
+/// The history stores which compensations are pending. Closures cannot be stored, so each execution registers
+/// them again as it reaches their steps.
 struct Compensations {
     fileprivate typealias Handler = (step: String, limit: StepLimit?, body: @Sendable () async throws -> Void)
 
     struct State {
         /// The code of each compensation, by its node in the history.
         fileprivate var handlers: [WorkflowCore.Node: Handler] = [:]
-        /// Whether some compensation code is missing, because a race ended before a losing branch had
+        /// Whether some closures are not registered, because a race ended before a losing branch had
         /// replayed.
         fileprivate var isIncomplete = false
     }
@@ -65,7 +65,7 @@ struct Compensations {
         )
     }
 
-    /// Registers the compensation of an interrupted step, which is where the replay stops.
+    /// Registers the compensation closure of an unfinished step at which the replay stops.
     func register(interrupted request: StepRequest) {
         guard run.isOpen(request.scope),
             let node = run.state.core.history.node(named: run.steps.name(of: request), in: request.scope),
@@ -100,7 +100,7 @@ struct Compensations {
         return run.state.core.history.removeRollback(node).map(TurnOperation.deleteEntry)
     }
 
-    /// Drops the code of compensations whose entries were pruned.
+    /// Releases the closures of compensations whose history entries were pruned.
     func removePruned() {
         guard !run.state.compensations.handlers.isEmpty else { return }
         run.state.compensations.handlers = run.state.compensations.handlers.filter {
@@ -172,7 +172,8 @@ struct Compensations {
 }
 
 extension StepRequest {
-    /// Repeats the effect under its own idempotency key to obtain a result that could not be stored.
+    /// Runs the step again with the same idempotency key, to obtain the unstorable result that its
+    /// compensation needs.
     fileprivate func fetchUnstoredResult(as attempt: StepAttempt) async throws -> any Sendable {
         guard retry.retries != 0 else {
             throw Unretryable(

@@ -59,7 +59,8 @@ struct ForkRunner {
         return run.state.core.history.openScopes(in: .root).filter { !ended.contains($0) }
     }
 
-    /// Returns the running fork whose first branch, which waits for the stop message, has the given scope.
+    /// Returns the running fork whose stop branch is `scope`. The stop branch is the first branch, and waits
+    /// for the stop message.
     func fork(stoppedBy scope: Node) -> Node? {
         run.state.forks.activeForks.values.first { $0.scopes[0] == scope }?.node
     }
@@ -81,7 +82,7 @@ struct ForkRunner {
         switch recorded {
         case .join(let branches), .race(let branches):
             guard branches.map(\.name) == asked else { throw diverge(from: branches.map(\.name)) }
-            // Only the branches that have compensations are replayed.
+            // The fork has already finished, so replay only the branches that must register compensations.
             let names = run.state.core.history.branchesToCompensate(of: node)
             request.branches.removeAll { !names.contains($0.name) }
             (request.rule, request.limit, results) = (
@@ -206,7 +207,8 @@ struct ForkRunner {
     }
 
     private func resume(_ fork: Execution, with results: [BranchResult]) {
-        // A command may have replaced the history while the record was being committed.
+        // Look up the node again, because a management command may have replaced the history during the
+        // commit.
         guard let node = run.state.core.history.node(named: fork.request.name, in: fork.request.scope) else {
             return fork.call.failAtEpochEnd()
         }

@@ -11,7 +11,7 @@ struct InterruptedSteps {
             switch entry.operation {
             case .step(_, let attempts, _, _):
                 attempts > 0 && entry.operation.isOpen && !BranchCancellation.isInside(entry, of: ended)
-            // The compensation of a step in an ended branch can still run.
+            // Include compensations even in cancelled branches, because they still run there.
             case .rollback(_, let attempts, _, _): attempts > 0 && entry.operation.isOpen
             default: false
             }

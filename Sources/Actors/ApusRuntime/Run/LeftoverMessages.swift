@@ -36,8 +36,8 @@ struct LeftoverMessages {
         run.addEntry(.turn(.completed(value: Array("\(counts.isEmpty)".utf8))), at: node)
     }
 
-    /// Offers the messages to `onUnreadMessages`, and logs those that remain.
-    /// - Returns: the hook's turn, which belongs in the record that ends the run.
+    /// Passes the unread messages to `onUnreadMessages` if `runsHook` is true, and logs any that remain.
+    /// - Returns: The hook's turn, which must be written in the record that ends the run.
     func handle(runsHook: Bool) -> RecordableTurn? {
         let queues = run.host.queues
         guard queues.mailbox.count > 0, !counts.isEmpty else { return nil }

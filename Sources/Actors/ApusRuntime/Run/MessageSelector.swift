@@ -2,7 +2,7 @@ import Apus
 import ApusActorCore
 import ApusBase
 
-/// Finds the message for a wait that has a condition. It evaluates the condition once for each message.
+/// Finds the first queued message that matches a wait's filter. The filter runs only once for each message.
 final class MessageSelector {
     private let filter: MessageFilter
     private let queue: String
@@ -14,7 +14,7 @@ final class MessageSelector {
 
     var awaitsStopMessage: Bool { filter.staleMessageNumberMax != nil }
 
-    /// The arrival time of the first ready message that the condition has not rejected.
+    /// Returns the arrival time of the first ready message that the filter has not already rejected.
     func firstArrival(in mailbox: MailboxCore) -> UInt64? {
         mailbox.readyMessages(in: queue).first { !rejectedNumbers.contains($0.number) }?.enqueuedAt
     }

@@ -7,7 +7,7 @@ import Synchronization
 /// send messages then wait here. Replayed operations never wait. Steps without `commit:` wait only if the
 /// run's hooks send messages.
 struct OutboxGate {
-    /// Workflow code reads this state from any thread.
+    /// The gate's flags. They are atomic because workflow code reads them from any thread.
     struct State: ~Copyable, Sendable {
         private let closedFlag: Atomic<Bool> = Atomic(false)
         private let hookFlag: Atomic<Bool> = Atomic(false)
@@ -20,12 +20,13 @@ struct OutboxGate {
 
     let run: RunContext
 
-    /// Whether new operations must check the outbox.
+    /// Whether the outbox may be full, so that new operations must call `waitUntilOpen`.
     var isClosed: Bool { run.state.outbox.isClosed() }
 
     var gatesAllSteps: Bool { run.state.outbox.hasHookMessages() }
 
-    /// Makes the next step check the outbox, because `onFailure` can send messages after each step.
+    /// Closes the gate and applies it to all steps. Called when `onFailure`, which can run after any step,
+    /// sends messages.
     func markHookMessages() {
         run.state.outbox.markHookMessages()
         run.state.outbox.setClosed(true)

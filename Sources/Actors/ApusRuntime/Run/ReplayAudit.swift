@@ -76,7 +76,7 @@ struct ReplayAudit {
         return "has the value \(texts[0]), but had \(texts[1])"
     }
 
-    /// Returns a probe that performs a turn and discards it.
+    /// Returns a probe that runs a turn, captures its result, state and messages, and then rolls it back.
     func probe(_ request: TurnRequest) -> Probe {
         {
             var values: [[UInt8]]?

@@ -48,7 +48,7 @@ struct RunCalls {
             guard within != nil else { throw run.waits.stallForMissingTimeout(at: node) }
             call.resume(.success(nil))
         case .call(let sent, let deadline, .waiting):
-            // New code may have added or removed the timeout.
+            // Apply the current code's timeout, which a deployment may have added or removed.
             let deadline = within.map { deadline ?? (run.now + $0).rawValue }
             awaitResponse(to: sent, needsRun: needsRun, deadline, at: node, call)
         default:

@@ -25,7 +25,7 @@ struct RunCommands {
         /// Checks that the command can be applied. It throws if the actor is parked, or if `needsCode` is
         /// true and the actor's code cannot run.
         var claimActor: (_ needsCode: Bool) throws -> Void
-        /// Adds the command to the run's record, and prepares the response with this detail.
+        /// Adds the command to the run record, and prepares a response that contains `detail`.
         var recordCommand: (_ detail: String) -> RunChange
     }
 
@@ -214,7 +214,8 @@ struct RunCommands {
         replay("the run will be \(outcome); the interrupted steps are compensated first", with: operations)
     }
 
-    /// The compensations that must run before a command discards these steps. A stalled run cannot run any.
+    /// Returns the sequence numbers of the compensations to run before a command discards the interrupted
+    /// steps. Returns none for a stalled run, which cannot execute them.
     private func rollbacks(of interrupted: InterruptedSteps) throws(ActorError) -> Set<UInt64> {
         let rollbacks = run.state.core.record.status == .stalled ? [] : declaredRollbacks(of: interrupted)
         guard rollbacks.isEmpty || run.host.formatVersion >= .v3 else {
@@ -309,7 +310,7 @@ struct RunReset {
         case .restart(let input):
             run.execution.close()
             var operations: [TurnOperation] = []
-            // Only one previous run is kept.
+            // Delete the history of older runs, because only the most recent previous run is kept.
             if case let first = run.state.core.record.lineage.firstSequence, first > 1 {
                 let (from, through) = (TurnOperation.itemID(0), TurnOperation.itemID(first - 1))
                 operations.append(.deleteRange(.history, from: from, through: through))
@@ -343,7 +344,8 @@ struct RunReset {
         return extended
     }
 
-    /// Continues the streams that ended with the run, and abandons the attempts that will run again.
+    /// Reopens the streams that closed when the run ended, and marks the output of the steps that will run
+    /// again as abandoned.
     fileprivate func resumeStreams(for recovery: RunRecovery) throws {
         try run.host.streams.runResumed(
             discarding: Set(recovery.discardedPaths(in: run.state.core.history.entries).map(\.description)),

@@ -81,7 +81,8 @@ struct RunContext: Sendable {
         }
     }
 
-    /// Starts an operation with a lasting effect, unless a stop message is about to cancel its scope.
+    /// Like `performOperation`, for operations with side effects. The operation does not start if a pending
+    /// stop message is about to cancel its scope.
     @concurrent func performUnlessStopped<Value: Sendable>(
         _ name: String, in scope: Node, _ start: @escaping @Sendable (OpenOperation<Value>) throws -> Void
     ) async throws -> Value {
@@ -132,7 +133,8 @@ struct RunContext: Sendable {
         }
         let place: (node: Node, recorded: HistoryOperation?)?
         do { place = try state.core.visit(name, kind, in: scope) } catch {
-            // During a replay-only execution, code that catches `RunClosed` and retries reuses the name.
+            // Do not stall on a reused name in a replay-only scope. Code that catches `RunClosed` and retries
+            // repeats its names.
             let isRepeat = error.reason == .nameReused && state.core.history.isReplayOnly(scope)
             throw isRepeat && execution.countCallAfterEnd() ? RunClosed() : stall(error)
         }
@@ -159,7 +161,8 @@ struct RunContext: Sendable {
         return digest.qualifying(state.core.record.lineage.stepKeySeed(state.execution.name, nil))
     }
 
-    /// Returns the operation that stores an entry which the core has added.
+    /// Publishes the branch's new position, and returns the operation that stores an entry already in the
+    /// in-memory history.
     func put(_ entry: HistoryEntry, at node: Node) -> TurnOperation {
         publishPosition(at: node)
         return TurnOperation(entry)

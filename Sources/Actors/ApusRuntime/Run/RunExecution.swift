@@ -15,9 +15,9 @@ struct RunExecution {
         fileprivate var replayCount = 0
         /// Whether a replay is waiting for the current execution to return.
         fileprivate var isReplayPending = false
-        /// How many operations the code has called after it was closed.
+        /// The number of operations that the workflow has called since its execution was closed.
         fileprivate var callsAfterEnd = 0
-        /// Whether a call after closing was left suspended, so that the code never returns.
+        /// Whether `shouldAbandonCall` has left the workflow suspended, so that its task will never finish.
         fileprivate var isAbandoned = false
     }
 
@@ -33,7 +33,7 @@ struct RunExecution {
 
     // MARK: Starting
 
-    /// Makes the idempotency keys of a run that is about to start depend on its input.
+    /// Mixes the run's input into its idempotency keys. Call this before the run starts.
     func digestInput() {
         if let input = run.state.input, host.formatVersion >= .v3 { run.state.core.setDigest(input: input) }
     }
@@ -53,7 +53,7 @@ struct RunExecution {
         // Write pending migration changes separately, to stay within the record size limit.
         if !host.commit.isEmpty { host.record([]) }
         if hasCrashed {
-            // The crash is counted durably before the code runs, because it may end the process again (W13).
+            // Commit the crash count before starting the workflow, which may crash the process again (W13).
             run.state.core.isChanged = true
             host.record([]) { host.whenOutsideTurn { if run.state.execution.task == nil { start() } } }
         }
@@ -104,8 +104,9 @@ struct RunExecution {
         host.armTimer()
     }
 
-    /// Records a change of the run's history or status, and executes the code again.
-    /// - Parameter hasCode: false if the actor was loaded without its code; its next activation replays.
+    /// Records a change to the run's history or status, and then replays the workflow.
+    /// - Parameter hasCode: Pass false if the actor was loaded without its code. The replay is then left to
+    ///   the next activation.
     func recordAndReplay(_ change: RunChange, hasCode: Bool = true) {
         run.state.core.scheduleReplay()
         host.record(change)
@@ -185,9 +186,10 @@ struct RunExecution {
         recordEnd(RunChange(operations: entry.map { [$0] } ?? []))
     }
 
-    /// The result of a replay check: why the code is incompatible with the history, or nil.
+    /// Returns the reason why the replayed code is incompatible with the history, or nil if it is compatible.
     private func incompatibility(of result: Result<[UInt8], any Error>) -> String? {
-        // This replay only registers compensations, and ends where the run failed.
+        // Skip the check during a rollback, whose replay only registers compensations and stops at the
+        // failure.
         if run.state.core.rollbackCause != nil { return nil }
         do throws(Divergence) { try run.state.core.history.leaveRun() } catch { return error.description }
         // An error at the end of the history is expected: the code may have wrapped `RunClosed`.
@@ -196,7 +198,8 @@ struct RunExecution {
         return "the run would fail: \(failure.type): \(failure.message)"
     }
 
-    /// Runs the compensations, and then ends the run or performs the command that waited for them.
+    /// Runs the compensations. Then performs the pending rewind or restart, if any, and otherwise ends the
+    /// run.
     private func unwind(because failure: FailureRecord) {
         run.state.core.beginRollback(because: failure)
         let selection = run.state.core.record.pendingCommand?.rollbacks
@@ -215,14 +218,15 @@ struct RunExecution {
         }
     }
 
-    /// Records that the run has ended permanently (W6), together with its hook and `change`.
+    /// Records the end of the run (W6), together with `change` and the effects of its final hooks.
     func recordEnd(_ change: RunChange = RunChange()) {
         let failure = run.state.core.record.status == .failed ? run.state.core.record.failure : nil
         var hook =
             run.state.core.record.status == .cancelled
             ? runCancelHook() : failure.map { runFailureHook(.run, $0) }
         let ended = run.state.core.record
-        // A kind without a workflow completes at once, and its streams stay open.
+        // Skip the cleanup for a kind without a workflow. Its run completes immediately, but its queues and
+        // streams remain in use.
         if ended.status != .completed || run.state.core.history.entryCount > 0 {
             if let turn = run.leftovers.handle(runsHook: hook?.destroysActor != true) {
                 hook = (hook ?? RecordableTurn()).followed(by: turn)
@@ -261,7 +265,8 @@ struct RunExecution {
     }
 
     private func performHook(_ name: String, _ hook: () throws -> TurnEffects) -> RecordableTurn {
-        // A hook that needs a newer format must not be skipped, so the run repeats it after the upgrade.
+        // If the hook needs a newer format version, discard this activation so that the hook runs again after
+        // the upgrade.
         let failed = { (error: any Error) in
             if let error = error as? ActorError, error.awaitedVersion != nil {
                 host.report(.hookAwaitsUpgrade(error))
@@ -309,7 +314,7 @@ struct RunExecution {
 
     func abandonWithoutCancelling() {
         for call in host.calls.all { _ = call.unregister() }
-        // The calls have ended, so this does not resume them.
+        // The calls were unregistered above, so aborting does not resume any workflow code.
         abort(run.state.core.close(), cancelsEffects: false)
     }
 
@@ -328,7 +333,7 @@ struct RunExecution {
     func shouldAbandonCall() -> Bool {
         guard run.state.core.isClosed else { return false }
         run.state.execution.callsAfterEnd += 1
-        // Each branch may legitimately call once more.
+        // Allow one extra call per branch, because each branch must make a call to learn that it is closed.
         let excess = run.state.execution.callsAfterEnd - Self.callsAfterEndMax - run.forks.taskCount
         guard excess > 0 else { return false }
         run.state.execution.isAbandoned = true

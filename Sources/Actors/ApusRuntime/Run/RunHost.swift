@@ -20,7 +20,8 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     var traces: TracePart { get }
     var isAwake: Bool { get }
     var isInTurn: Bool { get }
-    /// Whether the running program is known to have recorded the whole history.
+    /// Whether the current code is known to have recorded the whole history, so that a divergence implies
+    /// nondeterminism.
     var isCodeUnchanged: Bool { get }
     /// Whether new attempts must wait, because the partition is being handed over or the node is stopping.
     var defersSteps: Bool { get }
@@ -43,9 +44,10 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
     func record(_ operations: [TurnOperation], noting entry: HistoryEntry?, _ release: Release)
     func recordWake(isLeaving: Bool, _ then: @escaping () -> Void)
     func recordPendingIfUnsafe()
-    /// Adds a message to the partition's outbox. The operation belongs in the next record.
+    /// Adds a message to the partition's outbox. The caller must write the returned operation in the next
+    /// record.
     func post(_ message: ActorMessage) -> (message: SentMessage, operation: TurnOperation)
-    /// Sends a request that is not recorded.
+    /// Sends a request to another actor directly, bypassing the outbox and the history.
     func sendRequest(
         _ request: ActorRequest, _ done: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void)
 }
@@ -53,12 +55,12 @@ protocol RunHost: QueueHost, UserCode, OpenCallOwner {
 /// An event that a run reports to its host.
 enum RunEvent {
     case attemptStarted
-    /// The effect of an attempt has returned, or was abandoned.
+    /// A step attempt returned or was abandoned after running for `micros`.
     case attemptEnded(micros: UInt64)
     case attemptFailed
     /// The run's description has changed without a record, so observers must be notified.
     case descriptionChanged
-    /// A step keeps failing. The host limits the rate of these log messages.
+    /// A step keeps failing. Carries a log message, which the host rate-limits.
     case retrying(String, Logger.Metadata)
     /// An attempt timed out, and may still be blocking a thread.
     case attemptAbandoned(any UserCode)
@@ -69,7 +71,7 @@ enum RunEvent {
     case catchUpReady
     /// The commands that waited for the catch-up can be performed.
     case commandsReady
-    /// The run stalled. If the cause is a pending upgrade, the run is to resume after the upgrade.
+    /// The run stalled. If `cause` is a pending format upgrade, the host resumes the run after the upgrade.
     case stalled(cause: (any Error)?)
     /// A command has cleared a stall, if there was one.
     case unstalled
@@ -78,7 +80,8 @@ enum RunEvent {
     case ended(RunRecord)
     /// A hook needs a newer format, so this activation must be discarded.
     case hookAwaitsUpgrade(ActorError)
-    /// The run's code keeps calling operations after it was closed, and is no longer resumed.
+    /// The workflow kept calling operations after it was closed, and is now left suspended. `isFirstCall` is
+    /// true for the first abandoned call.
     case codeAbandoned(isFirstCall: Bool)
     /// The run can continue only in a new activation.
     case needsReactivation

@@ -29,7 +29,7 @@ struct RunMessages {
                 run.traces.didTake(taken, in: request.scope)
                 return call.resume(.success((node, taken)))
             }
-            // New code may have removed the timeout.
+            // Use the recorded deadline, unless a deployment has removed the timeout.
             if deadline != nil { deadline = recordedDeadline }
         }
         let selector = request.filter.map { MessageSelector($0, in: request.queues[0]) }
@@ -37,7 +37,7 @@ struct RunMessages {
             BatchWindow($0, size: request.limit, in: request.queues[0], of: run.host)
         }
         let stoppable = selector?.awaitsStopMessage == true ? run.forks.fork(stoppedBy: request.scope) : nil
-        // Removing the messages from their queues and recording them is one commit (W31).
+        // Dequeue the messages and add them to the history in the same record (W31).
         let didTake = { (messages: [TakenMessage]) in
             stoppable.map(run.stopGate.block)
             run.traces.didTake(messages, in: request.scope)
@@ -80,7 +80,8 @@ struct RunMessages {
         return batch.dueTime(in: queues.mailbox) ?? .max > time.rawValue
     }
 
-    /// - Parameter horizon: during a catch-up, messages that arrived after this time are not selected yet.
+    /// Dequeues up to `limit` messages, or the first message that matches `selector`. During a catch-up, the
+    /// selector ignores messages that arrived after `horizon`.
     private func take(
         from names: [String], upTo limit: Int, _ selector: MessageSelector?, at time: Timestamp,
         horizon: Timestamp? = nil, for node: Node
@@ -88,7 +89,7 @@ struct RunMessages {
         guard let selector else {
             return queues.take(from: names, upTo: limit, at: time.rawValue).map(TakenMessage.init)
         }
-        // The run can be closed while the condition blocks its thread.
+        // Check that the scope is still open, because it can be closed while the user's filter runs.
         guard let message = selector.select(at: time, run.host), run.isOpen(node),
             message.enqueuedAt <= horizon?.rawValue ?? .max
         else { return [] }
@@ -114,7 +115,7 @@ struct RunMessages {
         let isDelayed = run.state.catchUp != nil && horizon == nil
         let waits = waits.filter { !isDelayed || $0.selector?.awaitsStopMessage == true }
         if isDelayed { run.catchUp.continueIfReady() }
-        // Conditions are user code. They run in a job of their own, so that a trap fails no other request.
+        // Run filters in a separate job. They are user code, and a trap must not fail the current request.
         if horizon == nil, let selector = waits.lazy.compactMap(\.selector).first {
             return scheduleOffer(selector)
         }
@@ -150,8 +151,8 @@ struct RunMessages {
         }
     }
 
-    /// Returns the oldest wait on a queue. Returns nil if there is none, or if that wait has a condition or
-    /// collects a batch and so may not take the next message.
+    /// Returns the oldest wait on a queue if it accepts any single message. Returns nil if there is no wait,
+    /// or if the oldest has a filter or collects a batch.
     func firstWait(on queue: String) -> RunCore.Ticket? {
         waits.first { $0.queues.contains(queue) }.flatMap {
             $0.selector == nil && run.state.waits.batches[$0.ticket] == nil ? $0.ticket : nil
@@ -208,7 +209,8 @@ struct RunMessages {
         }
     }
 
-    /// Completes a message. The change is empty during a replay.
+    /// Marks a message as completed with `reply`. Returns an empty change if the completion is already
+    /// recorded.
     func markCompleted(of taken: TakenEntry, _ reply: [UInt8]) throws -> RunChange {
         guard let place = visitCompletion(taken.node, taken.index) else {
             throw MessageAlreadyCompleted(number: taken.message.number)
@@ -231,7 +233,8 @@ struct RunMessages {
 
     // MARK: Releasing
 
-    /// Records that the run no longer holds a message; nil if that is recorded already.
+    /// Returns the operation that records the release of a received message, or nil if it is already
+    /// recorded.
     private func markReleased(_ message: TakenMessage, _ node: Node, _ index: Int) -> TurnOperation? {
         guard let place = visitCompletion(node, index), place.recorded == nil else { return nil }
         return run.addEntry(.completion(message: message.number), at: place.node)
@@ -250,7 +253,7 @@ struct RunMessages {
     }
 
     /// Redelivers or discards the messages that a failed scope has taken and not completed (W34).
-    /// - Parameter then: called when that is committed.
+    /// - Parameter then: Called after the change is committed.
     func release(takenIn scope: Node, _ error: any Error, then: @escaping () -> Void = {}) {
         let change = release(scope, error, mayRedeliver: true) + RunChange(onCommit: then)
         guard !change.operations.isEmpty else { return then() }
@@ -261,7 +264,8 @@ struct RunMessages {
 
     /// Fails all uncompleted and requeued messages when the run ends with an error.
     func releaseAll(_ error: any Error) -> RunChange {
-        // A command can end the run while its code is inside loops and branches.
+        // Release the messages of all active scopes, because a command can end the run inside a loop or
+        // branch.
         let held = run.forks.activeScopes.map { release($0, error, mayRedeliver: false) }
         let returned = queues.removeRedelivered().map(TakenMessage.init)
         let operations = held.flatMap(\.operations) + returned.map { .deleteMessage($0.number) }

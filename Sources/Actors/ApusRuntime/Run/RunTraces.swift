@@ -39,7 +39,7 @@ struct RunTraces {
         return nil
     }
 
-    /// Continues the trace of the first traced message of a batch.
+    /// Makes later operations in `scope` continue the trace of the first message that has a trace context.
     func didTake(_ messages: [TakenMessage], in scope: WorkflowCore.Node) {
         let traces = messages.lazy.compactMap { $0.sender.flatMap { try? RequestOrigin.decode($0) }?.trace }
         guard let trace = traces.first(where: { _ in true }) else { return }

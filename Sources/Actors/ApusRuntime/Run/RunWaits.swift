@@ -2,13 +2,12 @@ import Apus
 import ApusBase
 import ApusWorkflowCore
 
-/// Tracks where the run's code waits for a time, a message or a response, and resumes it.
+/// Tracks the workflow operations that wait for a time, a message or a response, and resumes them.
 struct RunWaits {
-    /// The continuations of one wait. Exactly one of them is used.
+    /// The callbacks that can end a wait. Exactly one is called.
     struct Wait {
         /// The suspended call, which fails if the execution is closed.
         var call: OpenCall
-        /// Called at the deadline.
         var onDeadline: () -> Void
         var onMessages: (([TakenMessage]) -> Void)?
         var selector: MessageSelector?
@@ -94,7 +93,7 @@ struct RunWaits {
         begin(.sleep, at: node, until: until, Wait(call: call, onDeadline: wake))
     }
 
-    /// Stalls a run whose history has a timeout where the code has none.
+    /// Stalls the run because its history records a timeout for a wait that no longer specifies one.
     func stallForMissingTimeout(at node: WorkflowCore.Node) -> RunClosed {
         let path = run.state.core.history.path(of: node)
         return run.stall(
@@ -136,7 +135,7 @@ struct RunWaits {
     /// Calls `then` after the commit, or immediately if the run may proceed ahead of its commits. That is
     /// safe because steps, replies, events and messages still wait for the commit (R17).
     func afterRecord(_ then: @escaping () -> Void) {
-        // Branches resume in the order of their records, which decides a race (W42).
+        // Never run ahead inside a fork. Branches must resume in record order, which decides a race (W42).
         guard run.state.waits.runAheadBudget > 0, run.forks.isEmpty, run.host.isAwake else {
             return run.host.whenCommitted(then)
         }

@@ -19,7 +19,7 @@ struct ScopeRunner {
         if let first = run.state.core.history.firstIterationToCompensate(of: loop),
             first < iteration || result != nil
         {
-            // These iterations are replayed to register their compensations.
+            // Replay from the earliest iteration that has a pending compensation, to register its closure.
             iteration = first
         } else if let result {
             run.state.core.history.skipIterations(of: loop, before: .max)
@@ -47,7 +47,8 @@ struct ScopeRunner {
         stage(.loop(iteration: iteration + 1, state: state, result: nil), at: loop)
         prune(loop, current: iteration + 1, keepsIterations: keepsIterations)
         let next = run.state.core.history.enter(iteration: iteration + 1, of: loop)
-        // The next record stores this progress. Force one if an empty loop has accumulated too much.
+        // Leave the progress for the next record, unless a loop that writes no records has accumulated too
+        // many changes.
         guard run.host.commit.isLarge else { return call.resume(.success(next)) }
         run.host.record([]) { call.resume(.success(next)) }
     }
@@ -179,7 +180,7 @@ struct ScopeRunner {
 
     func skipRemoved(_ name: String, _ kind: OperationKind, in scope: Node, abandonsAttempts: Bool) throws {
         try run.requireOpen(scope)
-        // A run that is rolling back starts no new work.
+        // During a rollback, always abandon the removed step's attempts, because they would not be retried.
         let abandons = abandonsAttempts || run.state.core.rollbackCause != nil
         do throws(Divergence) {
             try run.state.core.history.skipRemoved(name, kind, in: scope, abandonsAttempts: abandons)

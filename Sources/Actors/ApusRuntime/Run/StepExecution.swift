@@ -13,8 +13,8 @@ final class StepExecution: @unchecked Sendable {
     let request: StepRequest
     let node: WorkflowCore.Node
     let ticket: RunCore.Ticket
-    /// The suspended workflow code. Only this small object waits for the commit of the result, so the step
-    /// is freed while it is still in the CPU cache.
+    /// The continuation of the workflow code that awaits this step. It is a separate object so that the
+    /// `StepExecution` can be freed before the commit, while it is still in the CPU cache.
     let call: OpenOperation<OperationResult>
     var task: Task<Void, Never>?
     /// The number of the latest attempt; 0 before the first.
@@ -38,9 +38,9 @@ final class StepExecution: @unchecked Sendable {
     /// The claim for the limit slot that the attempt holds.
     var claim: StepClaim?
     var requestedLimitPause: Duration?
-    /// The running attempt, if it has written to a stream.
+    /// The running attempt's stream writer, or nil if it has not written to a stream.
     var streamWriter: StreamRegistry.Writer?
-    /// The number of the last attempt that may no longer write to streams or blobs.
+    /// Attempts up to and including this number may no longer write to streams or blobs.
     var lastStreamClosedAttempt: UInt64 = 0
     /// Whether the running attempt has written to a blob.
     var holdsBlobs: Bool = false

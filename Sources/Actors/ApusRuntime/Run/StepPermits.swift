@@ -5,14 +5,15 @@ import ApusProtocol
 import ApusWorkflowCore
 import DequeModule
 
-/// Makes each attempt wait for a slot of its limit and for the capacity of its node.
+/// Makes each step attempt wait for a slot in its limit and for free capacity on the node.
 ///
-/// The wait has no history entry. A replay reaches the step again, and finds its claim by the step's path.
+/// The wait has no history entry. After a replay, the step finds its existing claim by its path.
 struct StepPermits {
     struct State {
         /// Whether the actor was loaded only to run a queued step.
         var wasWokenForStep = false
-        /// The steps without a claim that wait behind another step of the run, by limit key.
+        /// Steps that could not get a claim because the backlog is full, by limit key. See
+        /// `deferBehindOwnClaim`.
         fileprivate var deferredSteps: [ExactString: Deque<RunCore.Ticket>] = [:]
     }
 
@@ -20,7 +21,7 @@ struct StepPermits {
         case granted(StepClaim?)
         case queued(StepClaim)
         case outboxFull
-        /// The backlog is full, and already has a step of this run with the same limit key.
+        /// The backlog is full, so the step waits behind another step of this run with the same limit key.
         case deferred(key: ExactString)
     }
 
@@ -50,7 +51,7 @@ struct StepPermits {
 
     // MARK: Waiting
 
-    /// Starts the step's attempt, or makes the step wait.
+    /// Starts the step's attempt if a limit slot and node capacity are available. Otherwise queues the step.
     func request(for step: StepExecution) {
         let (limit, path) = (
             step.request.limit, Self.truncatedPath(run.state.core.history.path(of: step.node))
@@ -168,7 +169,7 @@ struct StepPermits {
         switch access {
         case .granted, .queued: nil
         case .outboxFull: (run.now + .milliseconds(250)).rawValue
-        // This wakes the run if its node crashes between removing one claim and adding the next.
+        // A fallback that wakes the run if the node crashes between removing one claim and adding the next.
         case .deferred: (run.now + .minutes(10)).rawValue
         }
     }
@@ -183,7 +184,7 @@ struct StepPermits {
         run.host.report(.waitBegan)
     }
 
-    /// Continues a step or a reservation whose claim is offered.
+    /// Resumes a waiting step or reservation, so that it tries again to obtain its permit.
     func resume(_ ticket: RunCore.Ticket) {
         guard run.state.core.waits[ticket] != nil else { return }
         if let wait = run.waits.end(ticket) { wait.onDeadline() } else { run.steps.resumeAfterDelay(ticket) }

@@ -18,7 +18,7 @@ struct StepRunner {
     var emitter: StepEmitter { StepEmitter(runner: self) }
     var runningSteps: [StepExecution] { run.state.steps.activeSteps.map(\.value).filter(\.isRunning) }
 
-    /// Frees the storage that the empty table would otherwise keep.
+    /// Frees the capacity of `activeSteps` if it is empty.
     func releaseMemory() { if run.state.steps.activeSteps.isEmpty { run.state.steps = State() } }
 
     // MARK: Starting a step
@@ -34,7 +34,7 @@ struct StepRunner {
         }
     }
 
-    /// The name of a step in this run's history.
+    /// Returns the name under which this run records a step, which may be the step's former name.
     func name(of request: StepRequest) -> String {
         guard let former = request.formerName else { return request.name }
         return run.state.core.name(ofStep: request.name, formerly: former, in: request.scope)
@@ -49,7 +49,7 @@ struct StepRunner {
             return continuation.resume(with: outcome)
         }
         if case .step(.uncommitted(let value, _), _, _, _) = recorded {
-            // The step stalled after its effect, so only its commit turn runs again.
+            // The step's body already succeeded before the run stalled, so repeat only its commit turn.
             let ticket = run.state.core.reopenForCommit(node, in: request.scope, request.retry)
             return finish(open(request, at: node, ticket, continuation), value, .recorded(value))
         }
@@ -165,9 +165,9 @@ struct StepRunner {
 
     private func startAttempt(_ step: StepExecution) {
         let (wake, isCommitted) = run.host.durability
-        // Record that the actor is awake, so that a restart detects an interrupted effect (W13).
+        // Store the crash marker first, so that a restarted node detects the interrupted attempt (W13).
         guard wake == .interrupted else { return launch(step) { run.host.recordWake(isLeaving: false, $0) } }
-        // Like a reply, an effect waits for the actor's earlier records (A12, W13).
+        // Do not start external side effects until the actor's earlier records are committed (A12, W13).
         guard isCommitted, !run.stopGate.blocks(step.node) else {
             return launch(step, after: run.host.whenCommitted)
         }
@@ -206,7 +206,7 @@ struct StepRunner {
             }
         }
         if step.unsuspendedAttempt == number { step.unsuspendedAttempt = 0 }
-        // The attempt was abandoned before its task was known, so nothing has cancelled the task yet.
+        // Cancel the task if the attempt was abandoned before `step.task` could be set.
         guard step.lastAbandonedAttempt < number else { return run.host.cancel(task) }
         guard isRunning(step, number) else { return }
         step.task = task
@@ -214,7 +214,7 @@ struct StepRunner {
         startTimeout(of: step)
     }
 
-    /// Describes an attempt of the step or the compensation at a node.
+    /// Builds the `StepAttempt` that user code sees for the step or compensation at `node`.
     func attempt(_ number: UInt64, at node: WorkflowCore.Node) -> StepAttempt {
         let (name, digest, path) = run.state.core.identity(ofStep: node, inRun: run.state.execution.name)
         return StepAttempt(
@@ -307,7 +307,7 @@ struct StepRunner {
     private func commitFailed(
         _ step: StepExecution, _ error: any Error, _ bytes: [UInt8], _ result: OperationResult
     ) {
-        // The stored result cannot be decoded. The run is about to stall, which ends the step.
+        // `RunClosed` means that the stored result is undecodable. The resulting stall ends the step.
         if error is RunClosed { return }
         let fails = step.request.failsIfOversized && (error as? ActorError)?.code == "too_large"
         guard !fails, let reason = RunTurns.stallReason(for: error) else {
@@ -379,7 +379,7 @@ struct StepRunner {
     func attemptLost(_ step: StepExecution, _ loss: ThreadLoss) {
         let reason = "\(step.describe(isTurn: false)) \(loss.description)"
         run.host.logger.critical("\(reason)")
-        // The attempt may have timed out while its trap was being symbolized.
+        // Fail the attempt only if it did not already time out while the trap was being symbolized.
         if isRunning(step, step.trappedAttempt ?? step.attempt) {
             step.endAttempt(error: "trapped")
             attemptFailed(step, FailureRecord(type: "Trapped", message: loss.description))
@@ -403,8 +403,8 @@ struct StepRunner {
             .retrying(message, ["actor": "\(address)", "step": "\(path)", "attempt": "\(progress.attempts)"]))
     }
 
-    /// Ends a step without success. A replay throws the same error.
-    /// - Parameter result: the result of the effect, if only the commit turn failed.
+    /// Records a step's final failure and throws it to the workflow. A replay throws the same error.
+    /// - Parameter result: The result of the step's body, if only the commit turn failed.
     private func fail(
         _ step: StepExecution, _ failure: FailureRecord, timedOut: Bool,
         after result: (bytes: [UInt8], value: OperationResult)? = nil
