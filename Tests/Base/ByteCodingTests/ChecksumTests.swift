@@ -63,8 +63,8 @@ struct ChecksumTests {
         return ~crc
     }
 
-    /// The sanity checks of the reference implementation (github.com/Cyan4973/xxHash, tests/sanity_test.c): a
-    /// buffer filled by a 64-bit generator from PRIME32, hashed at several lengths without and with a seed.
+    /// The vectors come from tests/sanity_test.c in github.com/Cyan4973/xxHash. Each hashes a prefix of a
+    /// pseudorandom buffer generated from PRIME32, with or without a seed.
     @Test(
         "XXH64 yields the reference vectors",
         arguments: [

@@ -60,7 +60,8 @@ struct TurnBodyTests {
         #expect(Self.encodedGoldenBody == [0xAC, 0x02] + Self.golden.flatMap(\.bytes))
     }
 
-    /// Truncation at an operation boundary yields a valid, shorter turn. The record checksum detects that.
+    /// A body that is truncated between two operations still decodes. Only the record's checksum detects such
+    /// a truncation.
     @Test("Every truncation inside an operation is an error")
     func everyTruncationInsideAnOperationIsAnError() throws {
         let bytes = Self.encodedGoldenBody

@@ -43,14 +43,14 @@ struct ValueEditTests {
         var new = old
         new[9] += 1
         #expect(try #require(ValueEdit(from: old, to: new)).bytes.count < 40)
-        // An insertion shifts all following bytes.
+        // The edit must stay small even though an insertion shifts all following bytes.
         new.insert(contentsOf: Array("17".utf8), at: old.count / 2)
         new.replaceSubrange(new.count - 3..<new.count, with: Array(":22}".utf8))
         let edit = try #require(ValueEdit(from: old, to: new))
         #expect(edit.bytes.count < 100)
         #expect(try edit.applied(to: old) == new)
         #expect(ValueEdit(from: old, to: Array(old.reversed())) == nil)
-        // In uniform data, no block is unique, so only in-place matching works.
+        // Uniform data has no unique blocks to match, so the edit must compare bytes at equal offsets.
         let field = [UInt8](repeating: 48, count: 50_000)
         var played = field
         for place in [3, 20_000, 49_000] { played[place] = 49 }

@@ -82,7 +82,7 @@ private enum Reference: Codable {
     }
 }
 
-/// Has different fields for each case.
+/// A tagged union: the `type` field determines which other fields are decoded.
 private enum Shape: Codable {
     case circle(radius: Double)
     case square(side: Double)
@@ -106,7 +106,8 @@ private enum Shape: Codable {
     }
 }
 
-/// Decodes elements until an error occurs, and recurses indefinitely.
+/// A decoder that never finishes by itself: it reads elements until an error occurs, and recurses without a
+/// limit.
 private struct Greedy: Codable {
     var numbers: [Int] = []
     var more: [Greedy] = []

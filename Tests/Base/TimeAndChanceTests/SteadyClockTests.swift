@@ -7,7 +7,8 @@ struct SteadyClockTests {
     static let microsPerSecond: UInt64 = 1_000_000
     static let microsPerDay = 86_400 * microsPerSecond
 
-    /// Samples the clock every 100 ms, while the system clock is wrong by `offset`.
+    /// Returns the readings of a `SteadyClock`, sampled every 100 ms. `offset` maps the elapsed time to the
+    /// system clock's error, both in microseconds.
     private func run(seconds: UInt64, offset: (UInt64) -> Int64) -> [UInt64] {
         func reading(_ passed: UInt64) -> ClockReading {
             let wall = Int64(Self.start + passed) + offset(passed)
@@ -55,7 +56,7 @@ struct SteadyClockTests {
             let wall = Timestamp(rawValue: random.next() % (2 * Self.start))
             let shown = clock.smooth(ClockReading(wall: wall, monotonic: monotonic)).wall.rawValue
             #expect(shown >= before.wall)
-            // The bound includes the slew allowance of one window.
+            // The clock may run 1% fast, plus the correction that one slew window allows.
             #expect(
                 shown - before.wall <= (monotonic - before.monotonic) / 100 * 101 + 2 * Self.microsPerSecond
                     / 50)

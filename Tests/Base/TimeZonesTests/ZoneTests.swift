@@ -4,7 +4,7 @@ import Testing
 
 @Suite("Time zones")
 struct ZoneTests {
-    /// A version 2 file at UTC+1 that changes to UTC+2 at second 256, without its footer.
+    /// A TZif version 2 file without its footer. The zone changes from UTC+1 to UTC+2 at Unix time 256.
     private static let golden: [UInt8] = {
         let magic = Array("TZif2".utf8) + [UInt8](repeating: 0, count: 27)
         let empty: [UInt8] = [0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0]

@@ -6,7 +6,8 @@ import Logging
 import Synchronization
 import Testing
 
-/// Accepts `SUBJECT.SCOPES.NOTE`, where `+` separates the scopes and the note selects a special behavior.
+/// A JWT verifier for fake tokens of the form `SUBJECT.SCOPES.NOTE`. `+` separates the scopes. The note
+/// selects a behavior, such as "forged", or shifts the issue time by a number of seconds.
 final class FakeVerifier: JWTVerifier {
     let verificationCount = Mutex(0)
     let hasNewKey = Mutex(false)

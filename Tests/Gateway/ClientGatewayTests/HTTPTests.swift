@@ -193,7 +193,8 @@ import Testing
         try await RunningGateway.with { running in
             let http = try await running.connect()
             let action = "POST /actors/counter/a/actions/increment HTTP/1.1\r\nCONTENT-Length: 1\r\n\r\n1"
-            // The gateway responds to an unknown path without leaving its thread.
+            // Mix in requests for an unknown path, which the gateway responds to synchronously, unlike
+            // actions.
             let unknown = String(repeating: "GET /nothing HTTP/1.1\r\n\r\n", count: 20)
             try await http.send(action + unknown + action + tail)
             try await http.closeOutput()

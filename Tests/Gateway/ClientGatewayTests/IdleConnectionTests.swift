@@ -28,7 +28,8 @@ import Testing
             let last = try await running.connect()
             #expect(try await last.request("GET", "/healthz").status == 200)
             #expect(try await first.request("GET", "/healthz").status == 200)
-            // The backlog is FIFO, so all earlier connections have been accepted.
+            // Connections are accepted in order, so the response on `last` shows that all idle ones were
+            // accepted.
             #expect(running.gateway.connectionCount == Self.connectionCount + 2)
             for channel in idle { channel.close(promise: nil) }
         }

@@ -4,7 +4,8 @@ import Testing
 
 @Suite("The pages of the inspector")
 struct InspectorPageTests {
-    /// A file that `pages.c` omits would be missing from every executable.
+    /// Catches an inspector file that was not added to `pages.c`, and would therefore be missing from every
+    /// executable.
     @Test("Every inspector file is embedded unchanged")
     func everyFileIsEmbedded() throws {
         let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()

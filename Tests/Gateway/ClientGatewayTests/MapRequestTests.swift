@@ -35,7 +35,8 @@ private final class StaticCluster: ClusterAdministration {
         try await socket.send(.map(id: 1, after: 7, waitMillis: 0))
         #expect(try await socket.takeText() == #"{"type":"reply","id":1,"document":{}}"#)
         for id in 2...6 { try await socket.send(.map(id: UInt64(id), after: 7, waitMillis: 1 << 40)) }
-        // The fifth request exceeds the limit. The others wait, capped at the protocol's maximum.
+        // The fifth long poll is rejected. The first four wait, with their timeouts capped at the protocol's
+        // maximum.
         let refusal = try ServerFrame.decode(Array(try await socket.takeText().utf8))
         #expect(refusal == .error(id: 6, .overloaded))
         let limit = ClientWire.mapWaitMillisMax

@@ -42,7 +42,7 @@ struct TypedRequestTests {
             let answer = try await http.request("POST", path, body)
             #expect([400, 404].contains(answer.status))
             #expect(answer.body.contains(sentence), "\(answer.body)")
-            // Unrelated members are ignored.
+            // An unknown JSON member is ignored if it does not look like a misspelling.
             let other = #"{"body":1,"trace":"x"}"#
             #expect(try await http.request("POST", "/actors/counter/a/queues/requests", other).status == 200)
         }

@@ -184,7 +184,8 @@ func counter(_ key: String...) -> ActorAddress {
             }
             try await slow.connection.stopReading()
             let payload = Payload("\"" + String(repeating: "x", count: 64 << 10) + "\"")
-            // The fast client reads each event before the next, until the slow one is disconnected.
+            // Broadcast until the slow subscriber is disconnected. The fast subscriber must receive every
+            // event.
             while running.service.subscriptionCount == 2 {
                 running.service.broadcast("changed", of: counter("a"), payload)
                 #expect(try await quick.takeFrame() == .event(id: 1, name: "changed", payload: payload))

@@ -16,7 +16,7 @@ import Testing
         let (second, address) = try harness.nextConnection()
         #expect(address == "n2:1")
         harness.welcome(second)
-        // The node receives no requests until it has reported its identity.
+        // The new connection is not used until its node has identified itself in a map response.
         let early = harness.request(try RoutingHarness.actor(in: 1))
         #expect(harness.takeSent(first) == [.request(early, sequence: 3, epoch: nil)])
         try harness.deliverMap(RoutingHarness.map([], reported: 2), from: second)
@@ -83,7 +83,7 @@ import Testing
                 .subscribe(subscription), .request(ids[0], sequence: 1, epoch: nil),
                 .request(ids[1], sequence: nil, epoch: nil), .request(ids[2], sequence: 2, epoch: nil),
             ])
-        // Frames from the lost connection are ignored, and its address is in backoff.
+        // The client ignores frames from the lost connection, and does not reconnect until the backoff ends.
         harness.receive(.event(id: subscription, name: "e", payload: Payload("1")), from: second)
         #expect(harness.deliveredEvents.isEmpty && harness.pendingConnections.isEmpty)
         harness.receive(.event(id: subscription, name: "e", payload: Payload("2")), from: first)
@@ -234,7 +234,7 @@ import Testing
         }
         #expect(harness.replies == [.failure(.timedOut)])
         #expect(harness.now <= .milliseconds(5_020))
-        // The delays double up to one second.
+        // Exponential backoff, capped at one second, limits the number of retries.
         #expect((5...14).contains(sent), "\(sent) times in five seconds")
     }
 }

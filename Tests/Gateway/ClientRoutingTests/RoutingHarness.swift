@@ -27,7 +27,8 @@ struct RoutingHarness {
 
     var core: RoutingCore
     var now = Duration.zero
-    /// The effects that the test has not consumed yet.
+    /// The connection attempts that the core has requested. This and the following properties collect the
+    /// core's effects for the test to inspect.
     var pendingConnections: [(link: ClientLinkID, address: String)] = []
     var closingLinks: [ClientLinkID] = []
     var sentFrames: [ClientLinkID: [SentFrame]] = [:]

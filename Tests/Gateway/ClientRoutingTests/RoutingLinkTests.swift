@@ -198,7 +198,7 @@ import Testing
         let id = harness.request(try RoutingHarness.actor(in: 0))
         #expect(harness.pendingConnections.isEmpty)
         #expect(harness.takeSent(first) == [.request(id, sequence: 1, epoch: nil)])
-        // While the request is slow, the second connection watches the map.
+        // When a request is slow, the client polls for map changes on its other connection.
         harness.advance(.seconds(1))
         #expect(harness.core.links[second]?.mapRequest != nil)
         harness.receive(.reply(id: id, .destroyed), from: first)
