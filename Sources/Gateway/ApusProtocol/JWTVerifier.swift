@@ -1,12 +1,12 @@
 import ApusBase
 
-/// Checks JSON Web Tokens for a gateway, which does not itself depend on a JWT library.
+/// Verifies JSON Web Tokens. The protocol keeps the gateway independent of the JWT library.
 package protocol JWTVerifier: Sendable {
     /// Checks a token's signature and claims against the keys that are loaded.
     /// - Throws: `access.unauthenticated`, or `node.unavailable` if the issuer's keys cannot be loaded.
     func verify(_ token: String, now: Timestamp) throws(ActorError) -> VerifiedJWT
 
-    /// Whether the issuer still publishes the key of a verified token.
+    /// Whether the signing key with this `VerifiedJWT.keyID` is still published by its issuer.
     func trusts(key: UInt64) -> Bool
 
     /// Whether reloading an issuer's keys could change the result of `verify`.

@@ -1,4 +1,4 @@
-/// Counts durations in the fixed buckets that all of a node's histograms share.
+/// A histogram of durations. All histograms use the same fixed bucket boundaries.
 package struct LatencyHistogram: Hashable, Sendable {
     /// The inclusive upper bounds of the buckets. One more bucket counts longer durations.
     package static let boundsMicros: [UInt64] = [
@@ -6,7 +6,7 @@ package struct LatencyHistogram: Hashable, Sendable {
         2_500_000, 5_000_000, 10_000_000, 30_000_000, 60_000_000, 300_000_000,
     ]
 
-    /// The observations in each bucket, not cumulative.
+    /// The number of observations in each bucket. The counts are not cumulative.
     package private(set) var counts = [UInt64](repeating: 0, count: boundsMicros.count + 1)
     package private(set) var sumMicros: UInt64 = 0
 
@@ -32,7 +32,7 @@ package struct LatencyHistogram: Hashable, Sendable {
 
 /// A histogram metric, with at most one label.
 package struct LatencyMetric: Hashable, Sendable {
-    /// Receives each observation, for a metrics backend that has its own buckets.
+    /// A callback that receives each measured duration, for metrics backends that build their own histograms.
     package typealias Observer = @Sendable (LatencyMetric, _ label: String, _ micros: UInt64) -> Void
 
     package static let requests = Self(
@@ -49,7 +49,7 @@ package struct LatencyMetric: Hashable, Sendable {
         "Time from the last contact with a lost owner until this node served its partitions, by cause.",
         label: "cause")
 
-    /// The metric without a value.
+    /// The metric's name, kind and help text, which `metrics(_:)` copies into each series.
     package let template: NodeMetric
     package let labelName: String?
 

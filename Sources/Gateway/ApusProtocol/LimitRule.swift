@@ -1,6 +1,6 @@
 import ApusBase
 
-/// The bounds that apply to the steps which share a limit key.
+/// The concurrency limit and rate limits for all steps that use the same limit key.
 package struct LimitRule: Hashable, Sendable {
     /// A rate limit of `count` cost units in any window of `periodMicros`.
     package struct Rate: Hashable, Sendable {
@@ -12,14 +12,14 @@ package struct LimitRule: Hashable, Sendable {
         }
     }
 
-    /// The largest concurrency, rate and cost.
+    /// The maximum value of a concurrency limit, a rate's count or a step's cost.
     package static let countMax: UInt64 = 1_000_000_000_000
     package static let ratesMax: Int = 4
     /// The valid periods, from one millisecond to 366 days.
     package static let validPeriodMicros: ClosedRange<UInt64> = 1_000...31_622_400_000_000
 
     package var concurrency: UInt64?
-    /// The rates in the order of their declaration. All of them apply.
+    /// The rate limits, in declaration order. A step must satisfy all of them.
     package var rates: [Rate] = []
     package var rate: Rate? { rates.first }
 
@@ -75,7 +75,7 @@ package struct LimitRule: Hashable, Sendable {
         }
     }
 
-    /// Reads a concurrency, a rate or a cost.
+    /// Decodes an integer, and throws if it exceeds `countMax`.
     package static func readCount(_ reader: inout ByteReader) throws(WireError) -> UInt64 {
         UInt64(try reader.count("a limit", limit: Int(countMax)))
     }

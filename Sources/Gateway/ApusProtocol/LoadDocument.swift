@@ -20,7 +20,7 @@ package struct LoadDocument: Hashable, Sendable, Codable {
             (requestsPerSecond, recordsPerSecond, bytesPerSecond) = (rates[0], rates[1], rates[2])
         }
 
-        /// The sort key.
+        /// The combined request and record rate, by which entries are ranked.
         package var load: Double { requestsPerSecond + recordsPerSecond }
     }
 
@@ -31,7 +31,7 @@ package struct LoadDocument: Hashable, Sendable, Codable {
         (self.actors, self.partitions) = (actors, partitions)
     }
 
-    /// Keeps the busiest entries of several documents, in descending order of load.
+    /// Merges documents, and keeps the `limit` busiest actors and partitions in descending order of load.
     package init(merging documents: [LoadDocument], limit: Int) {
         func busiest(_ entries: [Entry]) -> [Entry] {
             Array(entries.sorted { ($0.load, $1.partition) > ($1.load, $0.partition) }.prefix(limit))

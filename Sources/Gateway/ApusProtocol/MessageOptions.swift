@@ -1,4 +1,4 @@
-/// The delivery options of a queued message (A31).
+/// The delivery options of a queued message: its delay, priority and deduplication key.
 public struct MessageOptions: Hashable, Sendable {
     /// The delay before the message can be received, in milliseconds.
     public var delayMillis: UInt64

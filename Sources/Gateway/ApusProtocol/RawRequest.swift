@@ -1,7 +1,7 @@
 /// An HTTP request that an actor's `onRequest` handles.
 package struct RawRequest: Hashable, Sendable {
     package var method: String
-    /// The path below the actor's prefix, and the query. It starts with a slash and is percent-encoded.
+    /// The percent-encoded path and query, relative to the actor's `/request` route. It starts with a slash.
     package var target: String
     package var headers: [RawHeader]
     package var body: [UInt8]
@@ -21,7 +21,7 @@ package struct RawRequest: Hashable, Sendable {
 }
 
 extension Substring {
-    /// The text without its percent escapes; nil for an invalid escape or invalid UTF-8.
+    /// The percent-decoded string, or `nil` if it contains an invalid escape or decodes to invalid UTF-8.
     package var percentDecoded: String? {
         guard utf8.contains(UInt8(ascii: "%")) else { return String(self) }
         var bytes: [UInt8] = []

@@ -2,7 +2,7 @@
 package enum ReplyPart: Hashable, Sendable {
     /// The request was accepted as a stream. Values follow, and the request's timeout no longer applies.
     case opened
-    /// A JSON value. If it has a position, a repeated request can resume after it.
+    /// A JSON value. If it has a position, a retry can resume the stream after that position.
     case value(Payload, position: String? = nil)
     /// The status and headers of a raw HTTP response.
     case head(status: Int, headers: [RawHeader])
@@ -37,18 +37,18 @@ package struct RawHeader: Hashable, Sendable {
     package init(_ name: String, _ value: String) { (self.name, self.value) = (name, value) }
 }
 
-/// How much of a streamed reply has reached its consumer, which decides whether the request can be repeated.
+/// How much of a streamed reply has been delivered. This determines whether the request can be retried.
 package enum StreamProgress: Hashable, Sendable {
     /// Nothing was delivered.
     case none
     /// The stream is open, and has no values yet.
     case opened
-    /// The last value had a position.
+    /// The last delivered value had a position, after which a retry can resume.
     case resumable
     /// Data without a position was delivered. Repeating the request would deliver that data twice.
     case unresumable
 
-    /// Accounts for a part that was delivered.
+    /// Updates the progress after `part` has been delivered.
     package mutating func advance(by part: ReplyPart) {
         switch part {
         case .opened: if self == .none { self = .opened }
@@ -62,7 +62,7 @@ package enum StreamProgress: Hashable, Sendable {
 package enum StreamSignal: Hashable, Sendable {
     /// The consumer has room for this many more bytes.
     case credit(Int)
-    /// The consumer wants no more parts.
+    /// The consumer has closed the stream, and the producer should stop.
     case closed
 }
 
@@ -73,7 +73,7 @@ package struct StreamStart: Hashable, Sendable {
 
     /// The available credit, in bytes. It is negative if the last part overdrew it.
     package var credit: Int
-    /// The position of the last value that the consumer has. The producer continues after it.
+    /// The position of the last value that the consumer received. The producer resumes after this position.
     package var position: String?
 
     package init(credit: Int = windowBytes, position: String? = nil) {
@@ -94,21 +94,23 @@ package protocol ReplyStream: AnyObject, Sendable {
     /// - Parameter signal: Called on any thread, and immediately if the stream is already closed.
     func attach(_ signal: @escaping @Sendable (StreamSignal) -> Void) -> StreamStart
 
-    /// Delivers a part, which must depend only on committed records. Do not call it after the final reply.
+    /// Sends a part to the consumer. The part must not reveal uncommitted state. Do not call this method
+    /// after the final reply.
     func yield(_ part: ReplyPart)
 }
 
 extension ActorRequest {
-    /// Adapts a request that is sent again after part of its streamed reply was delivered.
+    /// Prepares a streaming request for a retry. Clears the timeout if the stream has opened, and the
+    /// identity if the stream resumes from a position.
     package mutating func prepareRetry(after progress: StreamProgress) {
         if progress != .none { timeLeftMillis = nil }
-        // A resumed stream is a new request, and the client may have acknowledged the old sequence.
+        // Resume as a new request, because the client may already have acknowledged the old sequence number.
         if progress == .resumable { identity = nil }
     }
 }
 
 extension ActorError {
-    /// The operation returns many values, and the client cannot receive them.
+    /// The action returns a stream, but the client requested a single value.
     public static let streamRequired = ActorError(
         .streamRequired, "this action returns a stream; call it with a client that supports streams")
 

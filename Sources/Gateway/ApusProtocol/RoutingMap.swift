@@ -64,7 +64,7 @@ package struct RoutingMap: Hashable, Sendable {
 }
 
 extension RoutingMap {
-    /// The JSON text.
+    /// Encodes the map as JSON.
     package func encoded() -> Payload {
         let seed = [ring.seed.0, ring.seed.1].map { $0.hexadecimal(digits: 16) }
         let addresses: [JSONValue] = nodes.map {

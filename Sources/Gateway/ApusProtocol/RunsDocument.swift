@@ -1,7 +1,7 @@
 import ApusBase
 
-/// A page of actors with their runs or schedules. Actor state is skipped, so an unusual state cannot cause a
-/// decoding error.
+/// A page of actors with their runs or schedules. Actor state is not decoded, so it cannot cause a decoding
+/// error.
 package struct RunsDocument<Run: Decodable & Sendable>: Decodable, Sendable {
     package struct Actor: Decodable, Sendable {
         package var kind: String
@@ -15,7 +15,7 @@ package struct RunsDocument<Run: Decodable & Sendable>: Decodable, Sendable {
     }
 
     package var actors: [Actor]
-    /// Confirms the age filter that was applied, because earlier releases ignore unknown filters.
+    /// The age filter, as echoed by the node. `nil` if none was requested or an older node ignored it.
     package var olderSeconds: UInt64?
     /// The number of actors whose search attributes are not backfilled yet.
     package var unindexed: Int?
@@ -32,8 +32,8 @@ package struct RunsDocument<Run: Decodable & Sendable>: Decodable, Sendable {
         }
     }
 
-    /// Throws if the node has ignored a part of the search, as earlier releases do.
-    /// - Parameter checksAge: false if the caller applies `older` itself.
+    /// Throws if the response came from an older node that ignored some of the search parameters. Pass
+    /// `false` for `checksAge` if the caller filters by age itself.
     package func checkApplied(_ search: ActorSearch, checksAge: Bool = true) throws(ActorError) {
         if !search.isLegacyCompatible, indexed != true {
             throw .badRequest(

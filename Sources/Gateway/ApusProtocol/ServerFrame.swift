@@ -10,12 +10,14 @@ package enum ServerFrame: Hashable, Sendable {
     case subscribed(id: UInt64)
     /// The failure of the request or subscription `id`.
     case error(id: UInt64, ActorError)
-    /// An event for the subscription `id`. With `at`, a later subscription can resume after it.
+    /// An event for subscription `id`. `at` is the event's position, after which a new subscription can
+    /// resume.
     case event(id: UInt64, name: String, payload: Payload, at: String? = nil)
     case pong(id: UInt64)
     /// The request `id` was accepted as a stream.
     case opened(id: UInt64)
-    /// A value of the streamed reply to `id`. With `at`, a later request can resume after it.
+    /// A value of the streamed reply to request `id`. `at` is the value's position, after which a retry can
+    /// resume.
     case value(id: UInt64, Payload, at: String? = nil)
 }
 

@@ -5,7 +5,7 @@ package enum Spelling {
     package static func nearest(to name: String, among names: some Sequence<String>) -> String? {
         let wanted = normalized(name)
         guard 1...40 ~= wanted.count else { return nil }
-        // In a short name, a single edit usually gives an unrelated word.
+        // Allow fewer edits for short names, where a single edit usually gives an unrelated word.
         let limit = wanted.count < 4 ? 0 : wanted.count < 7 ? 1 : 2
         return names.filter { $0.utf8.count <= 42 }
             .map { (name: $0, distance: distance(wanted, normalized($0))) }

@@ -8,8 +8,8 @@
 public struct Steering: Hashable, Sendable {
     /// A management command for an actor or its run.
     public enum Command: Hashable, Sendable {
-        /// Continues a run from the point of failure, with new attempts for steps that have exhausted theirs.
-        /// A quarantined actor is released, and its record of faults is cleared.
+        /// Continues a run from its point of failure. Steps that have exhausted their retries get new
+        /// attempts. If the actor is quarantined, this also releases it and clears its recorded faults.
         case recover
         /// Stops running any of the actor's code until the actor is released.
         case park(reason: String)
@@ -20,8 +20,9 @@ public struct Steering: Hashable, Sendable {
         case pause(reason: String)
         /// Resumes a paused run. Timers that expired during the pause fire immediately.
         case resume
-        /// Cancels the run, whose code observes the cancellation. The actor is not deleted.
-        /// Use this case in patterns, and `cancel(rollback:)` to create the command.
+        /// Cancels the run without deleting the actor. The run's code observes the cancellation.
+        ///
+        /// Use this case for pattern matching. To create the command, call `cancel(rollback:)`.
         /// - Parameter undoing: Whether to run the compensations of the run's steps first.
         case cancel(undoing: Bool)
         /// Rewinds the run to an operation, and executes that operation and all later ones again.
@@ -36,16 +37,17 @@ public struct Steering: Hashable, Sendable {
         case unschedule(name: String)
         /// Exempts the actor from its kind's retention policy.
         case keep
-        /// Ends the exemption that `keep` has set.
+        /// Reverts `keep`, so that the retention policy applies to the actor again.
         case unkeep
-        /// Starts the next attempt of every step that waits for a retry, without the remaining delay.
+        /// Immediately retries every step that is waiting for its next attempt.
         case retryNow
-        /// Deletes a message that the run has not taken.
+        /// Deletes the message with the given ID from a queue, unless the run has already received it.
         case cancelMessage(UInt64, queue: String)
         /// Moves messages from a dead-letter queue back to their original queue.
         /// - Parameters:
-        ///   - message: nil for as many of the oldest messages as one command can move.
-        ///   - to: the original queue; needed only if several queues share the dead-letter queue.
+        ///   - queue: The name of the dead-letter queue.
+        ///   - message: The ID of the message to move. If `nil`, moves a batch of the oldest messages.
+        ///   - to: The original queue. Required only if several queues share the dead-letter queue.
         case redeliver(queue: String, message: UInt64? = nil, to: String? = nil)
         /// Reads one chunk of a parked actor's stored data. Used by `apus actors restore`.
         case readImage(piece: UInt64)
@@ -66,7 +68,7 @@ public struct Steering: Hashable, Sendable {
     /// The sender's name, which is recorded with the command. It can be empty. With authentication, the node
     /// replaces it with the token's name.
     public var by: String
-    /// The command changes nothing unless the run has one of these statuses; empty for any status.
+    /// Restricts the command to runs with one of these statuses. If empty, any status is allowed.
     public var ifStatus: [String] = []
     package var condition: CommandCondition = CommandCondition()
 
@@ -108,7 +110,7 @@ extension Steering {
     package func limited(to filter: ActorFilter, run: String?) -> Steering {
         var (limited, filter) = (self, filter)
         if filter.statuses.isEmpty { filter.statuses = Set(usualStatuses) }
-        // An owner that runs an earlier release checks only the status.
+        // Also set `ifStatus`, because nodes of earlier releases ignore `condition`.
         limited.ifStatus = ActorFilter.statuses(equivalentTo: filter.statuses).sorted()
         limited.condition = CommandCondition(run: run, filter: filter)
         return limited
@@ -120,7 +122,7 @@ extension Steering {
     /// The command's name in paths and documents.
     public var name: String { encoding.name }
 
-    /// The name of the reserved action that carries the command.
+    /// The reserved action name, `apus:NAME`, under which clients send the command.
     public var action: String { "apus:" + name }
 
     /// The reason given for `park` or `pause`, or an empty string.
@@ -179,8 +181,8 @@ public struct SteeringOutcome: Codable, Hashable, Sendable {
 }
 
 extension Steering {
-    /// The prefix of an actor's park reason during a restore. `restoredPrefix` replaces it after the last
-    /// chunk.
+    /// The prefix of the reason that is recorded for an actor that is parked during a restore. It changes to
+    /// `restoredPrefix` once the last chunk is written.
     package static let restoringPrefix = "its restore has not ended: "
     package static let restoredPrefix = "it is restored and not released: "
 }

@@ -26,7 +26,8 @@ package struct WebhookRoute: Sendable {
         }
     }
 
-    /// The message to store, unless the event is ignored, and a response that replaces the default.
+    /// The result of a webhook handler. `message` is `nil` if the event is ignored, and `response` is `nil`
+    /// to send the default response.
     package typealias Outcome = (message: Message?, response: Response?)
 
     package var kind: ActorKind
@@ -38,7 +39,8 @@ package struct WebhookRoute: Sendable {
     package var acceptsClients: Bool
     /// The maximum size of a request body, or `nil` for the gateway's limit.
     package var bodyBytesMax: Int?
-    /// Whether `handle` also receives `GET` and `HEAD` requests, which have no signature.
+    /// Whether `handle` also receives the unsigned `GET` and `HEAD` requests with which providers verify a
+    /// URL.
     package var handlesVerification: Bool = false
     /// The webhook handler that the actor kind declares.
     package var handle: @Sendable (RawRequest) async throws -> Outcome
@@ -54,7 +56,7 @@ package struct WebhookRoute: Sendable {
     package var path: String { "/webhooks/\(kind.name)/\(ActorKey.percentEncoded(name))" }
 }
 
-/// How a provider signs its requests.
+/// The signature format and the secrets that are used to verify a webhook provider's requests.
 package struct SignatureScheme: Sendable {
     package enum Format: Sendable {
         case stripe
@@ -74,7 +76,7 @@ package struct SignatureScheme: Sendable {
 
     package init(_ format: Format, secrets: [String]) {
         self.format = format
-        // A secret that was read from a file usually ends with a line break.
+        // Trim whitespace, because a secret that was read from a file usually ends with a line break.
         self.secrets = secrets.map {
             String($0.drop(while: \.isWhitespace).reversed().drop(while: \.isWhitespace).reversed())
         }

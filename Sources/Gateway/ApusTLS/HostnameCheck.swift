@@ -14,9 +14,9 @@ package enum HostnameCheck: Hashable, Sendable {
     case unnecessary
     case anyHost
     case host(String)
-    /// Verifies the host in place of NIOSSL's hostname verification, for connections on which that must be
-    /// disabled. NIOSSL rejects names with an underscore, and compares an IP address with the socket's peer
-    /// even if the peer is a proxy.
+    /// Verifies the given host name or IP address when NIOSSL's own hostname verification is disabled. That
+    /// is necessary for names with an underscore, which NIOSSL rejects, and for IP addresses behind a proxy,
+    /// where NIOSSL would check the proxy's address.
     case replacing(String)
 
     /// The error for a certificate that lists an IP address and could not be matched to the host name.
@@ -56,7 +56,8 @@ package enum HostnameCheck: Hashable, Sendable {
             case .host(let host) where failure.covers(host): return
             default: if addresses.isEmpty { return }
             }
-            // The pool must receive the failure before it sees the connection close.
+            // Delay the close, so that the connection pool reports this failure instead of a closed
+            // connection.
             channel.eventLoop.scheduleTask(in: .milliseconds(10)) { channel.close(promise: nil) }
             throw failure
         }

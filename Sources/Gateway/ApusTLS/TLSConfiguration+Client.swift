@@ -16,7 +16,7 @@ extension TLSConfiguration {
     ) -> TLSConfiguration {
         var tls = TLSConfiguration.makeClientConfiguration()
         tls.minimumTLSVersion = .tlsv12
-        // BoringSSL's default list lacks Ed25519 and P-521, which private authorities use.
+        // Add Ed25519 and P-521 to BoringSSL's defaults, because private certificate authorities use them.
         tls.verifySignatureAlgorithms = [
             .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384,
             .rsaPssRsaeSha384, .rsaPkcs1Sha384, .ecdsaSecp521R1Sha512, .rsaPssRsaeSha512, .rsaPkcs1Sha512,
@@ -26,10 +26,12 @@ extension TLSConfiguration {
         if let file { tls.trustRoots = .file(file) }
         guard caFile == nil else { return tls }
         for directory in (environment["SSL_CERT_DIR"] ?? "").split(separator: ":") {
-            // The system's bundle already contains the certificates of the system's directory.
+            // Skip the system directory if the system bundle, which has the same certificates, is already
+            // loaded.
             let system = "/etc/ssl/certs"
             if directory == system, [nil, system + "/ca-certificates.crt"].contains(file) { continue }
-            // NIOSSL cannot add a directory, so load its files. OpenSSL reads only names like `5f3a9c01.0`.
+            // NIOSSL cannot add a directory, so load its files. Like OpenSSL, read only hashed names such as
+            // `5f3a9c01.0`.
             let names = (try? FileManager.default.contentsOfDirectory(atPath: String(directory))) ?? []
             let certificates = names.filter { $0.last?.isNumber == true }.flatMap {
                 (try? NIOSSLCertificate.fromPEMFile("\(directory)/\($0)")) ?? []

@@ -1,6 +1,6 @@
 import NIOSSL
 
-/// Describes the TLS errors that persist until someone changes a setting or a certificate.
+/// Error messages for TLS failures that are caused by a setting or a certificate, which retrying cannot fix.
 package enum TLSProblem {
     package static let untrustedMessage = """
         the server's certificate failed verification: it has expired or its certificate authority is not \
@@ -28,7 +28,7 @@ package enum TLSProblem {
         }
     }
 
-    /// The description of a certificate authority file that is missing or contains no certificate.
+    /// Returns the error message for a certificate authority file that is missing or contains no certificate.
     package static func unreadableCAMessage(_ caFile: String?) -> String {
         caFile.map { "cannot read a PEM certificate from the certificate authority file \($0)" }
             ?? "cannot read the certificate authority file; check SSL_CERT_FILE"

@@ -5,7 +5,8 @@ import NIOCore
 /// `ApusTesting` needs the client but must not compile a TLS library. `NodeDialer` therefore finds the
 /// implementation at run time, if the program links it (internals/decisions/0034-optional-tls.md).
 package protocol ClientTLS: AnyObject, Sendable {
-    /// - Parameter caFile: A PEM file of trusted certificate authorities, or `nil` for the system's.
+    /// Creates a client that trusts the certificate authorities in the PEM file `caFile`. If `caFile` is
+    /// `nil`, uses the system's trust store.
     init(caFile: String?) throws(HTTPFailure)
 
     /// Performs the handshake on an active channel, and verifies that the certificate is valid for `host`.

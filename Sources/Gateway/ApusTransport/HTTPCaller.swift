@@ -13,11 +13,8 @@ package struct HTTPCaller: Sendable {
     private let caFile: String?
     private let bodyBytesMax: Int
 
-    /// - Parameters:
-    ///   - address: The node.
-    ///   - token: The access token.
-    ///   - caFile: A PEM file of trusted certificate authorities, or `nil` for the system's.
-    ///   - bodyBytesMax: The maximum size of a response.
+    /// Creates a caller that authenticates with `token`, and rejects responses larger than `bodyBytesMax`.
+    /// `caFile` is a PEM file of trusted certificate authorities, or `nil` to use the system's trust store.
     package init(
         _ address: NodeAddress, token: String? = nil, caFile: String? = nil, bodyBytesMax: Int = 256 << 20
     ) {

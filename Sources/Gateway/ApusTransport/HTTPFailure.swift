@@ -7,7 +7,7 @@ import Glibc
 import Darwin
 #endif
 
-/// The reason why a request has no response.
+/// The reason why an HTTP request failed without receiving a response.
 package enum HTTPFailure: Error, Hashable, Sendable, CustomStringConvertible {
     /// No connection was established, so the request was not performed.
     case unreachable(String)

@@ -9,10 +9,12 @@ package final class NodeDialer: Sendable {
     private let caFile: String?
     private let cachedTLS = Mutex<(any ClientTLS)?>(nil)
 
-    /// - Parameter caFile: A PEM file of trusted certificate authorities, or `nil` for the system's.
+    /// Creates a dialer that trusts the certificate authorities in the PEM file `caFile`. If `caFile` is
+    /// `nil`, uses the system's trust store.
     package init(caFile: String?) { self.caFile = caFile }
 
-    /// Loads the trusted certificate authorities on first use.
+    /// Returns the TLS implementation, and creates it on first use. Throws if the program was built without
+    /// TLS.
     @discardableResult
     package func loadTLS() throws(HTTPFailure) -> any ClientTLS {
         if let tls = cachedTLS.withLock({ $0 }) { return tls }
@@ -87,7 +89,7 @@ package final class NodeDialer: Sendable {
         _ method: HTTPMethod, _ path: String, to address: NodeAddress, token: String?,
         headers: [(String, String)], bodyBytes: Int
     ) throws(HTTPFailure) -> HTTPRequestHead {
-        // Parsing escapes the characters that a request line must not contain.
+        // Use `URLComponents` to percent-encode characters that are not allowed in a request line.
         guard let url = URLComponents(string: "http://node" + path) else { throw .unreachable("invalid url") }
         var target: String = url.percentEncodedPath.isEmpty ? "/" : url.percentEncodedPath
         if let query = url.percentEncodedQuery { target += "?" + query }

@@ -1,14 +1,16 @@
 import ApusBase
 
-/// A request to an actor's blobs. Every request can be repeated, so a transfer survives a failover.
+/// An operation on an actor's blobs. All operations are idempotent, so a transfer can continue after a
+/// failover.
 package enum BlobRequest: Hashable, Sendable {
-    /// Appends a part to an upload. The reply is the `Blob` after the last part, and otherwise the next
-    /// offset.
+    /// Appends a part to an upload. The reply is the offset of the next part or, after the last part, the
+    /// completed `Blob`.
     case write(BlobWrite)
-    /// Deletes a blob unless it is published.
+    /// Deletes the data of an upload. Has no effect if the blob is already published.
     case abort(id: String)
     case get(id: String)
-    /// Reads at least one byte from an offset. A binary reply is not JSON, so only nodes request one.
+    /// Reads a chunk of the blob, starting at `offset`. If `isBinary` is true, the reply is raw bytes instead
+    /// of JSON. Only nodes use binary replies.
     case read(id: String, offset: Int, isBinary: Bool)
     case list(after: String)
     case delete(id: String)
@@ -81,13 +83,15 @@ package enum BlobRequest: Hashable, Sendable {
 /// One part of an upload. A writer sends the parts in order, each after the reply to the previous one.
 package struct BlobWrite: Hashable, Sendable {
     package enum Origin: Hashable, Sendable {
-        /// A client, to which the kind's upload limit applies.
+        /// A client's upload, which is subject to the kind's `uploadBytesMax`.
         case client
-        /// An asynchronous action or a restore.
+        /// An upload from an asynchronous action or a restore, which is exempt from `uploadBytesMax`.
         case trusted
-        /// A step attempt, whose result publishes the blob.
+        /// An upload from the step attempt that `holder` identifies. The blob is published when the step's
+        /// result is recorded.
         case attempt(holder: String)
-        /// A webhook delivery, whose message publishes the blob.
+        /// An upload from the webhook delivery that `holder` identifies. The blob is published when the
+        /// delivery's message is enqueued.
         case webhook(holder: String, queue: String, eventKey: String)
     }
 
@@ -137,8 +141,8 @@ package struct BlobWrite: Hashable, Sendable {
         fingerprint = fingerprint.map { XXH64.hash(next, seed: XXH64.hash(description, seed: $0)) }
     }
 
-    /// Checks everything that does not depend on the earlier parts.
-    /// - Parameter uploadBytesMax: The kind's limit for clients.
+    /// Validates the blob's ID and size, and the alignment of this part's end.
+    /// - Parameter uploadBytesMax: The kind's maximum blob size for client uploads.
     package func validate(uploadBytesMax: Int) throws(ActorError) {
         let limit = origin == .client ? min(uploadBytesMax, Blob.bytesMax) : Blob.bytesMax
         guard limit > 0 else {
@@ -158,7 +162,7 @@ package struct BlobWrite: Hashable, Sendable {
 }
 
 extension Blob {
-    /// Reads a reference from a reply. Returns `nil` for any other JSON.
+    /// Parses a blob reference from JSON. Returns `nil` if a required member is missing.
     package init?(_ json: Payload) {
         guard let members = json.members, let id = members["id"]?.string, let kind = members["kind"]?.string,
             let key = members["key"]?.strings, let size = members["size"]?.integer

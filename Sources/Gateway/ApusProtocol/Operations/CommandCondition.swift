@@ -1,11 +1,12 @@
 import ApusBase
 
-/// The requirements under which a command may change an actor. The owner checks them in the turn that applies
-/// the command, because the actor can change after an operator has selected it.
+/// The preconditions of a management command. They are checked in the same turn that applies the command,
+/// because the actor may have changed since the operator selected it.
 package struct CommandCondition: Hashable, Sendable {
-    /// The `run.id` of the selected actor. A restart and a new actor with the same key have other IDs.
+    /// The `run.id` that the actor must still have. The ID changes if the run is restarted or the actor is
+    /// recreated.
     package var runID: String?
-    /// The filter that selected the actor.
+    /// A filter that the actor must still match.
     package var filter: ActorFilter?
     /// Whether to skip an actor that is exempt from retention.
     package var skipsKept: Bool = false

@@ -1,4 +1,5 @@
-/// An operation on the connections of an actor. docs/reference/protocol.md describes the documents.
+/// An operation on an actor's client connections. See `docs/reference/protocol.md` for the JSON input and
+/// output.
 package struct ConnectionRequest: Hashable, Sendable {
     package enum Command: String, CaseIterable, Sendable {
         case connect, disconnect, signal

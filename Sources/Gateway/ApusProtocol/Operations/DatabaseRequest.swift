@@ -38,7 +38,8 @@ package struct DatabaseRequest: Hashable, Sendable {
     }
 
     package var definition: OperationDefinition {
-        // The actor rejects writes in a query that does not declare them. Invalid JSON counts as a write.
+        // Require the write permission if the query sets `write` or is not valid JSON. Without `write`, the
+        // actor rejects statements that modify the database.
         let writes = { (try? document.allMembers()).map { $0["write"].map { $0.boolean != false } ?? false } }
         if command == .query, writes() != false { return Self.write }
         return .named(action: "apus:database:" + command.rawValue) ?? Self.write

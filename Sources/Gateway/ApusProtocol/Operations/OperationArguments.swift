@@ -1,16 +1,17 @@
-/// The input of a request, from its JSON and from the path and query of its URL.
+/// The arguments of an operation, taken from the request's JSON input and its URL parameters.
 ///
-/// Every transport reads its input through this type, so all report the same validation errors. A member that
-/// is null counts as absent.
+/// All transports parse arguments through this type, so they report the same validation errors. A JSON `null`
+/// is treated as a missing argument.
 package final class OperationArguments {
     /// The JSON input, which is `null` if the request has none.
     package let document: Payload
-    /// The values from the URL, which take precedence over members.
+    /// The path and query parameters. They take precedence over JSON members with the same name.
     package let urlValues: [String: String]
     private let acceptsQuotedValues: Bool
     private var cachedMembers: [String: Payload]?
 
-    /// - Parameter acceptsQuotedValues: Whether numbers in `document` may be strings.
+    /// Creates arguments from JSON and the URL parameters in `texts`. If `acceptsQuotedValues` is true,
+    /// integers in `document` may be written as strings.
     package init(_ document: Payload, texts: [String: String] = [:], acceptsQuotedValues: Bool = false) {
         (self.document, self.urlValues, self.acceptsQuotedValues) = (document, texts, acceptsQuotedValues)
     }
@@ -23,7 +24,8 @@ package final class OperationArguments {
         return cachedMembers ?? [:]
     }
 
-    /// Reads an optional argument. The error for a value that `read` rejects is "NAME must be `expected`".
+    /// Converts the named argument with `read`, or returns `nil` if the argument is missing. If `read`
+    /// returns `nil`, throws a validation error that describes the `expected` value.
     package func value<Value>(
         _ name: String, _ expected: String, _ read: (Payload) -> Value?
     ) throws(ActorError) -> Value? {
@@ -39,7 +41,8 @@ package final class OperationArguments {
         try value(name, "a string", \.string)
     }
 
-    /// Reads a required string that is not empty.
+    /// Reads a required, non-empty string argument. `subject`, such as "a blob", is used in the error
+    /// message.
     package func name(_ name: String, of subject: String) throws(ActorError) -> String {
         if let text = try string(name), !text.isEmpty { return text }
         throw .validation("\"\(name)\" must be the name of \(subject)", field: name)

@@ -62,7 +62,8 @@ extension OperationDefinition {
 }
 
 extension ActorRequest.Operation {
-    /// Maps a reserved action to its operation, and any other name to `action`.
+    /// Parses an action call. A reserved name (`apus:NAME`) becomes the corresponding built-in operation, and
+    /// any other name becomes `.action`.
     /// - Throws: A validation error if the input of a reserved action is invalid.
     package init(calling action: String, input: Payload) throws(ActorError) {
         let reserved = try OperationDefinition.named(action: action)?.parse(OperationArguments(input))
@@ -112,7 +113,7 @@ extension ActorRequest.Operation {
         }
     }
 
-    /// Whether the operation can be repeated without a request identity.
+    /// Whether the operation is safe to retry without a `RequestIdentity` for deduplication.
     package var isIdempotent: Bool {
         if case .steer(let command) = self {
             command.isIdempotent

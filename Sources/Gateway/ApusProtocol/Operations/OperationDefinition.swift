@@ -7,7 +7,8 @@ import ApusBase
 package final class OperationDefinition: Sendable, Hashable {
     /// The effect of the operation on an actor that is not in memory.
     package enum Activation: Sendable {
-        /// The operation reads stored data, so it is answered even during one of the actor's turns.
+        /// The operation does not wake the actor. It reads stored data, without waiting for a turn in
+        /// progress.
         case never
         /// The operation waits for a change without waking the actor.
         case watches
@@ -17,18 +18,18 @@ package final class OperationDefinition: Sendable, Hashable {
         case creates
     }
 
-    /// What happens if the operation is executed twice.
+    /// Whether the operation is safe to execute more than once.
     package enum Idempotency: Sendable {
         case readOnly
         case idempotent
-        /// A retry needs a request identity.
+        /// A retry is safe only if the request has a `RequestIdentity`, by which duplicates are detected.
         case needsIdentity
     }
 
-    /// How many values the reply has.
+    /// The form of the operation's reply.
     package enum Reply: Sendable {
         case single
-        /// One value, which is the body of an HTTP response without any conversion.
+        /// A single value that is used unchanged as the HTTP response body.
         case verbatim
         /// The reply is streamed only if the action is declared as streaming.
         case singleOrStreamed
@@ -39,9 +40,10 @@ package final class OperationDefinition: Sendable, Hashable {
 
     package let name: String
     package let route: OperationRoute?
-    /// The description in the reference.
+    /// A one-line description for the generated API reference.
     package let summary: String
-    /// A valid input with all of its members, for the reference and for tests; nil if there is no input.
+    /// An example of the JSON input, for the API reference and for tests. `nil` if the operation takes no
+    /// input.
     package let example: String?
     package let scope: AccessScopes
     package let activation: Activation
@@ -51,8 +53,9 @@ package final class OperationDefinition: Sendable, Hashable {
     package let runsUserCode: Bool
     /// The name in the audit log and in metrics.
     package let label: String
-    /// The format version from which every node knows the operation. Until then, the owner rejects it,
-    /// because an older node forwards it as an ordinary action without checking its scope.
+    /// The cluster format version that the operation requires. Below this version, the actor's owner rejects
+    /// the operation, because an older node would forward it as an ordinary action without checking its
+    /// scope.
     package let firstVersion: FormatVersion
     package let parse: Parser
 
@@ -113,7 +116,8 @@ package struct OperationRoute: Sendable {
 
     package var hasInputInURL: Bool { method == "GET" || method == "DELETE" }
 
-    /// Returns the path and the body that carry an input.
+    /// Builds the URL target and the body of an HTTP request with this input. GET and DELETE requests carry
+    /// the input in the URL.
     package func request(with input: Payload) -> (target: String, body: [UInt8]) {
         guard hasInputInURL else { return (target, input == .null ? [] : input.bytes) }
         var values = (input.members ?? [:]).mapValues { ActorKey.percentEncoded($0.string ?? $0.text) }

@@ -1,8 +1,9 @@
 import ApusBase
 
-/// An operation that reads an actor without waking it. Its stored properties are its input.
+/// An operation that reads an actor without waking it. The conforming type's stored properties are the
+/// operation's input.
 ///
-/// The runtime implements it in a conformance to `ActorReader`.
+/// To implement the operation, also conform the type to `ActorReader`.
 package protocol ReadOperation: Encodable, Sendable {
     associatedtype Output: Codable & Sendable
     static var definition: OperationDefinition { get }

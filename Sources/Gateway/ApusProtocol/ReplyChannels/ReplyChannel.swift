@@ -1,14 +1,15 @@
 import Synchronization
 
-/// Connects the producer of a streamed reply with its consumer in the same process.
+/// Connects the producer of a streamed reply to its consumer in the same process.
 ///
-/// The consumer creates the channel, passes it in `ActorRequest.stream`, calls `returnCredit` as it disposes
-/// of parts, and calls `close` when it has received the final reply or no longer waits for it.
+/// The consumer creates the channel and passes it in `ActorRequest.stream`. It calls `returnCredit` after
+/// processing parts, and `close` after the final reply or to cancel the stream.
 package final class ReplyChannel: ReplyStream {
     private struct State {
         var start: StreamStart
         var progress = StreamProgress.none
-        /// Returned credit that has not been granted yet. Grants are batched to reduce signaling.
+        /// Credit that the consumer has returned, but that has not been passed to the producer yet. It is
+        /// passed on in batches to reduce signaling.
         var pendingCredit = 0
         var signal: (@Sendable (StreamSignal) -> Void)?
         var isClosed = false
@@ -17,7 +18,8 @@ package final class ReplyChannel: ReplyStream {
     private let state: Mutex<State>
     private let deliver: @Sendable (ReplyPart) -> Void
 
-    /// - Parameter deliver: Called in order, on the producer's thread. It must not block.
+    /// Creates a channel that passes each part to `deliver`, in order, on the producer's thread. `deliver`
+    /// must not block.
     package init(_ start: StreamStart = StreamStart(), deliver: @escaping @Sendable (ReplyPart) -> Void) {
         state = Mutex(State(start: start))
         self.deliver = deliver
@@ -63,7 +65,7 @@ package final class ReplyChannel: ReplyStream {
         if credit > 0 { grant(credit) }
     }
 
-    /// Adds credit immediately.
+    /// Grants the producer `credit` more bytes immediately, without batching.
     package func grant(_ credit: Int) {
         let signal = state.withLock { state in
             state.start.credit += credit
@@ -72,7 +74,7 @@ package final class ReplyChannel: ReplyStream {
         signal?(.credit(credit))
     }
 
-    /// Stops the producer, and discards the parts that it still yields.
+    /// Signals the producer to stop. Any parts that it yields afterwards are discarded.
     package func close() {
         let signal = state.withLock { state in
             state.isClosed = true

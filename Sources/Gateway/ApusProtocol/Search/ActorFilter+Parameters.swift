@@ -1,6 +1,6 @@
 import ApusBase
 
-/// The filter as the parameters of a query string.
+/// Converts a filter to and from URL query parameters.
 extension ActorFilter {
     private static let textBytesMax = 4_096
 
@@ -9,8 +9,8 @@ extension ActorFilter {
         "createdBefore", "parent", "q", "missing", "attention",
     ]
 
-    /// Adds the condition of one parameter.
-    /// - Returns: false if no condition has this name.
+    /// Parses a query parameter and adds its condition to the filter.
+    /// - Returns: `false` if `name` is not a filter parameter.
     package mutating func set(_ name: String, to value: String) throws(ActorError) -> Bool {
         guard value.utf8.count <= Self.textBytesMax else {
             throw .validation("a filter value can have at most \(Self.textBytesMax) bytes", field: "filter")
@@ -79,7 +79,7 @@ extension ActorFilter {
         field = value
     }
 
-    /// The names and values of all conditions.
+    /// The filter's conditions as query parameter names and values.
     package var parameters: [(String, String)] {
         let single: [(String, String?)] = [
             ("older", olderSeconds.map(Self.age)), ("newer", newerSeconds.map(Self.age)),

@@ -1,6 +1,6 @@
 import ApusBase
 
-/// A request for a page of actors or for their counts. Its `query` is the query string of the HTTP request.
+/// A search that either lists one page of actors or counts the matching actors.
 package struct ActorSearch: Hashable, Sendable {
     package static let limitMax = 1_000
     /// The maximum number of distinct groups in a count. The response contains the largest groups.
@@ -28,8 +28,7 @@ package struct ActorSearch: Hashable, Sendable {
         (self.limit, self.groupings) = (limit, groupings)
     }
 
-    /// Parses a query string, and rejects every parameter that it does not know.
-    /// - Parameter others: parameters that the caller reads itself.
+    /// Parses a query string. Throws for any unknown parameter that is not listed in `others`.
     package init(query: Substring, isCount: Bool = false, ignoring others: [String] = []) throws(ActorError) {
         groupings = isCount ? [] : nil
         let pairs = query.split(separator: "&")
@@ -38,7 +37,8 @@ package struct ActorSearch: Hashable, Sendable {
         var given: Set<String> = []
         for pair in pairs {
             let sides = pair.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-            // A plus sign means a space, except in `after`, which is an actor address.
+            // Decode plus signs as spaces, except in `after`, whose actor address may contain a literal plus
+            // sign.
             let text =
                 sides.count < 2 ? "" : sides[0] == "after" ? sides[1] : sides[1].replacing("+", with: " ")
             guard let name = sides[0].percentDecoded, let value = text.percentDecoded else {
@@ -56,8 +56,8 @@ package struct ActorSearch: Hashable, Sendable {
         try validatePosition()
     }
 
-    /// Checks the filter, limit and position of a search that was built in code, by the rules for a client's
-    /// search. Also normalizes the filter, for example the letter case of its statuses.
+    /// Validates a programmatically built search with the rules that apply to query strings. Also normalizes
+    /// the filter, for example the letter case of its statuses.
     package mutating func validate() throws(ActorError) {
         guard 1...Self.limitMax ~= limit else { throw Self.invalidLimit }
         guard parameters.count <= Self.parametersMax else { throw Self.tooManyParameters }
@@ -85,7 +85,7 @@ package struct ActorSearch: Hashable, Sendable {
         return .badRequest("unknown parameter \"\(name.prefix(40))\"; \(hint)")
     }
 
-    /// Sets a parameter that is not part of the filter.
+    /// Parses and sets `fields`, `sort`, `group`, `after` or `limit`.
     package mutating func set(_ name: String, to value: String) throws(ActorError) {
         switch name {
         case "fields": filter.fields.formUnion(try ActorFilter.fields(value))
@@ -141,7 +141,7 @@ package struct ActorSearch: Hashable, Sendable {
             && keyPatterns.isEmpty
     }
 
-    // MARK: Between nodes
+    // MARK: Encoding for other nodes
 
     /// Translates `missing=step` and `missing=errorType` to and from the legacy forms `step=` and
     /// `errorType=`, which nodes of every release understand.

@@ -4,13 +4,14 @@ import ApusBase
 public struct ActorSort: Hashable, Sendable, CustomStringConvertible {
     /// The value by which actors are sorted.
     public enum Field: Hashable, Sendable {
-        /// The kind and the key.
+        /// The actor's address: first its kind, then its key.
         case key
         /// The creation time.
         case created
-        /// The start of the run's current status.
+        /// The time at which the run entered its current status.
         case since
-        /// A search attribute. Actors that have no value are not listed.
+        /// The search attribute with the given name. Actors without a value for it are omitted from the
+        /// results.
         case attribute(String)
     }
 
@@ -24,7 +25,8 @@ public struct ActorSort: Hashable, Sendable, CustomStringConvertible {
         (self.field, isDescending) = (field, descending)
     }
 
-    /// Reads `key`, `created`, `since` or `attr.NAME`. A leading `-` reverses the order.
+    /// Parses `key`, `created`, `since` or `attr.NAME`. A leading `-` selects descending order.
+    /// - Throws: A validation error for any other text.
     public init(parsing text: String) throws(ActorError) {
         isDescending = text.hasPrefix("-")
         switch text.dropFirst(isDescending ? 1 : 0) {
@@ -51,10 +53,11 @@ public struct ActorSort: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// A property by which actors are counted. Its description is the name of the matching filter.
+/// A property by which to group actors in a count, as with `GROUP BY` in SQL. Its `description` is the name
+/// of the filter parameter for the same property.
 public enum ActorGrouping: Hashable, Sendable, CustomStringConvertible {
     case kind, status, step, errorType
-    /// The message of the error.
+    /// The message of the run's error.
     case error
     /// A search attribute. An actor with several values is counted once for each value.
     case attribute(String)
@@ -86,15 +89,16 @@ public enum ActorGrouping: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// A cursor into a sorted list of actors. Its text is the `next` member of a page.
+/// A pagination cursor for a sorted list of actors. Clients receive its `description` as the page's `next`
+/// member.
 package struct SearchPosition: Hashable, Comparable, Sendable, CustomStringConvertible {
-    /// The sort value, encoded so that bytes compare like values; empty if the list is sorted by key.
+    /// The value of the sort field, in an order-preserving byte encoding. Empty if the list is sorted by key.
     package var value: [UInt8]
     package var address: ActorAddress
 
     package init(value: [UInt8] = [], address: ActorAddress) { (self.value, self.address) = (value, address) }
 
-    /// Reads `KIND/KEY` or `HEX~KIND/KEY`.
+    /// Parses `KIND/KEY`, or `HEX~KIND/KEY` where `HEX` is the sort value in hexadecimal.
     package init?(_ text: String) {
         let head = text.utf8.prefix { $0 != UInt8(ascii: "/") && $0 != UInt8(ascii: "~") }
         let hasValue = text.utf8.dropFirst(head.count).first == UInt8(ascii: "~")
@@ -118,7 +122,7 @@ package struct SearchPosition: Hashable, Comparable, Sendable, CustomStringConve
 }
 
 extension StringProtocol {
-    /// The name in `attr.NAME`.
+    /// `NAME` if the string has the form `attr.NAME` with a valid name, and otherwise `nil`.
     fileprivate var attributeName: String? {
         let name = String(dropFirst(5))
         return hasPrefix("attr.") && AttributeCondition.isValid(name: name) ? name : nil

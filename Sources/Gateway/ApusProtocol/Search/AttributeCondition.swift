@@ -5,14 +5,14 @@ import ApusBase
 /// A filter combines its conditions with AND, except that `equal` conditions on the same attribute are
 /// combined with OR.
 public struct AttributeCondition: Hashable, Sendable {
-    /// The comparison of an actor's value with the value of the condition.
+    /// The operator that compares an actor's attribute value with the condition's value.
     public enum Comparison: String, CaseIterable, Sendable {
         case equal = "eq"
         case greater = "gt"
         case greaterOrEqual = "gte"
         case less = "lt"
         case lessOrEqual = "lte"
-        /// The actor's string begins with the value.
+        /// Matches string attributes that start with the condition's value.
         case prefix
     }
 
@@ -20,8 +20,10 @@ public struct AttributeCondition: Hashable, Sendable {
     public var name: String
     /// The comparison that the attribute must satisfy.
     public var comparison: Comparison
-    /// The value as text, which the node reads as the attribute's type. With `equal`, empty text also
-    /// matches actors that have no value, but a bulk command rejects it.
+    /// The value to compare with, which the node parses according to the attribute's type.
+    ///
+    /// With `equal`, an empty string also matches actors that have no value. Bulk commands reject an empty
+    /// string.
     public var text: String
 
     /// Creates a condition whose value is given as text.
@@ -32,7 +34,8 @@ public struct AttributeCondition: Hashable, Sendable {
     /// Returns whether `name` is a valid attribute name. The rules are the same as for kind names.
     package static func isValid(name: String) -> Bool { (try? ActorKind(name)) != nil }
 
-    /// Reads the parameter `attr.NAME` or `attr.NAME.COMPARISON`, without its `attr.`.
+    /// Parses a query parameter. `parameter` is the part of its name after `attr.`: `NAME` or
+    /// `NAME.COMPARISON`.
     init(parameter: Substring, text: String) throws(ActorError) {
         let pieces = parameter.split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false)
         let (name, field) = (String(pieces[0]), "attr.\(parameter.prefix(80))")
@@ -63,7 +66,7 @@ public struct AttributeCondition: Hashable, Sendable {
 }
 
 extension AttributeType {
-    /// Reads a value as users type it; nil if the text is not a value of this type.
+    /// Parses user input as a value of this type. Returns `nil` if the text is invalid.
     package func value(of text: String) -> AttributeValue? {
         let plain = text.trimmed
         let content: AttributeValue.Content? =
@@ -81,7 +84,7 @@ extension AttributeType {
 }
 
 extension AttributeValue.Content {
-    /// The text that `AttributeType.value(of:)` reads back.
+    /// The value as text, in the format that `AttributeType.value(of:)` parses.
     package var text: String {
         switch self {
         case .string(let text): text
@@ -103,7 +106,7 @@ extension AttributeValue {
 }
 
 extension AttributeRecord {
-    /// An object with a member for each attribute.
+    /// The attributes as a JSON object, keyed by name.
     package var json: JSONValue {
         let values: [JSONValue] = attributes.map {
             $0.isList ? .array($0.values.map(\.json)) : $0.values.first?.json ?? .null
@@ -113,7 +116,7 @@ extension AttributeRecord {
 }
 
 extension String {
-    /// The text without the white space at its ends.
+    /// The string without leading and trailing whitespace.
     var trimmed: String {
         var rest = drop(while: \.isWhitespace)
         while rest.last?.isWhitespace == true { rest.removeLast() }

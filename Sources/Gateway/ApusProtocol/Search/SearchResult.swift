@@ -1,6 +1,7 @@
 import ApusBase
 
-/// The result of an `ActorSearch` in some partitions. The results of different nodes can be merged.
+/// The result of running an `ActorSearch` on a subset of the partitions. Results from different nodes are
+/// merged to form the response.
 package struct SearchResult: Hashable, Sendable {
     package struct Hit: Hashable, Sendable {
         package var position: SearchPosition
@@ -38,14 +39,15 @@ package struct SearchResult: Hashable, Sendable {
     }
 
     private static let version: UInt8 = 1
-    /// The upper bound for decoded counts. It exceeds any real count, yet sums cannot overflow.
+    /// The largest count that decoding accepts. It exceeds any real count, and is small enough that summing
+    /// counts cannot overflow.
     private static let countMax = 1 << 48
 
     package var hits: [Hit] = []
     /// The position after which the next page begins; nil on the last page.
     package var nextPosition: SearchPosition?
     package var count = 0
-    /// The groups, keyed by one value for each grouping of the search.
+    /// The groups of a count. Each key has one value for each element of `ActorSearch.groupings`.
     package var groups: [[AttributeValue?]: Group] = [:]
     /// The number of actors whose attributes are not backfilled yet, if the search uses attributes.
     package var unindexedCount = 0
@@ -70,7 +72,8 @@ package struct SearchResult: Hashable, Sendable {
             searchedPartitions += result.searchedPartitions
             partitionCount = result.partitionCount
         }
-        // Stop at the earliest cursor, because that node's next page may sort before other nodes' hits.
+        // Drop hits after the earliest cursor of any node, because that node may have further hits that sort
+        // before them.
         nextPosition = results.compactMap(\.nextPosition).min(by: search.sort.precedes)
         if let nextPosition { hits.removeAll { search.sort.precedes(nextPosition, $0.position) } }
         hits.sort { search.sort.precedes($0.position, $1.position) }
@@ -81,7 +84,7 @@ package struct SearchResult: Hashable, Sendable {
 
     // MARK: Responses
 
-    /// The response to a request for a page.
+    /// Converts the result into a page for the `GET /actors` response.
     package func page(for search: ActorSearch) -> ActorPage {
         var page = ActorPage()
         page.actors = hits.map { ($0.position.address, $0.description) }
@@ -92,7 +95,7 @@ package struct SearchResult: Hashable, Sendable {
         return page
     }
 
-    /// The response to a request for counts, with the largest groups first.
+    /// Builds the `GET /actors/count` response, with the largest groups first.
     package func counts(for search: ActorSearch) -> Payload {
         let sorted = groups.sorted { first, second in
             guard first.value.count == second.value.count else {
@@ -118,7 +121,7 @@ package struct SearchResult: Hashable, Sendable {
         return Payload(encoding: document)
     }
 
-    // MARK: Between nodes
+    // MARK: Encoding for other nodes
 
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(capacity: 256)

@@ -4,10 +4,11 @@ import ApusBase
 public enum SearchTime: Hashable, Sendable {
     /// A fixed time, with a precision of one millisecond.
     case at(Timestamp)
-    /// A number of whole seconds before the node's current time.
+    /// The given duration before the node's current time, with a precision of one second.
     case ago(Duration)
 
-    /// Reads an age such as `2d`, a date, or an RFC 3339 time. A time without an offset is in UTC.
+    /// Parses an age such as `2d`, a date, or an RFC 3339 time. A time without an offset is in UTC. Returns
+    /// `nil` for any other text.
     public init?(_ text: String) {
         if let seconds = ActorFilter.seconds(ofAge: text) {
             self = .ago(.seconds(seconds))
@@ -21,7 +22,8 @@ public enum SearchTime: Hashable, Sendable {
     /// Parses a date or time into milliseconds since 1970.
     static func millis(of text: String) -> Int64? {
         if let millis = SQLDate.millis(from: text) { return millis }
-        // A URL turns the unescaped + of an offset into a space.
+        // Retry with `+` in place of the last space, because URL decoding turns the `+` of a time zone offset
+        // into a space.
         guard let space = text.lastIndex(of: " ") else { return nil }
         return SQLDate.millis(from: text.replacing(" ", with: "+", subrange: space..<text.endIndex))
     }

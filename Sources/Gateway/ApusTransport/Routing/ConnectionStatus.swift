@@ -1,4 +1,4 @@
-/// The state of a client's connection (A63).
+/// The state of a client's connection to a node or cluster.
 public enum ConnectionStatus: Hashable, Sendable {
     /// The client has not started to connect.
     case idle

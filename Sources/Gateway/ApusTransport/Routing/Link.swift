@@ -24,7 +24,7 @@ struct Link {
     var phase = Phase.connecting
     /// Whether the node is known to belong to the client's cluster, and may receive requests.
     var isTrusted = false
-    /// The ID that the node reported.
+    /// The remote node's ID, or `nil` until the node has reported it.
     var node: NodeID?
     /// Whether the node provides the routing map.
     var providesMap = false
@@ -32,7 +32,8 @@ struct Link {
     var mapRequest: UInt64?
     /// The earliest time for the next map request.
     var nextMapRequestAt: Duration?
-    /// The time until which the node is avoided, after it reported that it cannot serve.
+    /// The time until which no requests are routed to this connection, because its node reported that it
+    /// cannot serve them.
     var avoidUntil: Duration?
     var lastContactAt: Duration
     var pingedAt: Duration?

@@ -45,6 +45,7 @@ package struct NodeAddress: Hashable, Sendable, CustomStringConvertible {
     package var authority: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
     package var url: String { (isSecure ? "https://" : "http://") + authority }
 
-    /// The form that nodes advertise. A plain-text address has no scheme, as older releases expect.
+    /// The address as a node advertises it: a URL for TLS, and otherwise `HOST:PORT`, which older releases
+    /// expect.
     package var description: String { isSecure ? url : authority }
 }

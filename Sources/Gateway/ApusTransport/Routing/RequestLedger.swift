@@ -60,8 +60,8 @@ package struct RequestLedger {
     private var nextSequence: UInt64 = 1
     /// All requests up to this sequence number are complete or abandoned.
     package private(set) var acknowledgedSequence: UInt64 = 0
-    /// The sequenced requests in order. Completed entries are compacted when they outnumber the pending ones,
-    /// so one slow request cannot make the list grow without bound.
+    /// The requests that have a sequence number, in ascending order. Completed entries are removed once they
+    /// outnumber the pending requests, so that one slow request cannot make the list grow without bound.
     private(set) var sequencedRequests: [(id: UInt64, sequence: UInt64)] = []
     /// The index of the first pending entry in `sequencedRequests`.
     private var firstPendingIndex = 0
@@ -139,7 +139,8 @@ package struct RequestLedger {
         return id
     }
 
-    /// Counts a lost connection against its requests, and returns those that have reached `limit`.
+    /// Increments `connectionLosses` for each request on `link` that could have crashed the node. Returns the
+    /// IDs of the requests that have reached `limit`.
     mutating func recordDisconnect(of link: ClientLinkID, limit: Int) -> [UInt64] {
         let lost = pending.filter { $0.value.link == link && $0.value.frame.operation.mayCrashNode }.keys
         for id in lost { pending[id]?.connectionLosses += 1 }
@@ -165,7 +166,8 @@ extension ActorError {
 }
 
 extension RequestFrame.Operation {
-    /// Whether executing the operation could crash a node. Other operations are resent without a limit.
+    /// Whether executing the operation could crash a node. Only these operations have a limit on retries
+    /// after a lost connection.
     fileprivate var mayCrashNode: Bool {
         switch self {
         case .call, .create, .destroy: !isReadOnly

@@ -41,9 +41,10 @@ package struct RouteTable {
         for node in map.nodes { addresses[node.node] = usableAddress(node.address) }
     }
 
-    /// Merges the entry from a redirect. Unless `comparing` is false, it must be newer than the current one.
-    /// - Returns: `false` if the entry is stale or out of range, in which case the client must wait instead
-    ///   of following it.
+    /// Updates a partition's owner from a redirect. If `comparing` is true, the entry must be newer than the
+    /// cached entry.
+    /// - Returns: `false` if the entry is stale or out of range. The client must then delay its retry instead
+    ///   of following the redirect.
     mutating func mergeRedirect(_ entry: RoutingMap.Entry, at address: String, comparing: Bool = true) -> Bool
     {
         guard entry.partition.rawValue < entries.count,

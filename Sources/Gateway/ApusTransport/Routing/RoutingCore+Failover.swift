@@ -1,11 +1,10 @@
 import ApusBase
 import ApusProtocol
 
-/// Detects a failover from the routing map. Waiting for the connection to time out would take two probe
-/// intervals for an unresponsive node, and would never detect a partitioned node that still responds to
-/// pings.
+/// Failover detection based on the routing map. Connection timeouts alone are not enough: they take two probe
+/// intervals, and miss a node that is cut off from the cluster but still responds to the client's pings.
 extension RoutingCore {
-    /// Whether the connection leads to a node that the map does not show as up.
+    /// Whether the node at the other end of `link` is missing from the routing map's list of running nodes.
     func isDown(_ link: ClientLinkID) -> Bool {
         guard let node = links[link]?.node else { return false }
         return table?.members.contains(node) == false

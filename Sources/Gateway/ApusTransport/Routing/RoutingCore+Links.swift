@@ -51,7 +51,8 @@ extension RoutingCore {
         hasEverConnected = true
         let isSeed = seeds.contains(link.address)
         guard version >= ClientWire.firstVersionWithMaps else {
-            // An old node cannot report its cluster, so trust it only if the user configured it.
+            // A node with protocol version 1 cannot report its cluster ID, so trust it only if it is a
+            // configured seed.
             if isSeed { return trust(id, now, &effects) }
             return drop(id, retryAt: now + settings.backoff.maximum, now, &effects)
         }
@@ -92,7 +93,8 @@ extension RoutingCore {
             table?.merge(map)
         }
         let isNewVersion = before != table?.version
-        // A new connection's first map request is not a long poll, so an unchanged map needs no pause.
+        // Poll again immediately if the map changed, or if this connection was just opened to watch a slow
+        // request. Otherwise wait, to avoid a busy loop.
         links[id]?.nextMapRequestAt =
             isNewVersion || hasSlowRequest && !link.isTrusted ? now : now + settings.mapRetryDelay
         trust(id, now, &effects)
@@ -118,8 +120,8 @@ extension RoutingCore {
         ensureConnection(now, &effects)
     }
 
-    /// Whether to switch to this node's cluster. That requires a configured seed and no usable node of the
-    /// known cluster, which suggests that the cluster was recreated.
+    /// Whether to discard the cached map and adopt this node's cluster. True if the node is a configured seed
+    /// and no node of the known cluster is usable, which suggests that the cluster was recreated.
     private func shouldSwitchCluster(by link: Link, _ now: Duration) -> Bool {
         seeds.contains(link.address)
             && !links.values.contains { $0.node != nil && $0.isUsable(at: now) }
@@ -133,7 +135,8 @@ extension RoutingCore {
 
     // MARK: Routing map
 
-    /// Keeps one map long poll open, or several on different nodes while a request is slow.
+    /// Starts long polls for routing map changes as needed. One poll is normally open, and up to
+    /// `mapPollsMax` on different nodes while a request is slow.
     mutating func pollMap(_ now: Duration, _ effects: inout [Effect]) {
         guard table != nil else { return }
         let mapProviders = links.filter { $0.value.providesMap && $0.value.isUsable(at: now) }
@@ -223,7 +226,8 @@ extension RoutingCore {
     /// The time of the next `tick`, or `nil` if no timer is needed.
     package func nextTick(after now: Duration) -> Duration? {
         guard isActive else { return nil }
-        // Poll while requests are pending, instead of setting a timer for each deadline and delay.
+        // Tick at a fixed interval while requests are pending, instead of tracking each deadline and retry
+        // time.
         if !retryTimes.isEmpty { return now + settings.retryBackoff.minimum }
         if !ledger.pending.isEmpty { return now + .milliseconds(100) }
         var due: [Duration] = []

@@ -92,8 +92,11 @@ extension RoutingCore {
         }
     }
 
-    /// Returns the connection to the actor's owner and its epoch. If there is none, starts connecting to the
-    /// owner and returns another connection, whose node forwards the request.
+    /// Selects the connection for a request, preferring the actor's owner. If the owner is not connected,
+    /// starts connecting to it and selects another node, which forwards the request.
+    ///
+    /// The partition's epoch, which permits a redirect, is returned only for the owner and only if `follows`
+    /// is true.
     private mutating func selectLink(
         _ actor: ActorAddress, follows: Bool, avoiding avoided: ClientLinkID?, _ now: Duration,
         _ effects: inout [Effect]
@@ -182,14 +185,14 @@ extension RoutingCore {
                 return .later
             }
             return .follow
-        // The outcome is unknown or the actor has no owner. The sequence number makes a retry safe.
+        // Retry after a delay. Even if the request was executed, its sequence number prevents a duplicate.
         case "moved", "unavailable": return .later
         // Avoid this node only if it produced the error itself instead of relaying it from the owner.
         case "starting", "stopping":
             guard let node = links[link]?.node, let owner = table?.owner(of: actor)?.node, owner != node
             else { return avoidLink(link, now) }
             return .later
-        // Without another node to try, report the error to the user.
+        // Try another node if one is known. Otherwise, report the error to the caller.
         case "not_member": return knowsMultipleNodes ? avoidLink(link, now) : nil
         default: return nil
         }

@@ -1,8 +1,8 @@
 import ApusBase
 import ApusProtocol
 
-/// Streamed replies. A pending request always describes how to resume its stream: it holds the unused credit
-/// and the position of the last value.
+/// Streamed replies. A pending request's frame is kept up to date with the unused credit and the last value's
+/// position, so resending the frame resumes the stream.
 extension RoutingCore {
     /// Registers a request with a streamed reply, and sends it if a node is available.
     /// - Parameters:
@@ -23,7 +23,7 @@ extension RoutingCore {
         return id
     }
 
-    /// Allows the node to send more values.
+    /// Allows the node to send `credit` more values on stream `id`.
     package mutating func grant(_ credit: UInt64, to id: UInt64, _ effects: inout [Effect]) {
         guard let request = ledger.pending[id], let unused = request.frame.credit else { return }
         ledger.pending[id]?.frame.credit = unused + credit

@@ -18,15 +18,18 @@ package struct RoutingCore {
         package var connectTimeout: Duration = .seconds(10)
         /// The delay before trying another node in parallel while no connection is usable.
         package var staggerDelay: Duration = .milliseconds(500)
-        /// A silent connection is pinged after this long, and closed if it stays silent for as long again.
+        /// The time without incoming frames after which a connection is pinged. It is also the timeout for
+        /// the reply to that ping.
         package var heartbeat: Duration = .seconds(30)
-        /// Replaces `heartbeat` while requests are pending and another node is known.
+        /// A shorter `heartbeat`, used while a connection has pending requests and the client knows another
+        /// node to fail over to.
         package var probeInterval: Duration = .seconds(2)
         /// The delay between connection attempts to one address.
         package var backoff = Backoff(minimum: .milliseconds(250), maximum: .seconds(30))
         /// The delay before resending a request that no node could serve.
         package var retryBackoff = Backoff(minimum: .milliseconds(50), maximum: .seconds(1))
-        /// The number of redirects after which a request is forwarded instead.
+        /// The maximum number of redirects for one request. After that, the client asks the node to forward
+        /// the request.
         package var redirectsMax = 4
         /// The number of lost connections after which a mutating request fails. This keeps a request that
         /// crashes its node from crashing the whole cluster.
@@ -86,8 +89,8 @@ package struct RoutingCore {
     /// Whether any node has ever accepted this client.
     var hasEverConnected = false
     private var nextLink: UInt64 = 1
-    /// Whether stale redirects are ignored (A60). Only the simulator disables this, to show that it is
-    /// needed.
+    /// Whether a redirect is ignored unless it is newer than the cached map (A60). Only the simulator
+    /// disables this check, to verify that the check is necessary.
     package var comparesEpochs = true
     /// The random number generator. It is seeded so that simulations are deterministic.
     var random: SplitMix64
@@ -152,7 +155,8 @@ package struct RoutingCore {
 
     // MARK: Connections
 
-    /// All addresses, in the order in which they are tried.
+    /// The seed addresses followed by the addresses from the routing map, in the order in which they are
+    /// tried.
     package var addresses: [NodeAddress] {
         var all = seeds
         for node in (table?.addresses ?? [:]).sorted(by: { $0.key < $1.key }) where !all.contains(node.value)
@@ -167,8 +171,8 @@ package struct RoutingCore {
         links.values.lazy.filter { !$0.isTrusted && $0.phase != .leaving }.map(\.startedAt).max()
     }
 
-    /// While no connection is usable, connects to the address with the fewest failures. Further attempts
-    /// start every `staggerDelay`, because connecting to a dead machine only times out.
+    /// If no connection is usable, connects to the address with the fewest failures. Parallel attempts start
+    /// every `staggerDelay`, so that the client does not wait for an unreachable host to time out.
     mutating func ensureConnection(_ now: Duration, _ effects: inout [Effect]) {
         guard isActive, !links.values.contains(where: { $0.isUsable(at: now) }) else { return }
         if let latestAttemptStart, now - latestAttemptStart < settings.staggerDelay { return }
