@@ -5,8 +5,7 @@ import Testing
 private struct Mistake {
     let members: String
     let message: String
-    /// Whether the compiler's message explains the mistake by itself. If not, the troubleshooting page must
-    /// list the message.
+    /// Whether the compiler's message is self-explanatory. If not, the troubleshooting page must list it.
     var isClear: Bool = false
 
     static func inRun(_ body: String, _ message: String, isClear: Bool = false) -> Mistake {

@@ -106,8 +106,7 @@ private enum Shape: Codable {
     }
 }
 
-/// A decoder that never finishes by itself: it reads elements until an error occurs, and recurses without a
-/// limit.
+/// A type whose decoding is unbounded: it reads elements until an error occurs, and recurses without a limit.
 private struct Greedy: Codable {
     var numbers: [Int] = []
     var more: [Greedy] = []
