@@ -1,12 +1,12 @@
 import ApusBase
 import DequeModule
 
-/// The in-memory suffix of a partition's log. It has the marks of all records that may still be truncated
-/// and, on the owner, the bytes that followers may still need.
+/// The most recent part of a partition's log, kept in memory. It holds the `LogMark` of every record that may
+/// still be truncated. On the owner, it also holds the contents of records that followers may still need.
 package struct LogTail: Hashable, Sendable {
-    /// The record just before the suffix. It is committed.
+    /// The mark of the committed record that precedes the first record in memory.
     package private(set) var base: LogMark
-    /// The last record, or `base` if the suffix is empty.
+    /// The mark of the last record, or `base` if no records are in memory.
     package private(set) var end: LogMark
     private var records = Deque<LogRecord>()
     /// The start of each epoch, in ascending order. Some may precede `base`.
@@ -55,7 +55,7 @@ package struct LogTail: Hashable, Sendable {
         while let last = epochs.last, last.firstPosition > position { epochs.removeLast() }
     }
 
-    /// Releases the records up to `position`, which must be committed.
+    /// Removes the records up to and including `position` from memory. They must be committed.
     mutating func trim(through position: LogPosition) {
         while base.position < position, let first = records.popFirst() {
             byteCount -= first.bytes.count

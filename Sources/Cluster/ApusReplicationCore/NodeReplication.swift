@@ -25,12 +25,13 @@ package struct NodeReplication: Sendable {
     package let localInstance: NodeIncarnation
     package private(set) var replicas = ReplicaTable()
     private var partitions: [PartitionID] = []
-    /// A bit for each partition that has received an event in this round.
+    /// A bit set of the partitions that have received an event in this round.
     private var dirtyPartitions: [UInt64] = []
     /// A reusable buffer for one event's effects.
     private var effects: [ReplicaEffect] = []
     private var writes: [(partition: PartitionID, write: LogWrite)] = []
-    /// Each partition's last write ticket in this round, or 0 if it has not written.
+    /// The ticket (sequence number) of each partition's last journal write in this round, or 0 if the
+    /// partition has not written.
     private var tickets: [UInt64] = []
     private var actions: [(partition: PartitionID, effect: ReplicaEffect)] = []
     private var outbox: [(node: NodeID, groups: [ReplicationFrame.Group])] = []
@@ -52,8 +53,8 @@ package struct NodeReplication: Sendable {
         takeEffects(of: partition)
     }
 
-    /// Passes a tick or a link change to the replicas of the partitions that this process owns. Followers
-    /// ignore both, and visiting them would dominate an idle node's work.
+    /// Passes a tick or a link change to the replicas of the partitions that this process owns. Follower
+    /// replicas do not use these events, and skipping them saves most of an idle node's CPU time.
     package mutating func handleAll(_ event: ReplicaEvent, now: UInt64) {
         for partition in partitions where replicas.ownedEpoch(of: partition) != nil {
             handle(event, of: partition, now: now)
@@ -94,7 +95,7 @@ package struct NodeReplication: Sendable {
             round.batch = nextBatch
             nextBatch += 1
             swap(&round.writes, &writes)
-            // Consecutive rounds tend to have similar sizes.
+            // Reserve capacity for the next round, which is likely to have a similar size.
             writes.reserveCapacity(round.writes.count)
             batches.append((round.batch, written))
         }

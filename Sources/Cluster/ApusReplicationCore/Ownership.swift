@@ -1,6 +1,6 @@
 import ApusBase
 
-/// The additional state of a replica while it owns an epoch.
+/// The state that a replica keeps only while it is the partition's owner.
 package struct Ownership: Sendable {
     package let epoch: Epoch
     /// The end of the log when this process became the owner (R9).
@@ -10,14 +10,14 @@ package struct Ownership: Sendable {
     /// stays uncommitted while the in-sync set is smaller than `inSyncMin`.
     var isEpochStartReplicated = false
     package internal(set) var isServing = false
-    /// The incarnations whose addition to the in-sync set is pending. Commits wait for them until the
-    /// addition is known to have failed (R3). Two incarnations of one replica can be pending, and each is
-    /// rejected separately.
+    /// The learners that the owner has proposed adding to the in-sync set. Commits wait for them unless the
+    /// proposal is known to have failed (R3). They are tracked by incarnation, because a restarted replica
+    /// can have two pending proposals.
     package internal(set) var pendingAdds: [NodeIncarnation] = []
     /// The progress of the other in-sync replicas and of the learners, sorted by replica.
     package internal(set) var peers: [Progress] = []
-    /// The other members of the in-sync set. It is separate from the configuration, so that tests can violate
-    /// R2.
+    /// The in-sync replicas other than the owner. This is a copy of the list in the configuration, so that
+    /// tests can change it to violate R2.
     var inSync: [ReplicaID]
     var reads: [ReadRound] = []
     package var readCount: Int { reads.count }
@@ -39,7 +39,7 @@ package struct Ownership: Sendable {
     }
 }
 
-/// A member's response to the log check: whether its log is ahead of the owner's.
+/// An in-sync replica's response when a new owner asks where its log ends (R20).
 struct LogCheckResult: Sendable {
     var instance: NodeIncarnation
     var isAhead: Bool
@@ -57,16 +57,17 @@ package struct Progress: Sendable {
     }
 
     package let replica: ReplicaID
-    /// The incarnation that last responded. A request to add the replica names it (R8).
+    /// The replica's incarnation as of its last response. The owner includes it when proposing the replica
+    /// for the in-sync set (R8).
     package internal(set) var process: NodeIncarnation?
     /// The last position that the replica has acknowledged as synced.
     package internal(set) var match = LogPosition.zero
     var next: LogPosition
     var state = State.probe
-    /// The current probe number, which identifies responses to outdated probes.
+    /// A counter that is sent with each probe, so that responses to earlier probes can be ignored.
     var probeNumber: UInt64 = 0
-    /// Whether the replica has responded since probing started. Until then, no records are read or sent,
-    /// because it may be down for a long time.
+    /// Whether the replica has responded since probing started. Probes contain no records until it does, to
+    /// avoid wasting work on a replica that is down.
     var hasResponded = false
     /// The last position and the size of each unacknowledged append.
     var inFlight: [(end: LogPosition, bytes: Int)] = []

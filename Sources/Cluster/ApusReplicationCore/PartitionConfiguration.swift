@@ -11,12 +11,13 @@ package struct PartitionConfiguration: Hashable, Sendable {
     package var inSync: [ReplicaID]
     /// Replicas that are catching up.
     package var learners: [ReplicaID]
-    /// The replicas that the owner should drop or not add, because they are absent or surplus. It can change
-    /// without a new revision.
+    /// The replicas that are down, on a replaced disk, or no longer needed. The owner removes them from the
+    /// in-sync set and does not add them back. This list can change while `revision` stays the same.
     package var leavingReplicas: [ReplicaID]
-    /// The in-sync replicas whose node has registered another disk. They cannot respond.
+    /// The in-sync replicas that cannot respond because their node has replaced its disk.
     package var replacedReplicas: [ReplicaID]
-    /// The minimum size of the in-sync set for committing. It can change without a new revision.
+    /// The minimum number of in-sync replicas needed to commit. This cluster-wide setting can change while
+    /// `revision` stays the same.
     package var inSyncMin: Int
 
     package init(

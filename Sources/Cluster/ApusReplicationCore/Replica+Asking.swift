@@ -10,7 +10,8 @@ import ApusBase
 ///
 /// A process that has caught up during its current incarnation skips the check (`isLogKnownComplete`).
 extension Replica {
-    /// A position that no log contains. An append after it makes the receiver report where its log ends.
+    /// A position beyond the end of any log. The log check sends an append at this position, which forces a
+    /// `mismatch` reply that contains the receiver's log end.
     static let logCheckPosition = LogPosition(rawValue: 1 << 62)
     /// The probe number of the log check. Regular probes never use this number, so a late response to the
     /// check cannot be mistaken for a probe response.
@@ -22,7 +23,8 @@ extension Replica {
         return rules.contains(.logCheckBeforeEpoch) && !isLogKnownComplete
     }
 
-    /// Whether the check is unnecessary, or every other member has reported that its log is not ahead.
+    /// Whether every other in-sync replica has reported a log that is not ahead of the owner's. Also true if
+    /// no log check is needed.
     var noMemberIsAhead: Bool {
         guard isCheckingLogs, let owner else { return true }
         return owner.inSync.allSatisfy { owner.logCheckResults[$0]?.isAhead == false }
@@ -38,8 +40,8 @@ extension Replica {
             || owner.peers.contains { $0.replica == member && $0.needsSnapshot }
     }
 
-    /// Asks the members where their logs end, once the epoch is durable locally (R18). A receiver adopts the
-    /// epoch, so the previous owner cannot extend its log after it responds.
+    /// Asks the other in-sync replicas where their logs end, once the new epoch is durable on this node
+    /// (R18). Each receiver adopts the new epoch, so it accepts no more records from the previous owner.
     mutating func requestLogEnds(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard isCheckingLogs, let owner, durableEpoch >= owner.epoch, now >= owner.nextLogCheckAt else {
             return
@@ -72,7 +74,8 @@ extension Replica {
     /// sync with the same incarnation (R4).
     mutating func handOverIfBehind(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard isCheckingLogs, let owner, let configuration else { return }
-        // A member that has responded has nothing to acknowledge yet, so do not treat it as lagging.
+        // Reset the lag timer of replicas that have answered the log check. They have no records to
+        // acknowledge yet, so they must not be dropped as lagging.
         for index in owner.peers.indices where owner.logCheckResults[owner.peers[index].replica] != nil {
             self.owner?.peers[index].behindSince = now
         }
@@ -83,7 +86,8 @@ extension Replica {
         effects.append(.handOver(to: answer.instance, revision: configuration.revision))
     }
 
-    /// Discards a node's response after a link change, because it may have restarted with a different log.
+    /// Discards a node's log check result after its connection changes, because the node may have restarted
+    /// with a different log.
     mutating func discardLogCheckResult(of node: NodeID) {
         guard isCheckingLogs, let owner else { return }
         for member in owner.logCheckResults.keys where member.node == node {

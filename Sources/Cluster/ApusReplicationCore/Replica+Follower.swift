@@ -40,7 +40,8 @@ extension Replica {
             log.append(kept)
             freshCount += 1
         }
-        // The log ends at each new record, so the new records are a suffix, and normally the whole array.
+        // The newly appended records are always the last `freshCount` of the message. Avoid a copy in the
+        // usual case that all are new.
         let fresh =
             freshCount == append.records.count ? append.records : Array(append.records.suffix(freshCount))
         let last = append.records.last?.mark.position ?? append.previous.position
@@ -50,13 +51,14 @@ extension Replica {
             effects.append(
                 .send(.acknowledged(epoch: promisedEpoch, position: matchPosition), to: sender.node))
         } else {
-            // The previous acknowledgement may have been lost, so send it again.
+            // The append contained nothing new, so the last acknowledgement may have been lost. Reset
+            // `ackedPosition` to send it again.
             if fresh.isEmpty { ackedPosition = .zero }
             acknowledge(&effects)
         }
         commit(through: min(append.commitPosition, matchPosition), &effects)
-        // A commit position in the owner's own epoch covers all earlier commits, so this log is complete
-        // (R20).
+        // If this log matches up to a commit of the current epoch, it has all earlier commits too. This
+        // replica can then skip the log check if it becomes the owner (R20).
         if matchPosition >= append.commitPosition, log.epoch(at: append.commitPosition) == promisedEpoch {
             isLogKnownComplete = true
         }
@@ -77,8 +79,8 @@ extension Replica {
         return true
     }
 
-    /// Returns whether the log contains the record. Trimmed records are committed, so they match unless the
-    /// histories have diverged.
+    /// Returns whether the log contains the record with this mark. A record that was trimmed from memory
+    /// counts as present unless its epoch conflicts.
     private func containsRecord(_ mark: LogMark) -> Bool {
         mark.position <= log.base.position && !conflictsWithTrimmedLog(mark)
             || log.mark(at: mark.position) == mark

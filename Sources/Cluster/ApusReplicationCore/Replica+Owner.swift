@@ -28,8 +28,8 @@ extension Replica {
         effects.append(.lead(epoch, after: log.end))
     }
 
-    /// Applies a new revision within the owner's epoch. Pending additions are cleared, because requests for
-    /// an earlier revision can no longer succeed.
+    /// Applies a new configuration revision while this replica remains the owner. Clears `pendingAdds`,
+    /// because the control plane rejects requests made for an earlier revision.
     mutating func reconfigure(
         _ configuration: PartitionConfiguration, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
@@ -71,7 +71,8 @@ extension Replica {
     }
 
     mutating func append(_ records: [LogRecord], _ effects: inout [ReplicaEffect]) {
-        // The host appends only after `lead`, and has already numbered and chained the records.
+        // Accept records only after the `lead` effect has started the epoch. The host has already assigned
+        // their positions and hashes.
         guard owner?.hasStartedEpoch == true, !records.isEmpty else { return }
         for record in records { log.append(record) }
         write(.append(records), &effects)
@@ -81,14 +82,15 @@ extension Replica {
     /// The commit rule (R1): advances the commit position to the last record that this replica and all
     /// required replicas have synced. The owner starts serving when its epoch's first record is committed.
     mutating func advanceCommit(_ effects: inout [ReplicaEffect]) {
-        // This runs twice for each record, so it reads the fields of `owner` without copying the whole value.
+        // Read the fields of `owner` individually to avoid copying it, because this method runs twice per
+        // record.
         guard let start = owner?.start, let epoch = owner?.epoch else { return }
         let position = replicatedPosition
         if position > start { owner?.isEpochStartReplicated = true }
         let isServing = owner?.isServing == true
         guard position > commitPosition || !isServing else { return }
-        // Commit nothing while the in-sync set is too small. `isEpochStartReplicated` is still set, so that a
-        // learner can be added.
+        // Commit nothing while there are fewer than `inSyncMin` in-sync replicas. This check comes after
+        // setting `isEpochStartReplicated`, which must be true before a learner can join the set.
         guard (owner?.inSync.count ?? 0) + 1 >= configuration?.inSyncMin ?? 1 else { return }
         commit(through: position, &effects)
         if !isServing, commitPosition > start {
@@ -188,8 +190,8 @@ extension Replica {
         finish(reads, &effects)
     }
 
-    /// Stops reads from waiting for replicas that are no longer required, because such replicas cannot become
-    /// the next owner.
+    /// Stops waiting for read confirmations from replicas that have left the in-sync set, because they cannot
+    /// become the next owner.
     private mutating func releaseReads(_ effects: inout [ReplicaEffect]) {
         var reads = owner?.reads ?? []
         let required = owner?.requiredReplicas ?? []
@@ -244,9 +246,9 @@ extension Replica {
                     change: change)))
     }
 
-    /// Requests the removal of an absent or surplus member immediately, so that all partitions of a failed
-    /// node are handled in one round. Only the owner may do so, because it knows that its own disk has every
-    /// committed record (R4, R19).
+    /// Proposes removing an in-sync replica that is down or no longer needed. It does not wait for a lag
+    /// timeout, so all partitions of a failed node are handled in one round. Only the owner may propose this,
+    /// because it knows that its own disk has every committed record (R4, R19).
     private mutating func dropLeaving(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let owner, let configuration, configuration.epoch == owner.epoch, now >= owner.nextProposalAt,
             let member = configuration.inSync.first(where: {
@@ -264,7 +266,8 @@ extension Replica {
         for peer in owner.peers
         where configuration.inSync.contains(peer.replica) && mayRemoveMember(peer.replica, now) {
             let isStuck = peer.behindSince.map { now >= $0 &+ settings.shrinkAfterMicros } ?? false
-            // An idle partition has no writes, so also detect a member that blocks reads.
+            // Also drop a replica that does not answer read confirmations. On a partition without writes, it
+            // would never appear to lag.
             let blocksReads = owner.reads.contains {
                 now >= $0.requestedAt &+ settings.shrinkAfterMicros
                     && $0.awaitedReplicas.contains(peer.replica)
@@ -283,8 +286,8 @@ extension Replica {
                 return propose(.add(process), now, &effects)
             }
         }
-        // Until its first record is replicated, a new owner's commit position may be too low. A learner that
-        // has reached it could still lack committed records (R9).
+        // Add no learner until the epoch's first record is replicated. Before that, this owner's commit
+        // position may be too low, so a learner that has reached it could still lack committed records (R9).
         guard owner.isEpochStartReplicated || !rules.contains(.caughtUpPastStart) else { return }
         let needed =
             rules.contains(.caughtUpPastStart) ? max(commitPosition, owner.start.next) : commitPosition
@@ -326,7 +329,8 @@ extension Replica {
             instance.node == refused.node && instance.incarnation <= refused.incarnation
         }
         self.owner?.pendingAdds.removeAll(where: isOver)
-        // The rejected incarnation has ended. Request the addition again after a later one has responded.
+        // Forget the rejected incarnation and probe again, so that the replica is proposed again only after a
+        // new process has responded.
         for index in owner.peers.indices where owner.peers[index].process.map(isOver) ?? false {
             self.owner?.peers[index].process = nil
             self.owner?.peers[index].probeFromMatch()
@@ -336,8 +340,8 @@ extension Replica {
 }
 
 extension Progress {
-    /// Updates whether the replica is caught up, which means that it keeps reaching a recent end of the log
-    /// in time.
+    /// Updates `caughtUpSince`. The replica counts as caught up while it reaches each `catchUpTarget` within
+    /// `timeout`.
     mutating func updateCaughtUp(end: LogPosition, timeout: UInt64, _ now: UInt64) {
         if catchUpTarget.map({ match >= $0 }) ?? true {
             if catchUpTarget != nil, caughtUpSince == nil { caughtUpSince = now }
@@ -347,7 +351,7 @@ extension Progress {
         }
     }
 
-    /// Records an acknowledgement.
+    /// Records that the replica has acknowledged `position`. `end` is the end of the owner's log.
     mutating func advance(to position: LogPosition, end: LogPosition, _ now: UInt64) {
         if position > match {
             match = position
@@ -370,8 +374,8 @@ extension Progress {
                 return
             }
             state = .stream
-            // The replica's log matches, so it needs no snapshot. The records that appeared to be missing may
-            // have been in flight.
+            // The probe succeeded, so clear `needsSnapshot`. The replica may only have appeared too far
+            // behind because records were still in flight.
             needsSnapshot = false
         }
     }

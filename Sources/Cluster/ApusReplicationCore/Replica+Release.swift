@@ -7,7 +7,8 @@ import ApusBase
 /// acknowledgements. If the owner does not count the node as a replica, and no append has arrived in the
 /// meantime, the data is no longer needed.
 extension Replica {
-    /// Whether this node stores records of a partition of which it is not a replica.
+    /// Whether this node still stores the partition's records, although it is no longer an in-sync replica or
+    /// a learner.
     package var isSurplus: Bool {
         log.end.position > .zero && owner == nil && !isInstalling && pendingWrites.isEmpty
             && excludes(localInstance.node)
@@ -19,8 +20,8 @@ extension Replica {
         servingEpoch == epoch && excludes(node) && owner?.peers.contains { $0.replica.node == node } == false
     }
 
-    /// Returns whether the local data can be deleted after the owner of `epoch` has released it. The release
-    /// is void if the epoch has changed or an append has arrived since `releaseRequested`.
+    /// Returns whether the local data can be deleted now that the owner of `epoch` has permitted it. Returns
+    /// false if the epoch has changed or an append has arrived since `releaseRequested`.
     package func mayDelete(releasedIn epoch: Epoch) -> Bool {
         isSurplus && epoch == promisedEpoch && leader == nil
     }

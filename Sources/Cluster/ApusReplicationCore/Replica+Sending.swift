@@ -7,7 +7,7 @@ import ApusBase
 extension Replica {
     mutating func flush(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         requestLogEnds(now, &effects)
-        // Replication starts with the epoch's first record.
+        // Send no records until the epoch's first record has been appended.
         guard let count = owner?.peers.count, let start = owner?.start, log.end.position > start else {
             return
         }
@@ -15,7 +15,8 @@ extension Replica {
     }
 
     private mutating func sendPendingRecords(_ index: Int, _ now: UInt64, _ effects: inout [ReplicaEffect]) {
-        // The `Progress` is read in place, because `send` would otherwise copy its array.
+        // Do not bind the peer to a local variable, because `send` would then trigger a copy-on-write of its
+        // `inFlight` array.
         while owner?.peers[index].shouldSend(through: log.end.position, commitPosition, settings, now) == true
         {
             let mustProbe = owner?.peers[index].state == .probe
@@ -26,8 +27,8 @@ extension Replica {
         }
     }
 
-    /// Sends an empty append to check whether the logs match. It uses the mark before `next` if that is
-    /// known, and otherwise a mark that is still in memory.
+    /// Sends an empty append to check whether the replica's log matches the owner's. Probes at the record
+    /// before the peer's `next` position, or at a record still in memory if that mark is unknown.
     private mutating func sendProbe(_ index: Int, _ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let owner else { return }
         let peer = owner.peers[index]
@@ -115,8 +116,9 @@ extension Replica {
                 committed: commitPosition, records: records), index, now, &effects)
     }
 
-    /// Starts a snapshot for a replica that is damaged or too far behind. An in-sync replica must be dropped
-    /// first, because the snapshot may end before records that it has acknowledged.
+    /// Starts sending a snapshot to a replica that is damaged or too far behind. For an in-sync replica, only
+    /// sets `needsSnapshot` so that it is dropped from the set first: the snapshot may lack records that it
+    /// has acknowledged.
     private mutating func startSnapshot(_ index: Int, _ effects: inout [ReplicaEffect]) {
         guard let owner else { return }
         let peer = owner.peers[index]

@@ -70,8 +70,8 @@ package struct Replica: Sendable {
     /// The last epoch that this process has owned.
     var lastOwnedEpoch = Epoch(rawValue: 0)
     package internal(set) var isDamaged = false
-    /// Whether this process has observed that its log contains every committed record. The log stays complete
-    /// while the replica is in sync, so a takeover needs no log check (R20).
+    /// Whether this process has verified that its log contains every committed record. If so, it can become
+    /// the owner without first comparing logs with the other in-sync replicas (R20).
     package internal(set) var isLogKnownComplete = false
     /// Whether a snapshot is being installed. Appends are dropped meanwhile, and the owner resends them.
     package internal(set) var isInstalling = false
@@ -171,10 +171,10 @@ package struct Replica: Sendable {
         if new.epoch > promisedEpoch { adopt(new.epoch, &effects) }
     }
 
-    /// Takes ownership if the configuration grants it to this process.
+    /// Starts acting as the owner if the configuration assigns the partition to this process.
     ///
-    /// The epoch may already have been adopted, but is started only once (R5). The takeover waits while a
-    /// snapshot is being installed, and is not possible with a damaged log (R13).
+    /// Does nothing if this process has already owned the epoch (R5) or is installing a snapshot. Reports
+    /// damage instead if the log is damaged (R13).
     private mutating func beginIfGranted(_ now: UInt64, _ effects: inout [ReplicaEffect]) {
         guard let configuration, isGrantedToSelf(configuration), configuration.epoch >= promisedEpoch,
             configuration.epoch > lastOwnedEpoch, !isInstalling
@@ -276,7 +276,8 @@ package struct Replica: Sendable {
     private mutating func receive(
         _ message: ReplicaMessage, _ sender: NodeIncarnation, _ now: UInt64, _ effects: inout [ReplicaEffect]
     ) {
-        // Without a configuration, a new disk could accept an epoch that has already ended (R12).
+        // Ignore messages until the first configuration arrives. A replica with a new disk could otherwise
+        // accept records from an epoch that has already ended (R12).
         if case .none = configuration, rules.contains(.learnsEpochsFirst) { return }
         switch message {
         case .append(let append): receive(append, sender, &effects)

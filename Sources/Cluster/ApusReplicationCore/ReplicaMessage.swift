@@ -6,8 +6,8 @@ package enum ReplicaMessage: Hashable, Sendable {
     case append(Append)
     /// The sender's log matches the owner's and is synced up to `position` (R6).
     case acknowledged(epoch: Epoch, position: LogPosition)
-    /// The sender's log does not contain `Append.previous`. It ends at `end` and has these epochs, in
-    /// ascending order.
+    /// The sender's log does not contain `Append.previous`. `end` and `epochs` (in ascending order) describe
+    /// the sender's log, so that the owner can find where the two logs diverge.
     case mismatch(epoch: Epoch, probe: UInt64, end: LogPosition, epochs: [EpochStart])
     /// The sender's log is corrupt or conflicts with the owner's, and needs a snapshot.
     case damaged(epoch: Epoch)
@@ -46,13 +46,15 @@ package enum ReplicaEvent: Sendable {
     /// A new configuration. It must come from a map that is at least as new as this process's registration
     /// (R12).
     case configured(PartitionConfiguration)
-    /// The control plane has permanently rejected a change, because the incarnation that it names has ended.
+    /// The control plane has permanently rejected an in-sync set change, because the replica's process has
+    /// restarted or is down.
     case changeRefused(MembershipRequest)
-    /// The outcome of a requested change is unknown. It is conditional on the revision, so a retry is safe.
+    /// The outcome of a proposed in-sync set change is unknown. Retrying is safe, because the change applies
+    /// only to the revision that it names.
     case changeLost(MembershipRequest)
     /// The owner's next records, sealed and in order.
     case append([LogRecord])
-    /// Every write up to this ticket is on disk.
+    /// All `persist` effects up to and including this ticket number are synced to disk.
     case persisted(ticket: UInt64)
     case received(ReplicaMessage, from: NodeIncarnation)
     /// A connection to the node has opened or closed. Messages in flight may be lost.
@@ -74,7 +76,8 @@ package enum ReplicaEvent: Sendable {
     /// The store is deleting the local data by installing an empty snapshot. `snapshotInstalled` or
     /// `snapshotFailed` follows.
     case deletionStarted
-    /// Requests confirmation that this process still owns the partition, for a linearizable read.
+    /// Requests confirmation that this process still owns the partition, for a linearizable read. The value
+    /// is a read ID, which is returned in `readConfirmed` or `readLost`.
     case confirmRead(UInt64)
     /// Checks the timeouts.
     case tick
@@ -103,7 +106,8 @@ package enum ReplicaEffect: Hashable, Sendable {
     /// This process no longer owns the epoch. Its uncommitted records have an unknown outcome.
     case standDown(Epoch)
     case propose(MembershipRequest)
-    /// Propose a member whose log is ahead as the owner, conditional on `revision` (R20).
+    /// Propose transferring ownership to an in-sync replica whose log is ahead of this one (R20). The
+    /// proposal applies only if the partition is still at `revision`.
     case handOver(to: NodeIncarnation, revision: UInt64)
     case readLog(for: ReplicaID, after: LogPosition, bytesMax: Int)
     case sendSnapshot(to: ReplicaID)
@@ -113,8 +117,10 @@ package enum ReplicaEffect: Hashable, Sendable {
     /// Discard the received snapshot, which is no longer needed.
     case discardSnapshot
     case readConfirmed(UInt64)
-    /// Ownership could not be confirmed. The read must be retried, possibly on another node.
+    /// Ownership could not be confirmed for the read with this ID. The read must be retried, possibly on
+    /// another node.
     case readLost(UInt64)
-    /// The local log conflicts with the owner's in a way that a crash cannot explain, and must be rebuilt.
+    /// The local replica is corrupt or has diverged from the owner's committed log, and must be rebuilt from
+    /// a snapshot. Contains the reason.
     case damaged(String)
 }

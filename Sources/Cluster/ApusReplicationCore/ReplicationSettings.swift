@@ -4,10 +4,10 @@ package struct ReplicationSettings: Hashable, Sendable {
     package var shrinkAfterMicros: UInt64 = 1_500_000
     /// The delay before a change with an unknown outcome is requested again.
     package var proposeAgainAfterMicros: UInt64 = 100_000
-    /// How long a learner must stay caught up before the owner requests its addition.
+    /// How long a learner must stay caught up before the owner proposes adding it to the in-sync set.
     package var expandAfterMicros: UInt64 = 1_000_000
-    /// How long a new owner waits for a member during the log check (R20). It is long enough for a process to
-    /// restart.
+    /// How long a new owner waits for an in-sync replica to report where its log ends (R20). The default
+    /// allows that replica's process to restart.
     package var logCheckTimeoutMicros: UInt64 = 20_000_000
     /// How long the owner waits for an acknowledgement before it probes and retransmits.
     package var resendAfterMicros: UInt64 = 500_000
@@ -37,7 +37,7 @@ package struct ReplicationRules: OptionSet, Hashable, Sendable {
     package static let shrinkByControlPlane = Self(rawValue: 1 << 2)
     /// R3: Commits wait for a new member as soon as its addition is requested.
     package static let maximalInSync = Self(rawValue: 1 << 3)
-    /// R5: A restarted process needs a new grant.
+    /// R5: A restarted owner cannot resume its epoch, and must be assigned a new one.
     package static let oneIncarnationPerEpoch = Self(rawValue: 1 << 5)
     /// R6: A follower acknowledges records only after their fsync.
     package static let acknowledgeSynced = Self(rawValue: 1 << 6)
@@ -48,7 +48,7 @@ package struct ReplicationRules: OptionSet, Hashable, Sendable {
     package static let caughtUpPastStart = Self(rawValue: 1 << 9)
     /// R10: A follower acknowledges duplicate records only if the originals are synced.
     package static let syncBeforeDuplicateAck = Self(rawValue: 1 << 10)
-    /// R11: A grant is bound to an incarnation and its disk.
+    /// R11: Ownership is granted to a specific incarnation and disk, not only to a node ID.
     package static let grantBoundToStore = Self(rawValue: 1 << 11)
     /// R12: Acknowledgements from a different disk of the same node are ignored.
     package static let inSyncBoundToStore = Self(rawValue: 1 << 12)

@@ -156,14 +156,14 @@ struct MapCommands: Sendable {
             let sentence: String
             switch try make(try await map()) {
             case .done(let sentence):
-                // Without contact with a majority, the local map may be outdated, so it cannot prove that the
-                // change has already been made.
+                // The local map shows that no change is needed. Report success only if this node can reach a
+                // majority of the voters, because the map may otherwise be outdated.
                 guard await control.timeWithoutMajority() == nil else { throw .unknownOutcome }
                 return DoneDocument(message: sentence)
             case .propose(let made, let text): (command, sentence) = (made, text)
             }
-            // Find a leader with an empty proposal. The command itself is not retried, because the
-            // rejection of a second attempt would hide the success of the first.
+            // Wait for a leader by retrying an empty proposal, then send the command once. Retrying the
+            // command could report a rejection even though an earlier attempt succeeded.
             _ = try await control.proposeWithRetries([])
             let outcome: Outcome?
             do { outcome = try await control.propose([command]).first } catch { throw .unknownOutcome }

@@ -141,8 +141,8 @@ extension MemberDirectory {
 
     func endAttempt() { state.withLock { $0.isBusy = false } }
 
-    /// Creates the Raft log and the partition store. They are never recreated later, so the loss of either is
-    /// detected (R12).
+    /// Creates the Raft log and the partition store. Only a bootstrap or join creates them, so a later
+    /// startup can treat missing files as data loss (R12).
     func createStores(
         _ record: MembershipRecord, consensus: Raft.PersistentState
     ) throws(MembershipError) {
@@ -165,8 +165,8 @@ extension MemberDirectory {
             state.membership = membership
             state.authority = authority
         }
-        // A failure is harmless: the draft file is ignored once `member` exists, and the next startup retries
-        // the removal.
+        // Ignore a failure to delete the draft file. It has no effect once the `member` file exists, and the
+        // next startup deletes it.
         try? files.removeDraft()
     }
 }

@@ -3,10 +3,10 @@ import Synchronization
 
 /// Renewing certificates and sharing the authority. These methods block on disk I/O.
 extension MemberDirectory {
-    /// Issues a member's next certificate, and first extends the authority's certificate if that is due. The
-    /// caller must have authenticated `node` with its current certificate.
+    /// Issues a renewed certificate for `node`. First renews the authority's own certificate if it is due.
+    /// The caller must have authenticated `node` with its current certificate.
     ///
-    /// - Returns: The new certificate and the authority's, or nil if this node lacks the authority's key.
+    /// - Returns: The node's and the authority's certificates, or nil if this node lacks the authority's key.
     package func renewCertificate(
         of node: NodeID, _ request: CertificateRequest, at now: Timestamp
     ) throws(CertificateError) -> (certificate: Certificate, authority: Certificate)? {

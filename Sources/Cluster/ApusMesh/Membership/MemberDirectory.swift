@@ -64,7 +64,7 @@ package final class MemberDirectory: Sendable {
     /// `creating`, so that their loss is detected.
     package var consensusDirectory: String { MemberFiles(path).controlPath }
 
-    /// The configuration for opening the member's `PartitionStore`, together with `lock`.
+    /// The configuration to pass to `PartitionStore.open`, or nil if the node is not a member.
     package var storeConfiguration: StoreConfiguration? {
         membership.map { StoreConfiguration(directory: path, member: $0.storeIdentity) }
     }
@@ -105,8 +105,8 @@ package final class MemberDirectory: Sendable {
 
     var tokens: JoinTokenTable { state.withLock { $0.tokens } }
 
-    /// The cluster's certificate authority, or nil if this node lacks its key. A key file that an operator
-    /// has added is loaded on access, because restarting the node could leave the cluster without a majority.
+    /// The cluster's certificate authority, or nil if this node lacks its key. Each access checks for a key
+    /// file that an operator has added. This avoids a restart, which could cost the cluster its majority.
     var authority: ClusterAuthority? {
         state.withLock { state in
             let files = MemberFiles(path)

@@ -36,7 +36,7 @@ package struct Peer: Hashable, Sendable {
 package struct MembershipRecord: Hashable, Sendable {
     /// How the node became a member.
     package enum Origin: UInt8, CaseIterable, Sendable {
-        /// The node bootstrapped the cluster, and admits other nodes.
+        /// The node bootstrapped the cluster and created its certificate authority.
         case founded = 1
         case joined = 2
     }

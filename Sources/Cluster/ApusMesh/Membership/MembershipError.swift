@@ -19,11 +19,11 @@ package enum MembershipError: Error, Sendable, CustomStringConvertible {
     /// A newer version of this program wrote the file.
     case newerFormat(path: String, found: UInt64, newest: UInt64)
     case file(operation: String, path: String, reason: String)
-    /// The seed rejected the request. Contains the seed's message.
+    /// The seed (the member contacted to join) rejected the join request. Contains the error message.
     case refused(String)
-    /// The seed is unreachable or sent a malformed response.
+    /// The member at this address is unreachable or sent a malformed join response.
     case seed(String, reason: String)
-    /// The seed is temporarily unable to admit nodes.
+    /// The member at this address is temporarily unable to admit nodes.
     case unavailable(String, reason: String)
     case certificate(CertificateError)
     case store(StoreError)

@@ -25,7 +25,7 @@ final class CiphertextQueue {
         unreadRange = unreadRange.lowerBound..<unreadRange.upperBound + more.count
     }
 
-    /// Moves as many of the oldest bytes as fit into `target`, and returns their number.
+    /// Moves as many unread bytes as fit into `target`, and returns the number of bytes moved.
     func take(into target: UnsafeMutableRawBufferPointer) -> Int {
         let taken = UnsafeRawBufferPointer(rebasing: bytes.prefix(target.count))
         target.copyMemory(from: taken)

@@ -27,7 +27,7 @@ package struct MeshConfiguration: Sendable {
     }
 }
 
-/// Why a mesh cannot start.
+/// An error in starting or configuring a `MeshTransport`.
 package enum MeshTransportError: Error, Hashable, Sendable, CustomStringConvertible {
     case credentials(CertificateError)
     /// The certificate's node or cluster does not match the configuration.

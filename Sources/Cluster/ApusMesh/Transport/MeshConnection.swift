@@ -45,7 +45,7 @@ final class MeshConnection {
         socket?.dial(address, from: source)
     }
 
-    /// Accepts a listener's next connection.
+    /// Accepts the listener's next pending connection, and returns whether it succeeded.
     func accept(from listener: UnsafeMutablePointer<uv_stream_t>) -> Bool {
         socket?.accept(from: listener) ?? false
     }
@@ -95,8 +95,8 @@ final class MeshConnection {
     /// Whether the socket can accept a write now.
     var canWrite: Bool { state == .open && socket?.canWrite == true }
 
-    /// Writes `bytes`, and returns whether the socket accepted all of them. Otherwise the rest is buffered,
-    /// and `linkWrote` is called when it has been written. On an error, the connection closes instead.
+    /// Writes `bytes`, and returns true if the socket accepted all of them immediately. After a partial
+    /// write, buffers the rest and later calls `linkWrote`. After an error, closes the connection.
     func write(_ bytes: UnsafeRawBufferPointer) -> Bool {
         guard let session else { return send(bytes, plainBytes: bytes.count) }
         guard session.write(bytes) else {
@@ -199,7 +199,8 @@ extension MeshConnection: TCPSocketOwner {
         let plainBytes = unsentPlainBytes
         unsentPlainBytes = 0
         if let session { sendOutput(of: session, plainBytes: 0) }
-        // Report the write even if it had no plaintext, because frames may be waiting for it.
+        // Notify the transport even if only TLS protocol data was written, because queued frames may be
+        // waiting for the socket to become writable.
         transport?.linkWrote(id, plainBytes)
     }
 

@@ -1,7 +1,8 @@
 import ApusClusterCore
 import CApusLibUV
 
-/// Forwards libuv's callbacks to the actor. They already run on its executor's thread.
+/// Forwards libuv's callbacks to the actor synchronously, which is safe because they run on the actor's event
+/// loop thread.
 extension MeshTransport {
     nonisolated func linkConnected(_ id: LinkID) { assumeIsolated { $0.handle(.connected(id)) } }
 

@@ -107,7 +107,8 @@ package actor MeshTransport {
     /// Updates a node's store and incarnation from the partition map.
     package func updatePeer(_ node: NodeID, _ record: PeerDirectory.Record) { handle(.learn(node, record)) }
 
-    /// Sets the cluster's members. Former members are rejected from now on.
+    /// Sets the cluster's members. `issued` is the highest node ID assigned so far. Non-members with an ID up
+    /// to `issued` have been removed, and are rejected.
     package func update(members: [NodeID], issued: NodeID) { handle(.members(members, issued: issued)) }
 
     /// Adopts the incarnation that the control plane has issued, and reconnects so that every peer learns it
@@ -276,7 +277,8 @@ package actor MeshTransport {
             deadlineTimer
             ?? LoopTimer(on: loop.thread) { [self] in
                 assumeIsolated { transport in
-                    // libuv's cached time lags, so the timer can fire early. The tick then only rearms it.
+                    // Clear `armedDeadline` so that the timer is set again if it fired early, which can
+                    // happen because libuv caches the current time.
                     transport.armedDeadline = nil
                     transport.handle(.tick)
                 }

@@ -18,7 +18,7 @@ package struct SnapshotHeader: Hashable, Sendable {
     package var epoch: Epoch
     /// The last record that the snapshot includes. The log continues after it.
     package var mark: LogMark
-    /// The partition time of the last record, in microseconds since 1970.
+    /// The timestamp of the last included record, in microseconds since 1970.
     package var time: UInt64
     /// The start of each epoch, in ascending order. The last is the epoch of `mark`.
     package var epochs: [EpochStart]

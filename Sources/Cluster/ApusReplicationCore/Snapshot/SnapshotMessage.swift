@@ -1,6 +1,6 @@
 import ApusBase
 
-/// A message from the sender of a snapshot to its receiver. Each has its own frame.
+/// A message from the sender of a snapshot to its receiver. Each message is sent in a separate frame.
 ///
 /// Layout: `version u8 | kind u8 | body`.
 package enum SnapshotMessage: Hashable, Sendable {
@@ -75,7 +75,7 @@ package enum SnapshotMessage: Hashable, Sendable {
     }
 }
 
-/// A response from the receiver of a snapshot. Each has its own frame.
+/// A response from the receiver of a snapshot. Each response is sent in a separate frame.
 ///
 /// Layout: `version u8 | kind u8 | partition varint | id u64 | body`.
 package struct SnapshotReply: Hashable, Sendable {

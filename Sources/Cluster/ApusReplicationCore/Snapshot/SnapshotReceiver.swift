@@ -84,7 +84,8 @@ package struct SnapshotReceiver: Hashable, Sendable {
         switch message {
         case .offer: return [replyEffect(.accepted(next: nextChunkIndex))]
         case .chunk(_, _, let chunk):
-            // Ignore out-of-order chunks from around a reconnection. The sender resends any that are missing.
+            // Ignore chunks that arrive out of order, which can happen after a reconnection. The sender
+            // resends any that are missing.
             guard chunk.index == nextChunkIndex, !isInstalling else { return [] }
             nextChunkIndex += 1
             return [.write(chunk)]

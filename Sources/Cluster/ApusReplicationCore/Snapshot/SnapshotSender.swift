@@ -99,8 +99,8 @@ package struct SnapshotSender: Hashable, Sendable {
         }
     }
 
-    /// Sends a chunk if it is the next in order. Other chunks come from reads that started before a
-    /// reconnection.
+    /// Sends a chunk that has been read, if it is the next in order. Otherwise discards it, because its read
+    /// started before the transfer was resumed.
     private mutating func handleChunkRead(_ chunk: SnapshotChunk) -> [Effect] {
         readsInFlight = max(0, readsInFlight - 1)
         guard phase == .streaming, chunk.index == nextToSend else { return fillWindow() }

@@ -56,8 +56,8 @@ package struct Certificate: Hashable, Sendable {
         guard isSigned(by: authority) else { throw .wrongAuthority }
     }
 
-    /// The time at which renewal is due. It is the later of two times: when two thirds of the validity period
-    /// have passed, and when a third of `ClusterAuthority.validity` remains.
+    /// The time at which the certificate should be renewed. This is when a third of its validity period
+    /// remains, but at most `ClusterAuthority.validity / 3` before it expires.
     package var renewAt: Timestamp {
         let span = notAfter.since(notBefore)
         return notBefore + max(span * 2 / 3, span - ClusterAuthority.validity / 3)

@@ -21,7 +21,8 @@ package struct ClusterAuthority: Sendable {
     /// Returns an authority with the same name and key and a later expiry.
     ///
     /// The old and new certificates validate the same node certificates, so members can switch one at a time.
-    /// The start date does not advance, so a fast clock on this node cannot lock others out.
+    /// The start date does not advance, so other nodes accept the new certificate even if this node's clock
+    /// is ahead.
     package func extended(at now: Timestamp) throws(CertificateError) -> ClusterAuthority {
         try ClusterAuthority(
             cluster: cluster, key: key, at: certificate.notBefore,
@@ -82,7 +83,7 @@ package struct ClusterAuthority: Sendable {
     /// Writes `authority.key` (mode 600) and `authority.pem` into the directory.
     package func save(in directory: String) throws(CertificateError) {
         guard let secret = key.pem else { throw .takeOpenSSLError("writing the authority's key") }
-        // The key is written last, because its presence implies that the certificate exists.
+        // Write the key last, because readers assume that the certificate exists if the key file does.
         try CredentialFile.replace(directory + "/authority.pem", with: certificate.pem, .open)
         try CredentialFile.replace(directory + "/authority.key", with: secret, .secret)
     }

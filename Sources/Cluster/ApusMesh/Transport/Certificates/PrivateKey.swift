@@ -12,7 +12,7 @@ package final class PrivateKey: @unchecked Sendable, CustomStringConvertible, Cu
         handle = made
     }
 
-    /// Reads a key that is not encrypted.
+    /// Parses an unencrypted private key in PEM format.
     package init(pem: [UInt8]) throws(CertificateError) {
         guard let read = MemoryBIO.read(pem, { apus_read_private_key($0) }) else {
             ERR_clear_error()

@@ -10,8 +10,8 @@ package final class EventLoop: SerialExecutor, Sendable {
     /// Starts the thread. `top -H` shows the first 15 bytes of `name`.
     package convenience init(name: String = "mesh") { self.init(name: name) { _ in } }
 
-    /// Starts the thread with an exit callback. `whenEnded` is called on the thread just before it exits,
-    /// with the result of `uv_loop_close`, which is zero if every handle was closed.
+    /// Starts the thread. Just before the thread exits, it calls `whenEnded` with the result of
+    /// `uv_loop_close`, which is zero if every handle was closed.
     init(name: String, whenEnded: @escaping @Sendable (CInt) -> Void) {
         thread = LoopThread(name: name, whenEnded: whenEnded)
         thread.start(for: self)

@@ -49,7 +49,8 @@ final class HostLookup {
                 lookUp.completion(addresses.isEmpty ? .failure(UVError(status)) : .success(addresses))
             }, address.host, String(address.port), &hints)
         guard code < 0 else { return }
-        // The callback will not run, so release its reference here.
+        // The lookup did not start, so its callback will never run. Release the reference that was retained
+        // for it.
         Unmanaged.passUnretained(lookUp).release()
         whenDone(.failure(UVError(code)))
     }

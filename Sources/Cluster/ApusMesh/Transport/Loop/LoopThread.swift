@@ -38,7 +38,7 @@ package final class LoopThread: @unchecked Sendable {
     private weak var owner: EventLoop?
     private var work: [Work] = []
     private var endOfRoundWork: [Work] = []
-    /// An empty array whose capacity is reused in each round.
+    /// An empty array that replaces a work list while the list runs, to avoid an allocation in each round.
     private var reusableBuffer: [Work] = []
     /// The maximum number of job rounds between polls, so that jobs that enqueue more jobs cannot starve I/O.
     private static let roundsMax = 16
@@ -64,8 +64,8 @@ package final class LoopThread: @unchecked Sendable {
         idleHandle.deallocate()
     }
 
-    /// Creates the loop and starts the thread, which retains this object. `owner` is held weakly: once it is
-    /// deallocated, no actor remains that could submit a job.
+    /// Creates the libuv loop and starts the thread, which retains this object. `owner` is held weakly, so
+    /// that it can be deallocated and stop the thread when no actor uses it.
     func start(for owner: EventLoop) {
         self.owner = owner
         let result = uv_loop_init(loop)

@@ -19,8 +19,8 @@ package final class LoopTimer {
 
     deinit { handle.deallocate() }
 
-    /// Starts the timer. Periodic timers are aligned to multiples of their period, so an idle thread wakes
-    /// once for all of them. A wake-up costs more than most callbacks.
+    /// Starts the timer. Periodic timers fire at multiples of their period, so that timers with the same
+    /// period share one thread wake-up, which costs more than most callbacks.
     package func start(after delay: Duration, every period: Duration? = nil) {
         self.period = period.map { max(1, Self.millis($0)) }
         arm(after: Self.millis(delay))

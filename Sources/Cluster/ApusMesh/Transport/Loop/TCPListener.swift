@@ -3,7 +3,7 @@ import CApusLibUV
 
 /// The delegate of a `TCPListener`. It is called on the loop's thread.
 package protocol TCPListenerOwner: AnyObject {
-    /// A connection waits to be accepted.
+    /// Called when an incoming connection is ready to be accepted.
     func connectionArrived(at listener: TCPListener, on stream: UnsafeMutablePointer<uv_stream_t>)
     /// libuv has released the listener after `close`.
     func listenerClosed()

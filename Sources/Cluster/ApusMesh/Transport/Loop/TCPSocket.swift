@@ -84,7 +84,8 @@ package final class TCPSocket {
             }
         }
         guard code < 0 else { return }
-        // The callback will not run, so release its reference here.
+        // The connection attempt did not start, so its callback will never run. Release the reference that
+        // was retained for it.
         Unmanaged.passUnretained(self).release()
         request.deallocate()
         fail(UVError(code).connectFailureMessage)
@@ -99,7 +100,7 @@ package final class TCPSocket {
         owner?.socketConnected()
     }
 
-    /// Accepts a listener's next connection.
+    /// Accepts the listener's next pending connection, and returns whether it succeeded.
     package func accept(from listener: UnsafeMutablePointer<uv_stream_t>) -> Bool {
         uv_accept(listener, stream) == 0
     }
@@ -165,8 +166,8 @@ package final class TCPSocket {
     /// Whether a buffered write is pending. `socketWrote` reports its completion.
     package var isWriting: Bool { pendingWrite != nil }
 
-    /// Writes `bytes`, and returns whether the socket accepted all of them. Otherwise the rest is buffered,
-    /// and `socketWrote` is called when it has been written. On an error, `socketFailed` is called instead.
+    /// Writes `bytes`, and returns true if the socket accepted all of them immediately. After a partial
+    /// write, buffers the rest and later calls `socketWrote`. After an error, calls `socketFailed`.
     package func write(_ bytes: UnsafeRawBufferPointer) -> Bool {
         var buffer = uv_buf_init(
             UnsafeMutablePointer(mutating: bytes.baseAddress?.assumingMemoryBound(to: CChar.self)),
@@ -215,7 +216,8 @@ package final class TCPSocket {
     package func close() {
         guard !isClosing else { return }
         isClosing = true
-        // The dial failed or timed out, so try the host's next address next time.
+        // If `hostName` is still set, the connection was never established. Make the next attempt use another
+        // of the host's addresses.
         if let hostName { thread.addressRotation.recordFailure(hostName) }
         uv_close(apus_handle(handle)) { TCPSocket.releaseAfterClose($0?.pointee.data) }
     }

@@ -25,7 +25,8 @@ final class WriteRequest {
             Unmanaged<WriteRequest>.fromOpaque(data).takeRetainedValue().complete(status)
         }
         guard code < 0 else { return }
-        // The callback will not run, so release its reference here.
+        // The write did not start, so its callback will never run. Release the reference that was retained
+        // for it.
         Unmanaged.passUnretained(self).release()
         complete(code)
     }

@@ -32,7 +32,8 @@ enum TLSFailure {
         }
     }
 
-    /// Describes known reasons: alerts from the peer (RFC 8446, section 6), and a peer that does not use TLS.
+    /// Returns a message for a common OpenSSL reason code, such as a TLS alert from the peer (RFC 8446,
+    /// section 6). Returns nil for other codes.
     private static func knownErrorMessage(_ reason: Int32) -> String? {
         switch reason {
         case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
