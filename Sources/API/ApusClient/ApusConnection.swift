@@ -24,10 +24,10 @@ public final class ApusConnection: Sendable {
         var scratch: [UInt8] = []
     }
 
-    /// An open connection.
+    /// An open WebSocket to one node.
     struct Socket {
         let channel: any Channel
-        /// Masked frames that the event loop will write at its next turn.
+        /// Encoded frames that the next `flush()` writes to the channel.
         var output = ByteBuffer()
     }
 
@@ -99,7 +99,7 @@ public final class ApusConnection: Sendable {
     /// The current connection status.
     public var status: ConnectionStatus { state.withLock { $0.core.status } }
 
-    /// The current status and each later one. The stream ends after `closed`.
+    /// A stream that yields the current status and then every change. It ends after `closed`.
     public var statuses: AsyncStream<ConnectionStatus> {
         AsyncStream(bufferingPolicy: .bufferingNewest(16)) { continuation in
             let id = state.withLock { state in

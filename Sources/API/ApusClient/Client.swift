@@ -48,7 +48,7 @@ public final class Client<R: Registry>: Sendable {
         connection = try ApusConnection(nodes: nodes, configuration: configuration, logger: logger)
     }
 
-    /// Returns the kind that a registry property names.
+    /// Returns a reference to the kind that a registry property declares, such as `client.counter`.
     public subscript<Definition: DurableActor>(
         dynamicMember path: KeyPath<R, Definition>
     ) -> KindReference<Definition> {
@@ -78,7 +78,7 @@ public struct KindReference<Definition: DurableActor>: Sendable {
         ActorReference(kind, ActorKey(unchecked: key), connection)
     }
 
-    /// Returns a reference to the actor whose key consists of the parts of these values.
+    /// Returns a reference to an actor. Its key is formed by concatenating the key parts of the arguments.
     @_disfavoredOverload
     public func callAsFunction(_ key: any ActorKeyConvertible...) -> ActorReference<Definition> {
         ActorReference(kind, ActorKey(joining: key), connection)

@@ -28,9 +28,10 @@ public struct ClientConfiguration: Sendable {
     public var heartbeat: Duration = .seconds(30)
     /// The ping interval that replaces `heartbeat` while requests are pending and another node is available.
     public var probe: Duration = .seconds(2)
-    /// The maximum number of connections. Requests for other nodes are forwarded.
+    /// The maximum number of nodes to connect to. Requests for any other node are forwarded by a connected
+    /// node.
     public var connectionsMax = 64
-    /// The idle time after which a connection is closed, unless it is the last one.
+    /// The idle time after which a connection to a node is closed. One connection always stays open.
     public var idle: Duration = .seconds(60)
 
     /// Creates the default configuration.

@@ -31,7 +31,7 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
         Task { [follower] in await follower.leave() }
     }
 
-    /// The ID under which the actor knows this connection.
+    /// The connection's ID, which equals `ActorConnection.id` in the actor.
     public var id: ConnectionID { follower.inbox.identity.id }
     /// The user that the actor assigned to this connection.
     public var user: String { follower.inbox.identity.user }
@@ -41,7 +41,8 @@ public final class ClientConnection<Definition: DurableActor>: Sendable {
         Self.decodePresence(follower.inbox.presence)
     }
 
-    /// The current presence, and then the presence after each change. A slow reader skips to the latest.
+    /// A sequence that yields the current presence and then every change. A slow reader receives only the
+    /// latest value.
     public var presenceUpdates:
         some AsyncSequence<[String: Definition.ConnectionPresence], any Error> & Sendable
     {

@@ -4,7 +4,8 @@ import ApusProtocol
 import ApusTransport
 import Synchronization
 
-/// Sorts the values of a connection into one sequence for each event and signal, and tracks presence.
+/// Routes the messages of an actor connection to a separate async sequence for each event and signal name,
+/// and tracks presence.
 final class ConnectionInbox: Sendable {
     enum Topic: Hashable {
         case event(String)
@@ -25,7 +26,7 @@ final class ConnectionInbox: Sendable {
     private struct State {
         var identity = (id: ConnectionID(rawValue: 0), user: "")
         var readers: [Topic: [Values.Continuation]] = [:]
-        /// The sequences that have values and no reader yet.
+        /// Buffered values of topics that have no reader yet. A topic's first reader receives them.
         var unclaimedValues: [Topic: Values] = [:]
         var presenceReaders: [PresenceUpdates.Continuation] = []
         var presence: [ExactString: Payload] = [:]
@@ -134,7 +135,7 @@ final class ConnectionInbox: Sendable {
         publish(Item(), to: .opened, &state)
     }
 
-    /// Ends all sequences after their buffered values.
+    /// Ends all sequences. Readers still receive the values that are already buffered.
     func finish(throwing error: (any Error)?) {
         state.withLock { state in
             state.termination = .some(error)

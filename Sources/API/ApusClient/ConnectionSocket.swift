@@ -139,8 +139,8 @@ final class ConnectionSocket: ChannelInboundHandler {
         }
     }
 
-    /// Decodes the message. Nil closes the connection, so that the client reconnects. An unreadable response
-    /// instead fails only its own request, because resending would produce the same response.
+    /// Decodes the buffered message, or returns nil if the connection must be closed. An undecodable response
+    /// becomes an error frame for its request, because reconnecting and resending would fail again.
     private func decodeMessage() -> ServerFrame? {
         do throws(FrameError) { return try ServerFrame.decode(message) } catch {
             return ServerFrame.errorFrame(for: message, error)

@@ -1,4 +1,4 @@
-// Types of the client's API that internal modules declare.
+// Re-exports the types from internal modules that appear in the client's public API.
 @_exported import struct ApusBase.ActorAddress
 @_exported import struct ApusBase.ActorKind
 @_exported import struct ApusProtocol.ActorFilter

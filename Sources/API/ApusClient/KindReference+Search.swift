@@ -5,7 +5,7 @@ import Foundation
 
 /// One page of the actors that match a filter.
 public struct SearchPage<State: Decodable & Sendable>: Sendable {
-    /// An actor as it was when the page was read.
+    /// A snapshot of one matching actor.
     public struct Actor: Sendable {
         /// The actor's key.
         public var key: ActorKey

@@ -116,7 +116,7 @@ extension ApusConnection {
                 try? JSONDecoder().decode(ErrorResponseBody.self, from: Data($0.body))
             }?.error
             if let error, !error.isTransient { throw error }
-            // A proxy returns 5xx if its node is unavailable, so only those statuses are retried.
+            // Retry a proxy's 5xx response, which means that the node is unavailable. Fail on other statuses.
             if let reply, error == nil, reply.status < 500 { throw ClientError.unexpectedReply }
             guard ContinuousClock.now < deadline else { throw error ?? ClientError.timedOut }
             tries += 1

@@ -1,9 +1,10 @@
 import ApusProtocol
 import Synchronization
 
-/// Gets the token of one socket from the application, and renews it before it expires.
+/// Obtains a socket's access token from `accessTokenProvider`, and renews it before it expires.
 ///
-/// If a renewal fails, the node closes the socket at the expiry and the client reconnects with a new token.
+/// If a renewal fails, the node closes the socket when the token expires, and the client reconnects with a
+/// new token.
 final class LinkToken: Sendable {
     private struct State {
         var token: String?
@@ -12,10 +13,10 @@ final class LinkToken: Sendable {
         var isStopped = false
     }
 
-    /// The frame ID of renewals. The IDs of requests start at 1.
+    /// The frame ID for token renewals. It cannot collide with request IDs, which start at 1.
     private static let frameID: UInt64 = 0
-    /// The maximum time by which a renewal precedes the token's expiry. Short-lived tokens are renewed after
-    /// half of their remaining lifetime.
+    /// How long before its expiry a token is renewed. A short-lived token is instead renewed halfway through
+    /// its remaining lifetime.
     private static let renewalLeadTimeMax = Duration.seconds(120)
     private static let remainingLifetimeMin = Duration.milliseconds(500)
 

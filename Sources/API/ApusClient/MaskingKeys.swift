@@ -8,7 +8,7 @@ struct MaskingKeys {
     mutating func next() -> UInt32 {
         #if os(Linux)
         if unusedKeys.isEmpty {
-            // `getentropy` gives at most 256 bytes.
+            // Fetch 256 bytes, the maximum that `getentropy` allows.
             unusedKeys = Array(repeating: 0, count: 64)
             if getentropy(&unusedKeys, 256) != 0 { unusedKeys = [] }
         }

@@ -24,7 +24,7 @@ actor SearchPoller {
             } catch {
                 let rejection = error as? ActorError ?? (error as? ClientError)?.wrappedError
                 let isOutage = error as? ClientError == .timedOut || rejection?.isTransient == true
-                // Report a failure of the first search, which may mean that the URL is wrong.
+                // Keep polling through an outage, unless no search has succeeded yet: the URL may be wrong.
                 guard Task.isCancelled || isOutage && lastResponse != nil else { throw error }
             }
         }

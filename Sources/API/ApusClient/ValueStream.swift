@@ -32,7 +32,8 @@ public struct ValueStream<Element: Sendable>: AsyncSequence, Sendable {
 
         public mutating func next() async throws -> Element? {
             guard !hasEnded else { return nil }
-            // An error ends the sequence, and dropping the reader cancels the request.
+            // Mark the sequence as ended until a value is decoded. If an error is thrown first, the reader is
+            // released, which cancels the request.
             hasEnded = true
             let current = try reader.take() ?? stream.makeReader()
             guard let value = try await withUnwrappedErrors(current.next) else { return nil }
@@ -51,7 +52,7 @@ public struct BoundStreamAction<Input: Codable & Sendable, Value: Codable & Send
     let connection: Result<ApusConnection, ClientError>
     let name: Result<String, any Error>
 
-    /// Returns the action's values. Pass `position` to resume after a value that you already have.
+    /// Calls the action and streams its values. To resume, pass the `position` of the last value received.
     public func callAsFunction(_ input: Input, after position: String? = nil) -> ValueStream<Value> {
         ValueStream(
             makeReader: {
@@ -65,7 +66,7 @@ public struct BoundStreamAction<Input: Codable & Sendable, Value: Codable & Send
 }
 
 extension BoundStreamAction where Input == NoInput {
-    /// Returns the action's values. Pass `position` to resume after a value that you already have.
+    /// Calls the action and streams its values. To resume, pass the `position` of the last value received.
     public func callAsFunction(after position: String? = nil) -> ValueStream<Value> {
         self(NoInput(), after: position)
     }

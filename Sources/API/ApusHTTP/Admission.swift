@@ -1,10 +1,11 @@
 import DequeModule
 
-/// Decides when the requests to one server may be sent.
+/// An adaptive concurrency limiter for the outgoing requests to one server.
 ///
-/// A burst to a fast server shares a few connections. If requests wait, the limit grows quickly, so that a
-/// slow server is not mistaken for an overloaded one. A request that has waited for too much of its timeout
-/// fails without being sent, because it would be cut off after the server had done the work.
+/// The limit starts low, so that a burst to a fast server reuses a few connections. It grows quickly while
+/// requests are queued, so that a slow but healthy server is not throttled. A request that has spent too much
+/// of its timeout in the queue is rejected unsent, because it would probably time out after the server had
+/// already processed it.
 struct Admission {
     /// The maximum number of concurrent requests in one connection pool. A pool opens only one HTTP/2
     /// connection to a server, and RFC 9113 recommends that servers allow at least 100 streams on it.

@@ -10,7 +10,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// The proxies and trusted certificate authorities that the conventional environment variables select.
+/// The proxy and TLS settings for outgoing requests, read from environment variables such as `https_proxy`.
 struct ConnectionSettings: Sendable {
     private let environment: [String: String]
     private let tls: TLSConfiguration
@@ -25,9 +25,9 @@ struct ConnectionSettings: Sendable {
         configuration.proxy = proxy
         configuration.redirectConfiguration = .disallow
         configuration.timeout.connect = .seconds(10)
-        // Many servers close an idle connection after a minute, and some sooner.
+        // Close idle connections before the server does, which is often after a minute or less.
         configuration.connectionPool.idleTimeout = .seconds(20)
-        // Twice the admitted number, so that no request waits for a connection that is still closing.
+        // Allow twice as many connections as requests, so that none waits for a connection to finish closing.
         configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 2 * Admission.poolSize
         // Leave retries to the step's retry policy.
         configuration.connectionPool.retryConnectionEstablishment = false

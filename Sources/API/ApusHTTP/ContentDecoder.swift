@@ -3,8 +3,8 @@ import CApusZlib
 
 /// Decompresses a `gzip` or `deflate` body in pieces of bounded size.
 ///
-/// The decompression of async-http-client reports an empty body, a second gzip member and raw deflate data
-/// as broken connections, so a step would repeat a request that had succeeded.
+/// This replaces async-http-client's decompression, which reports an empty body, concatenated gzip members
+/// and raw deflate data as connection errors. Those errors would make a step repeat a successful request.
 final class ContentDecoder {
     private static let pieceBytesMax: Int = 64 << 10
 
@@ -32,7 +32,7 @@ final class ContentDecoder {
 
     func append(_ bytes: [UInt8]) { input = (Array(input) + bytes)[...] }
 
-    /// Returns the next piece, or `nil` if it needs more input.
+    /// Returns the next chunk of decompressed data, or `nil` if more input is needed.
     func next() throws(Unretryable) -> [UInt8]? {
         while isInsideMember || startMember() {
             var status = Z_OK
@@ -58,7 +58,8 @@ final class ContentDecoder {
         return nil
     }
 
-    /// Selects the format by the first two bytes. Returns `false` if no compressed member has started.
+    /// Initializes zlib for the next compressed stream, detecting its format from the first two bytes.
+    /// Returns `false` if there is too little input or only trailing data.
     private func startMember() -> Bool {
         guard input.count >= 2 else { return false }
         let header = input.prefix(2).reduce(0) { $0 << 8 | Int($1) }
@@ -70,8 +71,8 @@ final class ContentDecoder {
             return false
         }
         inflateEnd(stream)
-        // `inflate` reports a failure of this call. Adding 32 to the window size accepts both gzip and zlib
-        // headers.
+        // Ignore the result, because `inflate` fails if initialization did. A window size of -15 selects raw
+        // deflate, and 15 + 32 detects gzip or zlib.
         _ = apus_inflate_init(stream, allowsRawDeflate && !isGzip && !isZlib ? -15 : 15 + 32)
         isInsideMember = true
         return true

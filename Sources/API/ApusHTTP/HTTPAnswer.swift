@@ -33,7 +33,7 @@ public struct HTTPAnswer: Sendable {
     /// The delay that the `Retry-After` header requests, in seconds or as a date, limited to one hour.
     public var retryAfter: Duration? {
         guard let value = header("Retry-After") else { return nil }
-        // The server's own clock is the reference, so that clock skew does not change the delay.
+        // Measure from the response's `Date` header, so that clock skew does not change the delay.
         let now = header("Date").flatMap(HTTPDate.parse(header:)) ?? Date()
         let untilDate = HTTPDate.parse(header: value).map { max(0, $0.timeIntervalSince(now)) }
         guard let seconds = Double(value) ?? untilDate, seconds >= 0 else { return nil }

@@ -1,7 +1,7 @@
 import Apus
 import ApusProtocol
 
-/// One request to a service.
+/// An outgoing HTTP request and its options.
 public struct HTTPCall: Sendable {
     /// The HTTP method.
     public var method: String
@@ -13,11 +13,12 @@ public struct HTTPCall: Sendable {
     public var body: [UInt8]
     /// The timeout of the whole request, or `nil` for no limit.
     public var timeout: Duration?
-    /// The longest time that the server may send nothing, or `nil` for no limit.
+    /// The maximum time to wait for more data from the server, or `nil` for no limit.
     public var idleTimeout: Duration?
     /// The maximum size of the decompressed response, or of one server-sent event.
     public var answerBytesMax = 64 << 20
-    /// Whether to follow redirects. ``HTTP/get(_:headers:timeout:)`` and its siblings always do.
+    /// Whether to follow redirects. Convenience methods such as ``HTTP/get(_:headers:timeout:)`` always
+    /// follow them.
     public var followsRedirects = false
     /// Whether a `POST` or `PATCH` request in a step carries the step's idempotency key.
     public var sendsIdempotencyKey = true
@@ -65,7 +66,7 @@ public struct HTTPCall: Sendable {
 
     private var hasIdempotentMethod: Bool { method != "POST" && method != "PATCH" }
 
-    /// The key by which the service recognizes a repeated request.
+    /// The `Idempotency-Key` header to send. An explicit header takes precedence over the current step's key.
     var idempotencyKey: String? {
         if let own = self[header: "Idempotency-Key"] { return own }
         return sendsIdempotencyKey && !hasIdempotentMethod ? StepAttempt.current?.idempotencyKey : nil

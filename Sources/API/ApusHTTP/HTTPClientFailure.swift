@@ -13,23 +13,23 @@ import Glibc
 import Darwin
 #endif
 
-/// Interprets an error of async-http-client or of the libraries below it.
+/// Classifies an error from async-http-client or SwiftNIO, to determine whether the request can be resent.
 struct HTTPClientFailure {
     private let error: any Error
     private let wasSent: Bool
 
     init(_ error: any Error, wasSent: Bool) { (self.error, self.wasSent) = (error, wasSent) }
 
-    /// The error that a step sees.
+    /// The error to throw to user code.
     var publicError: any Error {
         if error is HostnameCheck.Failure { return error }
         if !wasSent, isInvalidHeader { return Unretryable("a header contains invalid characters") }
         if isUnprocessed { return HTTPCallError.unreachable("the server accepts no further requests") }
-        // A write that fails on a closed connection is not reported as sent, but part of it may have been.
+        // If the connection closed during the write, assume that the server may have received the request.
         return wasSent || isClosed ? HTTPCallError.brokenOff(reason) : HTTPCallError.unreachable(reason)
     }
 
-    /// Whether all streams of the pool's HTTP/2 connection stayed in use for the connection timeout.
+    /// Whether the request timed out waiting for a free stream on the pool's HTTP/2 connection.
     var isPoolBusy: Bool { error as? HTTPClientError == .getConnectionFromPoolTimeout }
 
     /// Whether the server is reachable but has certainly not processed the request.
@@ -37,7 +37,7 @@ struct HTTPClientFailure {
         switch error {
         case let error as NIOHTTP2Errors.StreamClosed: error.errorCode == .refusedStream
         case is NIOHTTP2Errors.CreatedStreamAfterGoaway: true
-        // The library cancels a request that it has assigned to a connection that is closing.
+        // async-http-client reports `cancelled` if it assigned the request to a closing connection.
         case let error as HTTPClientError: !wasSent && (error == .cancelled || isPoolBusy)
         default: false
         }

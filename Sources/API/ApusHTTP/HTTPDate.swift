@@ -12,7 +12,7 @@ enum HTTPDate {
     static func parse(header: String) -> Date? {
         var words = header.lowercased().split { " ,-".contains($0) }.dropFirst().filter { $0 != "gmt" }
         guard words.count == 4 else { return nil }
-        // The asctime format is "Sun Nov  6 08:49:37 1994". The others are "Sun, 06 Nov 1994 08:49:37 GMT".
+        // Reorder the asctime format, "Sun Nov  6 08:49:37 1994", to day, month, year and time.
         if words[2].contains(":") { words = [words[1], words[0], words[3], words[2]] }
         guard let day = Int(words[0]), let month = months.firstIndex(of: words[1]) else { return nil }
         func padded(_ number: Int) -> String { number < 10 ? "0\(number)" : "\(number)" }

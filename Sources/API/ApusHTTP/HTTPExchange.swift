@@ -61,7 +61,7 @@ final class HTTPExchange: HTTPClientResponseDelegate, Sendable {
 
     // MARK: Reading
 
-    /// The library's error, unless a timeout or a cancellation ended the exchange.
+    /// The error from async-http-client, if any. It is nil after a timeout or a cancellation.
     var failure: HTTPClientFailure? { state.withLock { $0.failure } }
 
     func head() async throws -> HTTPResponseHead {

@@ -107,7 +107,7 @@ public final class HTTPStream: Sendable {
         func makeAsyncIterator() -> Self { self }
 
         func next(isolation actor: isolated (any Actor)?) async throws -> [UInt8]? {
-            // The response must outlive the read, because its release cancels the exchange.
+            // Keep the `HTTPStream` alive during the read, because its `deinit` cancels the request.
             defer { withExtendedLifetime(stream) {} }
             return try await stream.read()
         }

@@ -93,13 +93,13 @@ package final class HTTPTransport: Sendable {
                 }
                 check = ownPool
             } catch  where exchange.failure?.isUnprocessed == true && refusals < Self.unprocessedResendsMax {
-                // A pool has one HTTP/2 connection, so a server that allows few streams needs more pools.
+                // If the pool's only HTTP/2 connection has no free stream, retry with the next pool.
                 if exchange.failure?.isPoolBusy == true { busyPools += 1 }
                 try await Task.sleep(for: .milliseconds(refusals * refusals))
                 guard deadline.map({ $0 > .now() }) ?? true else { throw error }
                 refusals += 1
             } catch {
-                // A server can close an idle connection at the moment that a request is sent on it.
+                // Resend if the server may have closed a reused idle connection just as the request was sent.
                 guard resends > 0, permit.mayReuseConnection, exchange.failure?.isClosed == true else {
                     throw error
                 }

@@ -13,7 +13,7 @@ final class ServerGate: Sendable {
     /// The permission to send one request. Release it exactly once.
     struct Permit: Sendable {
         let pool: Int
-        /// Whether an earlier request may have left an idle connection for this one.
+        /// Whether the request might be sent on an idle connection from an earlier request.
         let mayReuseConnection: Bool
         fileprivate let gate: ServerGate
         fileprivate let start = ContinuousClock.now
@@ -41,7 +41,7 @@ final class ServerGate: Sendable {
 
     init(name: String) {
         self.name = name
-        // One server may not use more than a quarter of the process's file descriptors.
+        // Limit the requests to one server to a quarter of the process's file descriptors.
         let openFilesMax = sysconf(Int32(_SC_OPEN_MAX))
         let limitMax = openFilesMax > 0 ? min(4_096, max(64, openFilesMax / 4)) : 4_096
         state = Mutex(State(admission: Admission(limitMax: limitMax)))

@@ -8,7 +8,7 @@ import Foundation
 
 /// A validated URL, split into its server and its request target.
 struct ServiceAddress: Hashable, Sendable {
-    /// An origin. Requests to the same origin share connections.
+    /// A scheme, host and port. Requests to the same server share connections.
     struct Server: Hashable, Sendable {
         var host: String
         var port: Int

@@ -9,7 +9,7 @@ public protocol ChatModel: Sendable {
     /// - Throws: ``ModelError``, or `CancellationError` if the task is cancelled.
     func respond(to request: ModelRequest, onDelta: ModelDeltaHandler) async throws -> ModelResponse
 
-    /// Names the model in traces. The default is `nil`.
+    /// The provider and model names to show in traces. The default is `nil`.
     var identity: ModelIdentity? { get }
 }
 
@@ -31,7 +31,7 @@ extension ChatModel {
     /// By default, a model has no identity.
     public var identity: ModelIdentity? { nil }
 
-    /// Generates the next assistant message without observing its pieces.
+    /// Generates the next assistant message without streaming.
     public func respond(to request: ModelRequest) async throws -> ModelResponse {
         try await respond(to: request) { _ in }
     }
@@ -39,13 +39,13 @@ extension ChatModel {
 
 /// One piece of a response that is being generated.
 public enum ModelDelta: Hashable, Sendable {
-    /// More text. All text deltas together equal the text of the response.
+    /// A fragment of the response text. Concatenating all fragments gives the full text.
     case text(String)
-    /// More of the model's visible reasoning.
+    /// A fragment of the model's visible reasoning.
     case reasoning(String)
     /// The start of a tool call.
     case toolCallStart(id: String, name: String)
-    /// More of the JSON arguments of a tool call that has started.
+    /// A fragment of the JSON arguments of the tool call with `id`.
     case toolCallArguments(id: String, text: String)
     /// The cumulative token usage of this call. Keep the latest value, so that you can account for the usage
     /// even if the call fails.

@@ -20,7 +20,7 @@ public struct ModelResponse: Hashable, Sendable, Codable {
     public var message: ChatMessage
     /// The reason why the model stopped generating.
     public var finishReason: FinishReason
-    /// The tokens of this call, or zero if the provider reported none.
+    /// The token usage of this call. All counts are zero if the provider reported none.
     public var usage: TokenUsage
     /// Whether the provider paused while running its server-side tools. To continue, send this message back
     /// in another request.
@@ -65,7 +65,7 @@ public struct TokenUsage: Hashable, Sendable, Codable {
     public var outputTokens: Int
     /// The part of ``inputTokens`` that was read from the provider's cache.
     public var cachedInputTokens: Int
-    /// The part of ``outputTokens`` that was reasoning, or `nil` if the provider reported none.
+    /// The number of ``outputTokens`` spent on reasoning, or `nil` if the provider reported none.
     public var reasoningTokens: Int?
 
     /// Creates a value from token counts.
@@ -87,7 +87,7 @@ public struct TokenUsage: Hashable, Sendable, Codable {
         ).withReasoningTokens((left.reasoningTokens ?? 0) + (right.reasoningTokens ?? 0))
     }
 
-    /// Returns these counts with a number of reasoning tokens.
+    /// Returns a copy with `reasoningTokens` set. Zero is stored as nil.
     package func withReasoningTokens(_ tokens: Int?) -> Self {
         var usage = self
         usage.reasoningTokens = tokens == 0 ? nil : tokens

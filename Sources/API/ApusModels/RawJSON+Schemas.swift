@@ -7,7 +7,8 @@ extension RawJSON {
         return .object(((members ?? []).filter { !names.contains($0.name) } + extra).map { ($0, $1) })
     }
 
-    /// Whether parsers can disagree about the value, because of a repeated member or an unpaired surrogate.
+    /// Whether JSON parsers may interpret the value differently, because it contains a duplicate key or an
+    /// unpaired surrogate.
     package var isAmbiguous: Bool {
         switch bytes[0] {
         case UInt8(ascii: "{"): members?.contains { $0.value.isAmbiguous } ?? true
@@ -26,7 +27,8 @@ extension RawJSON {
         ]
     }
 
-    /// Whether this schema is in the subset that providers can enforce: typed, closed and not recursive.
+    /// Whether providers support this schema in strict mode: every value has a type, objects forbid
+    /// additional properties, and nothing is recursive.
     package func isEnforceable(allowsOptionalFields: Bool) -> Bool {
         let keywords: Set = [
             "type", "properties", "required", "additionalProperties", "items", "anyOf", "enum", "format",

@@ -85,13 +85,14 @@ public struct RawJSON: Hashable, Sendable, CustomStringConvertible {
     /// The text of a string, or `nil` for any other value and for a string with an unpaired surrogate.
     public var string: String? { JSONSlice(place: bytes.indices).string(in: bytes.span) }
 
-    /// The value of a whole number that is written without a fraction or exponent.
+    /// The integer value, or `nil` unless the JSON is a number without a fraction or exponent that fits in
+    /// `Int`.
     public var integer: Int? { bytes.count <= 20 ? Int(description) : nil }
 
     /// The Boolean value, or `nil` if the value has another type.
     public var boolean: Bool? { JSONSlice(place: bytes.indices).boolean(in: bytes.span) }
 
-    /// The elements of an array.
+    /// The elements of an array, or `nil` if the value has another type.
     public var elements: [RawJSON]? {
         (try? JSONScanner.elements(bytes.span, in: bytes.indices))?.map(fragment)
     }

@@ -35,7 +35,8 @@ final class SchemaBuilder {
         let earlier = incompleteTypes
         var (schema, value) = derive(type)
         if let first = value, recursiveNames[id] != nil, incompleteTypes != earlier {
-            // With a value of the type, decoding can continue past the recursive fields.
+            // Derive again, using the first result as the sample for recursive fields, to discover the fields
+            // after them.
             (sampleValues[id], incompleteTypes) = (first, earlier)
             (schema, value) = derive(type)
         }
@@ -64,7 +65,7 @@ final class SchemaBuilder {
         if value == nil, recorder.hasUnreadFields { incompleteTypes.append("\(type)") }
         guard let codable = type as? any Codable.Type else { return (recorder.schema, value) }
         switch TypeProbe.shape(of: codable) {
-        // A custom decoder accepts several forms, so the schema must allow any value.
+        // Allow any value, because the type's custom decoder has no single JSON shape.
         case .unknown: return ([:], value)
         default: return (recorder.schema, value)
         }

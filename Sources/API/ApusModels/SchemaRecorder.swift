@@ -6,7 +6,7 @@ final class SchemaRecorder: Decoder, SingleValueDecodingContainer, UnkeyedDecodi
     private struct NoSample: Error {}
 
     private let builder: SchemaBuilder
-    /// The index of the enumeration case or of the sample to supply.
+    /// Selects which enum case or `ProbeSample` this decoder supplies.
     private let variant: Int
     private let example: RawJSON?
     private var descriptions: [String: String] = [:]
@@ -34,7 +34,7 @@ final class SchemaRecorder: Decoder, SingleValueDecodingContainer, UnkeyedDecodi
         return (recorder, value)
     }
 
-    /// The number of cases, if the type decodes as an enumeration with associated values does.
+    /// The number of cases if the type is an enum with associated values, and otherwise nil.
     var caseCount: Int? { isEnumeration ? keyCount : nil }
 
     var hasUnreadFields: Bool { fields.count < keyCount ?? 0 }

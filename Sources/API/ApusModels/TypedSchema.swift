@@ -36,7 +36,8 @@ public struct TypedSchema<Value: Codable>: Sendable {
         }
     }
 
-    /// Rejects arguments that do not decode, or that contain anything that decoding ignores or misreads.
+    /// Validates tool arguments more strictly than `decode`: also rejects unknown fields and dates that are
+    /// not strings.
     package func validate(_ text: String) throws(SchemaMismatch) {
         _ = try decode(text)
         if let violation = json.violation(by: try parse(text).whole, root: json, isDecodable: true) {

@@ -13,7 +13,7 @@ public struct IncompatibleRun: Hashable, Sendable, CustomStringConvertible {
     public var description: String { "\(actor): \(reason)" }
 }
 
-/// The former version of ``IncompatibleRun``.
+/// A stored run that is incompatible with a program. Use ``IncompatibleRun`` instead.
 @available(*, deprecated, renamed: "IncompatibleRun")
 public struct RunMisfit: Hashable, Sendable, CustomStringConvertible {
     /// The actor's address.

@@ -3,7 +3,7 @@ import ApusProtocol
 import ApusS3
 import ArgumentParser
 
-/// The flags of the continuous backup.
+/// The command-line flags that configure continuous backup.
 struct BackupOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
@@ -46,7 +46,8 @@ struct BackupOptions: ParsableArguments {
         return settings
     }
 
-    /// Returns the settings of an embedded node.
+    /// Converts an embedded node's configuration to backup settings. Returns nil if it has no backup
+    /// location.
     static func settings(of configuration: ApusNode.Configuration) throws -> ContinuousBackup.Settings? {
         guard let location = configuration.backupLocation else { return nil }
         var options = try parse(["--backup-to=" + location])

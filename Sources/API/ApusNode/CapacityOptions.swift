@@ -1,7 +1,7 @@
 import ApusRuntime
 import ArgumentParser
 
-/// The flags that bound a node's steps and memory.
+/// The flags that limit a node's memory and its number of running and waiting steps.
 struct CapacityOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(

@@ -27,13 +27,13 @@ extension ApusNode {
         /// The issuers whose JSON Web Tokens the node accepts. If you add an issuer, you must also set
         /// `operatorToken`.
         public var jwtIssuers: [JWTIssuer] = []
-        /// Domain names under which the node may be called when authentication is disabled.
+        /// Additional domain names to accept in the `Host` header when authentication is disabled.
         public var allowedHosts: [String] = []
         /// Whether to accept operator requests from other machines when authentication is disabled.
         public var isOpen = false
         /// Whether the node serves the inspector at `/`.
         public var servesInspector = true
-        /// The kinds whose operations are MCP tools at `/mcp`; `*` selects all.
+        /// The kinds whose operations the node serves as MCP tools at `/mcp`. Use `*` for all kinds.
         public var mcpKinds: [String] = []
         /// The free disk space below which the node rejects new data. The default is a tenth of the disk, and
         /// at most 1 GiB.
@@ -171,7 +171,8 @@ public final class EmbeddedNode: Service {
         try await stop()
     }
 
-    /// Finishes pending requests, stops every actor and closes the files. A second call waits for the first.
+    /// Finishes pending requests, stops all actors and closes the data files. If the node is already
+    /// stopping, waits until it has stopped.
     public func stop() async throws {
         let task = stopTask.withLock { stopping in
             let task =

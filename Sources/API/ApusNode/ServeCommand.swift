@@ -136,7 +136,7 @@ struct ServeCommand: ParsableCommand {
         }
     }
 
-    /// The address of the plain-text port, or of the TLS port if that is the only one.
+    /// The address of the plain-text port. With `--listen none`, the address of the TLS port.
     var mainAddress: ListenAddress {
         get throws {
             guard let address = try listen.address ?? secure.address else {
@@ -158,7 +158,7 @@ struct ServeCommand: ParsableCommand {
         getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
     }
 
-    /// Returns the flag's value, or else the integer in the named environment variable.
+    /// Returns `flag` if it is set. Otherwise parses the environment variable `name` as an integer.
     static func number(_ flag: Int?, _ name: String) throws -> Int? {
         if let flag { return flag }
         guard let text = environment(name) else { return nil }

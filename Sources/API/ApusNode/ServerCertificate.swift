@@ -80,9 +80,9 @@ package final class ServerCertificate: ListenerCertificate {
                 certificateChain: certificates.map { .certificate($0) },
                 privateKey: .privateKey(try NIOSSLPrivateKey(file: key, format: .pem)))
             configuration.minimumTLSVersion = .tlsv12
-            // NIOSSL's defaults include CBC, and RSA key exchange, which has no forward secrecy.
+            // Exclude NIOSSL's default CBC suites, and RSA key exchange, which has no forward secrecy.
             configuration.cipherSuites = "ECDHE+AESGCM:ECDHE+CHACHA20"
-            // A client that never confirms the shutdown must not keep its connection or delay a stop.
+            // Wait only briefly for `close_notify`, so that an unresponsive client cannot delay a shutdown.
             configuration.shutdownTimeout = .milliseconds(250)
             // Only the leaf and its issuer determine the expiry, because clients often replace the rest of
             // the chain with their own roots.
@@ -126,8 +126,8 @@ private final class HandshakeDeadline: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // A client that half-closes without `close_notify` still gets its response. Requests and frames
-        // state their length, so truncation is detected without TLS.
+        // Ignore a missing `close_notify`, so that a client that half-closes still gets its response. This is
+        // safe because HTTP and WebSocket framing already detect truncation.
         if case NIOSSLError.uncleanShutdown = error { return }
         context.fireErrorCaught(error)
     }

@@ -21,7 +21,7 @@ final class StopSignals: @unchecked Sendable {
     private static let stopSecondsMax: UInt32 = 40
 
     init() {
-        // A serial queue gets a thread even if user code blocks the shared ones.
+        // Use a private serial queue, which gets a thread even if user code blocks the global pool.
         let queue = DispatchQueue(label: "apus-signals")
         let (stream, continuation) = AsyncStream<String>.makeStream(bufferingPolicy: .bufferingNewest(2))
         self.stream = stream

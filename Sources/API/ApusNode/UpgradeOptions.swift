@@ -13,7 +13,7 @@ struct UpgradeOptions: ParsableArguments {
 
     func validate() throws { _ = try formatVersion }
 
-    /// The newest format version that the node's data is raised to automatically.
+    /// The highest format version to which the node automatically upgrades its data.
     var formatVersion: FormatVersion {
         get throws {
             guard let number = try ServeCommand.number(keepFormatVersion, "APUS_KEEP_FORMAT_VERSION") else {

@@ -1,6 +1,6 @@
 import ApusModels
 
-/// A model behind the Anthropic messages API.
+/// A model that is accessed through the Anthropic Messages API.
 ///
 /// ```swift
 /// let model = AnthropicModel("claude-sonnet-5-5")
@@ -16,7 +16,7 @@ public struct AnthropicModel: ProviderModel {
 
     /// The settings that all providers support, such as the model's name.
     public var settings: ProviderSettings
-    /// The output limit for a request that sets none. The API requires one.
+    /// The output token limit for requests that do not set `outputTokensMax`, which the API requires.
     public var defaultOutputTokensMax = 8_192
     /// The value of the `anthropic-version` header.
     public var apiVersion = "2023-06-01"

@@ -8,7 +8,7 @@ import ApusModels
 ///
 /// For OpenAI's own models, use ``OpenAIResponsesModel``.
 public struct OpenAIModel: ProviderModel {
-    /// The request member that limits the length of a response.
+    /// The name of the JSON field that carries the output token limit in a request.
     public enum OutputLimitName: String, Sendable {
         /// OpenAI's reasoning models accept only this name.
         case maxCompletionTokens = "max_completion_tokens"

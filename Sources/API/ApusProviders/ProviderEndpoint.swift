@@ -46,8 +46,8 @@ struct ProviderEndpoint: Sendable {
         onDelta: ModelDeltaHandler
     ) async throws -> ModelResponse {
         var call = HTTPCall("POST", url, headers: headers, body: body.bytes, timeout: nil)
-        // llama.cpp closes a connection after a stream without announcing it, which fails the next request on
-        // that connection. Without TLS, a new connection costs almost nothing.
+        // Do not reuse plain HTTP connections, which are cheap to open. llama.cpp silently closes its
+        // connection after a stream, which would fail the next request.
         if url.lowercased().hasPrefix("http:") { call.headers["connection"] = "close" }
         for (name, value) in settings.headers { call.headers[name.lowercased()] = value }
         call.headers["Content-Type"] = "application/json"
@@ -56,11 +56,12 @@ struct ProviderEndpoint: Sendable {
         call.headers["Accept-Encoding"] = "identity"
         call.idleTimeout = settings.idleTimeout
         call.answerBytesMax = 16 << 20
-        // Each attempt is a new generation that the provider bills, so it must never be resent silently.
+        // Omit the idempotency key, which also disables automatic resending. The provider bills every
+        // request.
         call.sendsIdempotencyKey = false
         let stream = try await open(call)
         var decoder = decoder
-        // Reading chunks instead of events makes comments and partial events count as progress.
+        // Read raw chunks rather than events, so that SSE comments and partial events count as progress.
         var chunks = stream.body.makeAsyncIterator()
         var parser = EventStreamParser(eventBytesMax: call.answerBytesMax)
         while !decoder.hasEnded {

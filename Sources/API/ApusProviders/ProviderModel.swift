@@ -1,6 +1,6 @@
 import ApusModels
 
-/// The settings that all providers have.
+/// The settings that are common to all model providers.
 public struct ProviderSettings: Sendable {
     /// The provider's name for the model.
     public var name: String
@@ -8,11 +8,12 @@ public struct ProviderSettings: Sendable {
     public var headers: [String: String]
     /// Members to add to each request's body, such as `["reasoning_effort": "low"]`.
     public var extraBody: RawJSON
-    /// The longest time that the server may send nothing, or `nil` for no limit.
+    /// The maximum time to wait for more data from the server, or `nil` for no limit.
     public var idleTimeout: Duration? = .seconds(300)
 }
 
-/// A model behind a provider's HTTP API. Each of its ``settings`` is also a property of the model.
+/// A model that is accessed through a provider's HTTP API. You can read and set the properties of
+/// ``settings`` directly on the model.
 @dynamicMemberLookup
 public protocol ProviderModel: ChatModel, CustomStringConvertible {
     var settings: ProviderSettings { get set }

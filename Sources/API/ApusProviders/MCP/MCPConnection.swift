@@ -23,7 +23,8 @@ final class MCPConnection: Sendable {
     func perform(_ request: MCPRequest) async throws -> RawJSON {
         if let known = session.withLock({ $0 }) {
             do { return try await send(request, in: known).result } catch  where known.isRejected(by: error) {
-                // The server has restarted or changed its revision, and has not executed the request.
+                // The server rejected the session without executing the request, for example after a restart.
+                // Negotiate a new session and resend.
                 session.withLock { if $0 == known { $0 = nil } }
             }
         }
@@ -31,7 +32,7 @@ final class MCPConnection: Sendable {
     }
 
     private func negotiate() async throws -> MCPSession {
-        // A process accepts only one handshake, so concurrent requests wait for the first.
+        // Serialize negotiation with a stdio server, because it accepts only one handshake.
         while process != nil, isNegotiating.exchange(true, ordering: .acquiring) {
             try await Task.sleep(for: .milliseconds(20))
         }
@@ -41,7 +42,7 @@ final class MCPConnection: Sendable {
         if process == nil {
             new = try await probeStateless() ? .stateless : try await initialize()
         } else {
-            // An older stdio server can exit or stay silent unless its first request is `initialize`.
+            // Try `initialize` first, because an older stdio server may exit or hang on any other request.
             do { new = try await initialize() } catch let error as MCPError where error.code != nil {
                 guard try await probeStateless() else { throw error }
                 new = .stateless
@@ -57,7 +58,7 @@ final class MCPConnection: Sendable {
             return server["supportedVersions"]?.elements?.contains(.string(MCPSession.stateless.version))
                 ?? false
         } catch  where error is MCPError || error is HTTPStatusError {
-            // Older servers reject discovery in many ways. Any other problem will surface in `initialize`.
+            // Treat any rejection as an older server. If the cause is different, `initialize` reports it.
             return false
         }
     }

@@ -53,7 +53,7 @@ struct MCPHTTPTransport: MCPTransport {
             resuming["Last-Event-ID"] = last
             delayMillis = parser.retryMillis.map { max($0, 20) } ?? delayMillis
         }
-        // The server has accepted the request, so this error must not cause a retry.
+        // Throw a non-retryable error, because the server has accepted the request and may have run the tool.
         throw MCPError("the call may have had an effect, but its stream cannot be resumed: \(failure)")
     }
 
@@ -87,9 +87,9 @@ struct MCPHTTPTransport: MCPTransport {
         call.followsRedirects = true
         // A step can send several requests but has one idempotency key, so only the tool call carries it.
         call.sendsIdempotencyKey = message?["method"] == "tools/call"
-        // Most servers ignore the idempotency key, so only the step's retry policy may repeat a call.
+        // Never resend automatically, because most MCP servers ignore the idempotency key.
         call.allowsResending = false
-        // In a step, the step's timeout applies.
+        // Inside a step, disable the HTTP timeout and rely on the step's timeout.
         if StepAttempt.current != nil { call.timeout = nil }
         do { return try await HTTP.stream(call) } catch let error as HTTPStatusError
             where [400, 404, 405, 406].contains(error.status)

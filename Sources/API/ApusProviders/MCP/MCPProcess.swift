@@ -10,9 +10,10 @@ import Musl
 import Darwin
 #endif
 
-/// The stdio transport: a child process that exchanges one message per line.
+/// The stdio transport: a child process that exchanges one JSON-RPC message per line.
 ///
-/// Its input and output are one socket. The server exits when that socket closes, even if the node is killed.
+/// One socket serves as the child's standard input and output. An MCP server exits when its input closes, so
+/// it does not outlive the node even if the node is killed.
 final class MCPProcess: MCPTransport {
     private typealias Waiter = AsyncStream<[String: RawJSON]>.Continuation
 
@@ -96,7 +97,7 @@ final class MCPProcess: MCPTransport {
         }
     }
 
-    /// Waits two seconds for the process to exit, and then kills its process group.
+    /// Waits up to two seconds for the process to exit. If it is still running, kills its process group.
     private static func reap(_ process: pid_t) {
         for _ in 0..<100 {
             guard waitpid(process, nil, WNOHANG) == 0 else { return }

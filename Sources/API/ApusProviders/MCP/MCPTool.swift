@@ -21,7 +21,8 @@ public struct MCPTool: Hashable, Sendable, Codable {
         guard let name = fields["name"]?.string else { throw MCPError("a listed tool has no name") }
         self.name = name
         description = (fields["description"] ?? fields["title"])?.string ?? ""
-        // OpenAI rejects an object schema without `properties`, which servers omit for a tool without input.
+        // Default to empty `properties`. Servers omit them for a tool without input, but OpenAI requires
+        // them.
         inputSchema = .object(
             [("type", .string("object")), ("properties", .object([]))],
             overriddenBy: fields["inputSchema"] ?? [:])
@@ -82,7 +83,8 @@ public struct MCPToolResult: Hashable, Sendable, Codable {
     /// Whether the tool failed. ``text`` then explains the failure.
     public var isError: Bool
 
-    /// The binary content. It is not encoded, so that the result remains small enough for a run's history.
+    /// The result's images and other binary content. They are excluded from `Codable`, to keep the run's
+    /// history small.
     package var files: [File] = []
 
     package struct File: Hashable, Sendable {
@@ -99,7 +101,7 @@ public struct MCPToolResult: Hashable, Sendable, Codable {
                 ?? text.contains(json.string ?? json.description)
         }
         guard let structured = structuredContent else { return text }
-        // Servers wrap a plain return value in the member `result`.
+        // The text may duplicate the structured output, either as JSON or as the plain value of `result`.
         let isCopy = RawJSON(parsing: text) != nil || structured.members?.map(\.name) == ["result"]
         return isCopy && isShown(structured) ? text : "\(text)\n\(structured)"
     }

@@ -4,7 +4,7 @@ import ApusModels
 /// The outcome of version negotiation with a server.
 struct MCPSession: Equatable {
     static let stateless = MCPSession(version: "2026-07-28")
-    /// The revisions that start with `initialize`, newest first.
+    /// The protocol revisions that require an `initialize` handshake, newest first.
     static let handshakeVersions = ["2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"]
     static let clientInfo: RawJSON = ["name": "apus", "version": "1"]
 
@@ -44,7 +44,8 @@ protocol MCPTransport: Sendable {
 }
 
 extension MCPTransport {
-    /// Returns the response to a request from the server, or `nil` for any other message.
+    /// Builds the client's response if `message` is a request from the server, such as `ping`. Returns `nil`
+    /// for other messages.
     static func response(to message: [String: RawJSON]) -> RawJSON? {
         guard let method = message["method"], let id = message["id"] else { return nil }
         if method == "ping" { return ["jsonrpc": "2.0", "id": id, "result": .object([])] }

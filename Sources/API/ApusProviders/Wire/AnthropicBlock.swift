@@ -11,7 +11,8 @@ struct AnthropicBlock: Sendable {
     private var initialJSON: RawJSON
     /// The text, the reasoning or the tool input, depending on the type.
     private var content = StreamedText()
-    /// The signature as it was written between its quotes, so that its escapes are preserved.
+    /// The raw JSON bytes of a thinking block's signature, without quotes. Escapes are kept so that it can be
+    /// sent back unchanged.
     private var signature: [UInt8] = []
     private var unknownFields = UnknownFields()
 
@@ -27,7 +28,7 @@ struct AnthropicBlock: Sendable {
         unknownFields.merge(json, except: ["type", "text", "thinking", "signature", "id", "name", "input"])
     }
 
-    /// Returns the deltas for the content that the block started with.
+    /// Returns the deltas for any content in the block's start event.
     mutating func start() -> [ModelDelta] {
         callID.map { [.toolCallStart(id: $0, name: name)] } ?? consume(initialJSON.fields)
     }
@@ -46,7 +47,8 @@ struct AnthropicBlock: Sendable {
             return piece.isEmpty ? [] : [.reasoning(piece)]
         default:
             if callID == nil, delta["partial_json"] == nil, delta["type"] != .string(type) {
-                // A block such as `compaction` receives its members in a delta.
+                // Merge the delta into the block, because types such as `compaction` send their fields this
+                // way.
                 let members = delta.filter { $0.key != "type" }.sorted { $0.key < $1.key }
                 initialJSON = initialJSON.merging(.object(members.map { ($0, $1) }))
             }
@@ -59,7 +61,7 @@ struct AnthropicBlock: Sendable {
     func parts(isTruncated isCutShort: Bool) -> [MessagePart] {
         let provider = AnthropicRequest.provider
         if let callID {
-            // A server that does not stream the input puts all of it in the block's start.
+            // Fall back to the input in the start event, for servers that do not stream tool input.
             let whole = initialJSON["input"].flatMap { $0.members?.isEmpty == false ? $0.description : nil }
             var call = ToolCall(
                 id: callID, name: name, streamed: content.text.isEmpty ? whole ?? "" : content.text,
@@ -80,7 +82,7 @@ struct AnthropicBlock: Sendable {
             let fields = ProviderFields(provider: provider, json: json)
             return [.reasoning(Reasoning(text: content.text, providerFields: fields))]
         default:
-            // A server-side tool streams its input like any other tool.
+            // For a server-side tool call, put the streamed input back into the block.
             let json = RawJSON(parsing: content.text).map {
                 initialJSON.merging(["input": $0])
             }

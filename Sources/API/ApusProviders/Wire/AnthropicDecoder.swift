@@ -6,11 +6,11 @@ package struct AnthropicDecoder: ResponseDecoder {
     package private(set) var hasEnded = false
     private var limits = ResponseLimits()
     private var blocks: [AnthropicBlock] = []
-    /// The position in `blocks` for each index that the server has used.
+    /// Maps the server's block index to a position in `blocks`.
     private var blockPositions: [Int: Int] = [:]
     private var stopReason: String?
     private var containerID: RawJSON?
-    /// The latest value of each counter. `message_delta` may repeat only some of them.
+    /// The token counts so far, by field name. They are kept because `message_delta` may omit some fields.
     private var tokenCounts: [String: Int] = [:]
 
     package init() {}
@@ -77,7 +77,7 @@ package struct AnthropicDecoder: ResponseDecoder {
         guard let fields = json?.fields else { return [] }
         let iterations = fields["iterations"]?.elements ?? []
         for name in Self.inputCounters + ["output_tokens"] {
-            // The top-level counters exclude the iterations that compact the conversation.
+            // Also sum the per-iteration counts, because the top-level counts exclude server-side compaction.
             let total = iterations.reduce(0) { $0 + ($1[name]?.tokenCount ?? 0) }
             tokenCounts[name] = max(
                 tokenCounts[name] ?? 0, fields[name]?.tokenCount ?? 0, min(total, 1 << 30))

@@ -29,7 +29,7 @@ package struct AnthropicRequest {
         if let schema = request.outputSchema, schema.isEnforceable(allowsOptionalFields: true) {
             config = ["format": ["type": "json_schema", "schema": schema]]
         } else if let schema = request.outputSchema {
-            // Structured output rejects dictionaries and recursion, so the prompt carries such a schema.
+            // Put the schema in the prompt, because structured output rejects dictionaries and recursion.
             let instruction = "Give your final response as only a JSON value with this schema: \(schema)"
             request.system = [request.system, instruction].compactMap(\.self).joined(separator: "\n\n")
         }
@@ -76,7 +76,7 @@ package struct AnthropicRequest {
             if turns.last?.isAssistant != isAssistant { turns.append((isAssistant, [])) }
             turns[turns.count - 1].blocks += blocks(of: message.parts, in: request, ids: &ids)
         }
-        // A cache marker on the last block caches the whole request. Gateways accept this form, but not a
+        // Mark the last block, which caches the whole request. API gateways accept this form, but not a
         // top-level `cache_control`.
         if caches, turns.last?.isAssistant == false, let last = turns[turns.count - 1].blocks.popLast() {
             turns[turns.count - 1].blocks.append(last.merging(["cache_control": ["type": "ephemeral"]]))

@@ -7,7 +7,7 @@ import FoundationEssentials
 import Foundation
 #endif
 
-/// A file in a form that models can read.
+/// A file's content, converted to a format that provider APIs accept.
 enum FileContent {
     case image(type: String, base64: String)
     case pdf(name: String, base64: String)

@@ -42,7 +42,7 @@ package struct OpenAIDecoder: ResponseDecoder {
     private mutating func consume(delta json: RawJSON) throws(ModelError) -> [ModelDelta] {
         let delta = json.fields
         var deltas: [ModelDelta] = []
-        // vLLM sends the same reasoning under both names.
+        // Use only the first field that is present, because vLLM sends the same reasoning in both.
         if let name = ["reasoning_content", "reasoning"].first(where: { delta[$0] ?? "" != "" }) {
             reasoningName = name
             let piece = reasoning.append(delta[name])
@@ -89,7 +89,7 @@ package struct OpenAIDecoder: ResponseDecoder {
     ]
 
     package func response() throws(ModelError) -> ModelResponse {
-        // Some servers omit the finish reason. Their final usage and end marker show that nothing is missing.
+        // Some servers omit the finish reason. Assume "stop" if both the usage and `[DONE]` have arrived.
         guard
             let finishReason = finishReason?.lowercased()
                 ?? (hasEnded && usage.outputTokens > 0 ? "stop" : nil)
@@ -121,7 +121,7 @@ package struct OpenAIDecoder: ResponseDecoder {
         if !text.text.isEmpty { parts.append(.text(text.text)) }
         parts += toolCalls.map(MessagePart.toolCall)
         if let fields = unknownFields.providerFields(OpenAIRequest.provider) { parts.append(.opaque(fields)) }
-        // Gemini and vLLM report "stop" even if the response contains tool calls.
+        // Override "stop" if there are tool calls, because Gemini and vLLM report it even then.
         return ModelResponse(
             message: ChatMessage(role: .assistant, parts: parts + otherContent),
             finishReason: reason == .stop && !toolCalls.isEmpty ? .toolCalls : reason, usage: usage)
@@ -134,7 +134,7 @@ extension TokenUsage {
     mutating func update(from counts: [String: RawJSON], input: String, output: String) {
         inputTokens = counts[input]?.tokenCount ?? inputTokens
         cachedInputTokens = counts["\(input)_details"]?["cached_tokens"]?.tokenCount ?? cachedInputTokens
-        // xAI and Gemini count reasoning only in the total.
+        // Derive the output from `total_tokens` too, because xAI and Gemini include reasoning only there.
         let visible = counts[output]?.tokenCount ?? outputTokens
         outputTokens = max(visible, (counts["total_tokens"]?.tokenCount ?? 0) - inputTokens)
         let hidden = counts["\(output)_details"]?["reasoning_tokens"]?.tokenCount ?? outputTokens - visible

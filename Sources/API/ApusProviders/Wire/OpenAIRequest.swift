@@ -58,7 +58,7 @@ package struct OpenAIRequest {
     private static func messages(_ message: ChatMessage, in request: ModelRequest) -> [RawJSON] {
         guard message.role != .assistant else { return assistantMessage(message).map { [$0] } ?? [] }
         let results = message.toolResults.map { result -> RawJSON in
-            // The protocol has no flag for a failed call.
+            // Mark a failed call in the text, because the protocol has no error flag.
             let content = result.isError ? "Error: \(result.content)" : result.content
             return ["role": "tool", "tool_call_id": .string(result.callID), "content": .string(content)]
         }

@@ -60,7 +60,8 @@ struct OpenAIToolCalls: Sendable {
         let sameIndex = calls.indices.filter { index == nil || calls[$0].index == index }
         guard let place = sameIndex.last(where: { id != nil && calls[$0].serverID == id }) ?? sameIndex.last
         else {
-            // A signature can arrive in a piece of its own, with an index that the call did not have.
+            // A fragment with only metadata, such as a signature, belongs to an existing call even if its
+            // index is new.
             guard id == nil, name == nil, !hasArguments, let index else { return nil }
             return calls.indices.contains(index) ? index : calls.indices.last
         }

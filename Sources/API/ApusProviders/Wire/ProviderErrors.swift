@@ -11,7 +11,7 @@ extension ModelError {
         let document = RawJSON(bytes: body).map { $0.elements?.first ?? $0 }
         let error = document?["error"] ?? document
         var text = error?["message"]?.string ?? error?.string ?? String(decoding: body, as: UTF8.self)
-        // OpenRouter passes on the error of the provider behind it.
+        // Append the upstream provider's error, which OpenRouter reports in `metadata.raw`.
         if let cause = error?["metadata"]?["raw"] { text += ": \(cause.string ?? cause.description)" }
         let message = String(text.unicodeScalars.prefix(500))
         let labels = Set(["code", "type", "status"].compactMap { error?[$0]?.string })

@@ -73,7 +73,7 @@ extension RawJSON {
             guard extra.isObject, name != "response_format", let own, own.isObject else {
                 return (name, extra)
             }
-            // A request that forbids or forces a call takes precedence over the model's settings.
+            // Keep the request's own `tool_choice` instead of merging it with the value in `extraBody`.
             return (name, name == "tool_choice" ? own : own.merging(extra))
         }
         return .object(members, overriddenBy: .object(changes))

@@ -3,7 +3,7 @@ import ApusModels
 
 /// Decodes a stream of the OpenAI Responses API.
 ///
-/// The message consists of the finished output items. Deltas only preview them.
+/// The final message is built from the completed output items. Delta events provide the live output.
 package struct ResponsesDecoder: ResponseDecoder {
     private var limits: ResponseLimits = .init()
     private var text: StreamedText = .init()
@@ -63,7 +63,7 @@ package struct ResponsesDecoder: ResponseDecoder {
     private mutating func finish(
         _ response: [String: RawJSON], isComplete: Bool
     ) throws(ModelError) -> [ModelDelta] {
-        // Some servers do not repeat the items in the last event.
+        // Prefer the final event's output items, unless the server omitted some of them.
         if let output = response["output"]?.elements, output.count >= items.count { items = output }
         try ResponseLimits.check(parts: items.count)
         let hasRefused = items.contains {

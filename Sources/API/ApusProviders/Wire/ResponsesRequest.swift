@@ -38,7 +38,7 @@ package struct ResponsesRequest {
                     "content": .string(text),
                 ])
             case .reasoning(let reasoning):
-                // The provider stores nothing, so it rejects reasoning that is only an ID.
+                // Skip reasoning without content. With `store: false`, the provider cannot look it up by ID.
                 let item = reasoning.providerFields.json(for: provider)
                 if item["encrypted_content"] != nil || item["content"] ?? [] != [] { items.append(item) }
             case .toolCall(let call):

@@ -7,7 +7,7 @@ struct StreamedText: Sendable {
     private(set) var text = ""
     private var leadSurrogate: UInt16?
 
-    /// Appends a JSON string and returns the new text. Ignores any other value.
+    /// Appends a JSON string, and returns the text that was added. Other JSON values are ignored.
     mutating func append(_ json: RawJSON?) -> String {
         guard let json, json.bytes.first == UInt8(ascii: "\"") else { return "" }
         if leadSurrogate == nil, let piece = json.string { return append(text: piece) }
