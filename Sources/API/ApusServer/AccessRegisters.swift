@@ -72,7 +72,7 @@ final class ClusterAccess: TokenRegistry {
         try await propose(digests.map { .revokeAccess(digest: $0) })
     }
 
-    /// Proposes the commands, and returns when this node has applied them too.
+    /// Proposes the commands to the control plane, and waits until they are applied on this node.
     private func propose(_ commands: [Command]) async throws(ActorError) {
         guard let control = attachment.withLock({ $0 })?.control, let map = await control.currentMap() else {
             throw ActorError(
@@ -85,7 +85,7 @@ final class ClusterAccess: TokenRegistry {
         guard map.constants.formats.supportsAccessTokens else {
             throw .upgradePending("managing tokens", needs: .v2)
         }
-        // Older nodes would ignore the newer scopes, and so reject the token.
+        // Reject newer scopes until the cluster is upgraded, because older nodes do not recognize them.
         for case .grantAccess(let grant) in commands where !AccessScopes.all.isSuperset(of: grant.scopes) {
             guard map.constants.formats.version < .v3 else { continue }
             throw .upgradePending("a token with the follow or cancel scope", needs: .v3)

@@ -47,7 +47,7 @@ enum MCPCatalogue {
         }
         let kind = try ActorKind(declared.name)
         func schema(_ shape: TypeShape?) -> [UInt8]? { shape.map(OpenAPIText.write(schemaOf:)) }
-        // A tool has one result, so an action that returns a stream is not served.
+        // Skip streaming actions, because an MCP tool returns a single result.
         let actions = declared.actions.filter { !$0.isStream }.map {
             MCPTool(
                 kind: kind, .action($0.name, isQuery: queries.contains($0.name)), summary: summaries[$0.name],

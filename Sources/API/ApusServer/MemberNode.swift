@@ -176,8 +176,8 @@ package final class MemberNode: Sendable {
         member.formats = membership.constants.formats
         member.automaticFormatVersion = settings.configuration.formatVersion
         let settings = settings
-        // The CA's key identifies the backup's origin: it changes with a restore, but not with a certificate
-        // renewal.
+        // Identify the backup's source by the CA's key, which changes when the cluster is restored but not
+        // when certificates are renewed.
         let backup = settings.configuration.continuousBackup(
             of: store, origin: membership.credentials.authorities.first?.publicKeyDigest ?? [],
             logger: settings.logger)
@@ -201,7 +201,8 @@ package final class MemberNode: Sendable {
             }, onFailure: { settings.onFailure(.member($0)) })
     }
 
-    /// Stores the voters' addresses for the next start, whenever the partition map changes.
+    /// Saves the partition map and the voters' addresses whenever the map changes, so that the node can
+    /// reconnect after a restart.
     private func savePeers(_ member: ClusterMember) async {
         var version: MapVersion?
         while !Task.isCancelled {

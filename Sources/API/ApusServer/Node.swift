@@ -22,14 +22,14 @@ package struct NodeConfiguration: Sendable {
     package var stopTimeout: Duration
     /// The cluster settings, or nil for a single node.
     package var cluster: ClusterConfiguration?
-    /// The newest format version that the data is raised to automatically. Set an older version to keep the
-    /// option of rolling back to the release that supports it.
+    /// The highest format version to which the node automatically upgrades its data. Set an older version to
+    /// allow rolling back to an older release.
     package var formatVersion = FormatVersion.current
     /// The free disk space below which the node rejects new data; nil for the default.
     package var diskReserveBytes: Int?
     /// The continuous backup, if the node has one.
     package var backup: ContinuousBackup.Settings?
-    /// The kinds whose operations are MCP tools at `/mcp`; `*` selects all.
+    /// The kinds whose operations the node serves as MCP tools at `/mcp`. `*` selects all kinds.
     package var mcpKinds: [String] = []
     /// The clock of actors and their timers. Tests replace it to control time.
     package var clock: any HostClock = SystemClock()
@@ -172,7 +172,6 @@ package final class Node: Sendable {
         }
     }
 
-    /// All metrics of the node.
     package func metrics() async -> [NodeMetric] { await gateway.metrics() }
 
     /// Stops gracefully: drains pending requests, stops all actors and closes the store.

@@ -22,10 +22,10 @@ final class NodeBackups: BackupSource {
     private static let leaseTime: Duration = .seconds(5)
 
     private struct State {
-        /// The client whose backup is in progress.
+        /// The session ID of the backup in progress, or nil if there is none.
         var session: Payload?
         var pausedAt: ContinuousClock.Instant?
-        /// Incremented when a backup ends, so that a snapshot that opens late is released.
+        /// Incremented when a backup ends, to detect and release snapshots that finish opening afterward.
         var generation = 0
         var readers: [PartitionID: SnapshotReader] = [:]
         var lastUsedAt = ContinuousClock.now
@@ -118,8 +118,9 @@ final class NodeBackups: BackupSource {
                 partitions: identity.ring.partitionCount, seed: "\(seed)"))
     }
 
-    /// Opens the snapshots, after all nodes have paused delivery. Every delivered message was sent by a turn
-    /// that is already in its sender's log, so each snapshot must include the whole log.
+    /// Opens a snapshot of each partition, after all nodes have paused message delivery. It first waits until
+    /// each partition's log is fully applied, so that the backup never contains a received message without
+    /// the turn that sent it.
     private func openSnapshots() async throws(ActorError) -> Payload {
         let (held, number) = state.withLock { ($0.pausedAt, $0.generation) }
         guard let since = held else {
@@ -128,7 +129,8 @@ final class NodeBackups: BackupSource {
         var ends = await host.pauseIncomingMessages(for: Self.deliveryPauseMax - (.now - since))
         store.requestApply(Array(ends.keys))
         while ends.contains(where: { store.appliedPosition(of: $0.key) < $0.value }) {
-            // Omit partitions that cannot commit, so that the others can be backed up.
+            // Near the deadline, skip the partitions that are still behind, so that the rest can be backed
+            // up.
             if .now - since > Self.deliveryPauseMax * 3 / 4 {
                 ends = ends.filter { store.appliedPosition(of: $0.key) >= $0.value }
             }

@@ -14,7 +14,7 @@ package struct SeedHTTPCaller: SeedCaller {
 
     package func post(_ body: [UInt8], to path: String, at seed: String) async throws -> SeedReply {
         guard let address = NodeAddress(seed) else { throw InvalidAddress(text: seed) }
-        // A new dialer reads the file again, so a corrected file takes effect at the next attempt.
+        // Create a dialer for each attempt, so that a corrected CA file takes effect without a restart.
         let reply = try await NodeDialer(caFile: caFile).send(
             .POST, path, to: address, json: body, responseBytesMax: Self.responseBytesMax,
             timeout: .seconds(10)

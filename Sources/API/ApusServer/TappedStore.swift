@@ -63,6 +63,6 @@ extension NodeConfiguration {
         }
     }
 
-    /// How long a graceful stop waits for the last upload.
+    /// How long a graceful stop waits for the continuous backup to upload its pending records.
     var backupTimeout: Duration { min(stopTimeout, .seconds(3)) }
 }

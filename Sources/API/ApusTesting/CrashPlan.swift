@@ -1,6 +1,7 @@
 import Synchronization
 
-/// A crash point for one execution of a test: each node crashes once, after it has written `records` records.
+/// The crash point for one execution of a test: each node crashes once, after writing `recordsBeforeCrash`
+/// records.
 final class CrashPlan: Sendable {
     /// The plan for the current test.
     @TaskLocal static var current: CrashPlan?

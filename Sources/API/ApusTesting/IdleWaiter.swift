@@ -24,7 +24,8 @@ struct IdleWaiter {
                 } ?? false
             idleStreak = isStillIdle ? idleStreak + 1 : 0
             last = activity ?? last
-            // Undelivered messages may be in flight or blocked by a full queue, so observe them for longer.
+            // Require more idle polls if messages are undelivered: they may be in transit, or blocked
+            // indefinitely by a full queue.
             if idleStreak >= (last.hasMessagesInFlight ? 200 : 3) { return last }
             if idleStreak == 0 { try await Task.sleep(for: .microseconds(100)) } else { await Task.yield() }
         } while ContinuousClock.now < end

@@ -1,4 +1,4 @@
-/// Connects the nodes of a test to its ``ReplayingTrait``.
+/// Holds the callback through which a test's nodes report replay differences to ``ReplayingTrait``.
 enum ReplayAuditSink {
     @TaskLocal static var report: (@Sendable (String) -> Void)?
 }
@@ -26,10 +26,10 @@ public struct ReplayingTrait: TestTrait, SuiteTrait, TestScoping {
 }
 
 extension Trait where Self == ReplayingTrait {
-    /// Replays each workflow after every operation, and names the operation at which `UUID()`, `Date()` or
-    /// the order of a set makes a difference.
+    /// Detects nondeterministic workflows by replaying each one after every operation. If a replay differs,
+    /// for example because of `UUID()`, `Date()` or the order of a set, the test reports the operation.
     ///
-    /// Steps still run once. The closure of a turn runs several times, and only one call takes effect.
+    /// Steps still run once. The closure of a turn runs several times, but only one call takes effect.
     ///
     /// ```swift
     /// @Test(.replayingAfterEachOperation) func campaign() async throws { … }

@@ -17,7 +17,8 @@ final class RestartableHost: ActorService {
     private struct Call {
         var request: ActorRequest
         var reply: @Sendable (Result<ActorReply, ActorError>) -> Void
-        /// The request's token at the current host.
+        /// The token for abandoning the request on the current host, or nil until it has been submitted
+        /// there.
         var token: RequestToken?
         /// The incarnation that last received the call. It prevents a duplicate send if the host crashes
         /// during `submit`.
@@ -131,7 +132,7 @@ final class RestartableHost: ActorService {
 
     func shutDown() {
         let (instance, activityWaiters) = state.withLock { state in
-            // -1 prevents a restart when the store reports the crash below.
+            // Set the number to -1, so that crashing the store below does not start a new host.
             defer { (state.instance.number, state.activityWaiters) = (-1, [:]) }
             return (state.instance, Array(state.activityWaiters.values))
         }
@@ -141,7 +142,7 @@ final class RestartableHost: ActorService {
         faults.begin(incarnation: -1)
     }
 
-    /// Returns the activity of an incarnation, or nil if it ends first.
+    /// Returns a host's current activity, or nil if the host crashes or shuts down before it responds.
     func activity(of instance: HostInstance) async -> HostActivity? {
         await withCheckedContinuation { continuation in
             let waiter = state.withLock { state -> UInt64? in
@@ -159,7 +160,8 @@ final class RestartableHost: ActorService {
         }
     }
 
-    /// Adds the running attempts to their histories, which a real node does after a short time.
+    /// Writes the step attempts that are in progress to their runs' histories now. A real node does this
+    /// after a short delay.
     func recordRunningAttempts() async {
         let instance = instance
         instance.host.recordRunningAttempts()
@@ -184,7 +186,7 @@ final class RestartableHost: ActorService {
         _ request: ActorRequest, reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) -> RequestToken {
         var request = request
-        // The caller's deadline is in real time, but the node uses virtual time.
+        // Remove the deadline, because it is in real time and the node uses virtual time.
         request.timeLeftMillis = nil
         let number = state.withLock { state in
             state.lastNumber += 1

@@ -12,7 +12,8 @@ import Synchronization
 /// let node = try await TestNode(App(model: model))
 /// ```
 public final class ScriptedModel: ChatModel {
-    /// One response. Join replies with `+` for text that precedes a call, or for parallel calls.
+    /// One scripted model response. Combine replies with `+` to put text before a tool call, or to make
+    /// parallel calls.
     public struct Reply: Sendable {
         fileprivate var parts: [MessagePart]
 
@@ -46,7 +47,8 @@ public final class ScriptedModel: ChatModel {
     /// Creates a model that computes each reply from the request.
     public init(_ script: @escaping @Sendable (ModelRequest) throws -> Reply) { self.script = script }
 
-    /// Creates a model that selects a reply by the number of assistant messages in the request.
+    /// Creates a model that returns `replies` in order. A request with `n` assistant messages receives
+    /// `replies[n]`.
     public convenience init(_ replies: Reply...) {
         self.init { request in
             let index = request.messages.count { $0.role == .assistant }
@@ -65,7 +67,8 @@ public final class ScriptedModel: ChatModel {
         state.withLock { $0.faults += Array(repeating: Fault(wordCount: words, error: error), count: times) }
     }
 
-    /// Makes the next attempt stream some words and then wait until it is cancelled, for example by a stop.
+    /// Makes the next attempt stream `words` words and then hang until it is cancelled. Use it to test
+    /// stopping an answer.
     public func stall(afterWords words: Int) { state.withLock { $0.faults.append(Fault(wordCount: words)) } }
 
     /// Streams the scripted reply. The reported usage counts one token per input message and one per output

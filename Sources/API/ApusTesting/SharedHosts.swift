@@ -43,7 +43,6 @@ final class SharedHosts: ActorService {
         var subscriptions: [UInt64: Subscription] = [:]
         var lastNumber: UInt64 = 0
 
-        /// The running nodes.
         var runningNodes: [Int] { nodes.indices.filter { nodes[$0] != nil } }
     }
 
@@ -190,7 +189,7 @@ final class SharedHosts: ActorService {
         _ request: ActorRequest, reply: @escaping @Sendable (Result<ActorReply, ActorError>) -> Void
     ) -> RequestToken {
         var request = request
-        // The caller's deadline is in real time, but the nodes use virtual time.
+        // Remove the deadline, because it is in real time and the nodes use virtual time.
         request.timeLeftMillis = nil
         let number = state.withLock { state in
             state.lastNumber += 1

@@ -50,7 +50,7 @@ public final class TestCluster<R: Registry>: Sendable {
         client = try Client(R.self, node: "http://127.0.0.1:\(gateway.port)", logger: logger)
     }
 
-    /// The former spelling of the initializer that takes `timeout`.
+    /// Starts a cluster. Deprecated: use `timeout:` instead of `patience:`.
     @available(*, deprecated, renamed: "init(_:nodes:seed:startingAt:timeout:logger:)")
     @_disfavoredOverload
     public convenience init(
@@ -79,7 +79,7 @@ public final class TestCluster<R: Registry>: Sendable {
     /// The current virtual time.
     public var now: Date { Date(hosts.clock.reading().wall) }
 
-    /// Advances virtual time, firing timers in order and settling after each one.
+    /// Advances virtual time. Fires timers in order, and waits for the cluster to become idle after each.
     /// - Throws: ``NodeIsBusy`` if work is still in progress after the timeout.
     public func advance(by duration: Duration) async throws {
         try await idleWaiter.advance(by: duration, due: { nil }, move: { hosts.clock.advance(to: $0) })

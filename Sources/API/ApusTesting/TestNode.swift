@@ -70,7 +70,7 @@ public final class TestNode<R: Registry>: Sendable {
         }
     }
 
-    /// The former spelling of the initializer that takes `timeout`.
+    /// Starts a node. Deprecated: use `timeout:` instead of `patience:`.
     @available(*, deprecated, renamed: "init(_:startingAt:timeout:logger:)")
     @_disfavoredOverload
     public convenience init(
@@ -91,7 +91,7 @@ public final class TestNode<R: Registry>: Sendable {
     /// The current virtual time.
     public var now: Date { Date(restartableHost.clock.reading().wall) }
 
-    /// Advances virtual time, firing timers in order and settling after each one.
+    /// Advances virtual time. Fires timers in order, and waits for the node to become idle after each.
     /// - Throws: ``NodeIsBusy`` if work is still in progress after the timeout.
     public func advance(by duration: Duration) async throws {
         try await idleWaiter.advance(
@@ -156,7 +156,7 @@ public final class TestNode<R: Registry>: Sendable {
             restartableHost, webhooks, timeout: timeout, logger: logger, lifetime: lifetime)
     }
 
-    /// Makes attempts of a step throw before its closure runs.
+    /// Makes the next `times` attempts of a step throw `error` instead of running the step's closure.
     ///
     /// Identify the step by its name, or by its path if the name is ambiguous.
     public func fail(step: String, with error: any Error, times: Int = 1) {

@@ -37,7 +37,7 @@ public final class TestUser<R: Registry>: Sendable {
     /// Makes the client unreachable. The grace periods of its connections start, and new requests wait.
     public func goOffline() { link.setOnline(false) }
 
-    /// Resumes the client's connections, and sends the requests that have waited.
+    /// Resumes the client's connections, and sends the requests that were made while it was offline.
     public func goOnline() { link.setOnline(true) }
 }
 

@@ -11,7 +11,7 @@ final class UserLink: ActorService {
     private struct Call {
         let request: ActorRequest
         let reply: @Sendable (Result<ActorReply, ActorError>) -> Void
-        /// The current attempt; nil while the user is offline.
+        /// The request's current submission to the node, or nil while it waits for the user to come online.
         var attempt: Attempt?
     }
 

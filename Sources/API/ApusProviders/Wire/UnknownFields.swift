@@ -3,7 +3,7 @@ import ApusModels
 /// Collects the members of streamed objects that a decoder does not interpret, to send them back unchanged.
 struct UnknownFields: Sendable {
     private var names: [String] = []
-    /// The latest value of each member, or all pieces of an array that arrived in pieces.
+    /// The latest value of each member. For an array, all fragments that have been streamed so far.
     private var values: [String: [RawJSON]] = [:]
 
     /// Adds the members of an object. A later array extends an earlier one; any other value replaces it.

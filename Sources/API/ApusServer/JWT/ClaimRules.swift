@@ -38,7 +38,8 @@ struct ClaimRules {
             grant: grant, claims: identity, operations: own["operations"].map(Set.init), key: key)
     }
 
-    /// Rejects tokens that do not sign a user in. Not all providers mark them in the header's `typ`.
+    /// Rejects logout, event, refresh and key-bound tokens by their claims, because not all providers
+    /// identify them in the `typ` header.
     private static func checkPurpose(of claims: JSONObject) throws(ActorError) {
         // Detect security events by their URI names (RFC 8417), and Keycloak's token types by its `typ`
         // claim.

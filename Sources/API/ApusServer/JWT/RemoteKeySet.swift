@@ -63,11 +63,12 @@ final class RemoteKeySet: Sendable {
     var keys: [SigningKey] { state.withLock { $0.keys } }
     /// Whether the last download succeeded.
     var isReachable: Bool { state.withLock { $0.isReachable } }
-    /// Whether a wrong signature may cause a download, in case the provider replaced a key but kept its ID.
+    /// Whether an invalid signature may trigger a download now. This detects a provider that replaced a key
+    /// without changing its ID.
     var mayRecheck: Bool { state.withLock { $0.isReachable && $0.nextRecheck <= .now } }
 
-    /// Calls `completion` when the token's key is loaded, or when a download that starts after this call
-    /// ends.
+    /// Requests a download of the key set. Calls `completion` as soon as the token's key is available, or at
+    /// the latest when that download ends.
     func reload(for token: SignedToken, completion: @escaping @Sendable () -> Void) {
         let isRecheck = keys.contains { $0.matches(algorithm: token.algorithm, keyID: token.keyID) }
         let waiter = Waiter(
@@ -137,7 +138,7 @@ final class RemoteKeySet: Sendable {
         return try await download(location)
     }
 
-    /// Rejects a URL whose response could be tampered with in transit.
+    /// Throws unless the URL uses HTTPS, or is a loopback URL and `allowsLoopback` is true.
     static func check(url: String, allowsLoopback: Bool = true) throws(InvalidJWTIssuer) {
         let text = url.lowercased()
         let isLoopback = ["http://127.0.0.1", "http://localhost", "http://[::1]"].contains { prefix in

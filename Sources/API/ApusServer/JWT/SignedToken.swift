@@ -24,7 +24,8 @@ struct SignedToken {
             let signature = Self.decodeBase64URL(parts[2]), let algorithm = header.string("alg")
         else { throw .invalidJWT("is malformed") }
         guard !header.contains("crit") else { throw .invalidJWT("requires an unsupported extension (crit)") }
-        // An issuer signs logout tokens and other notices with the same keys (RFC 8725 section 3.11).
+        // Reject other types, such as logout tokens, which are signed with the same keys (RFC 8725 section
+        // 3.11).
         let type = (header.nonEmptyString("typ") ?? "jwt").lowercased().trimmingPrefix("application/")
         guard ["jwt", "at+jwt", "jose", "jws"].contains(type) else {
             throw .invalidJWT("has the type \"\(type.prefix(40))\"; use an access token or an ID token")
@@ -34,7 +35,6 @@ struct SignedToken {
         signedBytes = Array(text.utf8[..<parts[1].endIndex])
     }
 
-    /// Decodes base64url.
     static func decodeBase64URL(_ part: Substring.UTF8View) -> [UInt8]? {
         let standard = part.map { byte in
             byte == UInt8(ascii: "-")

@@ -1,9 +1,9 @@
 import ApusBase
 import ApusCrypto
 
-/// A key together with the one algorithm that it verifies, so that a token cannot choose how a key is used.
+/// A verification key that is bound to a single algorithm, which prevents algorithm confusion attacks.
 struct SigningKey: Sendable {
-    /// The fingerprint of keys that stay configured as long as the node runs.
+    /// The fingerprint of all statically configured keys, which cannot be revoked while the node runs.
     static let permanentFingerprint: UInt64 = 0
     static let secretAlgorithms = ["HS256", "HS384", "HS512"]
     static let publicAlgorithms = [

@@ -66,7 +66,8 @@ package struct TrustedIssuers: JWTVerifier {
         for issuer in try candidates(for: token) {
             let keys = issuer.keys(for: token)
             if let key = keys.first(where: { $0.hasSigned(token) }) {
-                // Continue after a rejection, because another issuer may have this key with another audience.
+                // If the claims are rejected, try the next issuer, which may share the key but accept a
+                // different audience.
                 do throws(ActorError) {
                     return try issuer.rules.accept(token.claims, signedBy: key.fingerprint, now: now)
                 } catch { rejection = rejection ?? error }
@@ -97,7 +98,7 @@ package struct TrustedIssuers: JWTVerifier {
         reloadAll()
     }
 
-    /// The key sets whose next download could contain the token's key.
+    /// Returns the key sets to download again because no known key verifies the token.
     private func keySets(lacking token: SignedToken) -> [RemoteKeySet] {
         let issuers = (try? candidates(for: token)) ?? []
         let stale = issuers.filter { $0.remoteKeySet?.mayRecheck == true || $0.keys(for: token).isEmpty }

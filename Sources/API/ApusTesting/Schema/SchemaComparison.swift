@@ -50,7 +50,7 @@ struct SchemaComparison {
                     "\(parent) now requires an input, which existing schedules and clients lack; "
                     + "make it optional"
             }
-            // Existing clients ignore the new properties of a response.
+            // Allow new required properties in outputs and events, because existing clients ignore them.
             let isResponse =
                 key.hasPrefix("event ") || key.hasPrefix("action ") && path.dropFirst().first == "output"
             guard new.requiredKeys.contains(key), !isResponse else { return nil }
@@ -104,7 +104,8 @@ struct SchemaComparison {
 
     private static func canDecode(_ before: String, as after: String) -> Bool {
         let (source, target) = (nonOptional(before), nonOptional(after))
-        // A custom decoder may accept several forms, so only real data can show whether it is compatible.
+        // Assume that a type with a custom decoder is compatible, because only real data could show
+        // otherwise.
         if source == "unknown" || target == "unknown" { return true }
         guard source == before || target != after else { return false }
         return source == target || widenings.contains { $0.drop { $0 != source }.contains(target) }
