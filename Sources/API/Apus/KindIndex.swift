@@ -60,8 +60,7 @@ public struct KindIndex: Sendable {
 }
 
 extension Workflow {
-    /// Returns the search index of a kind, for use in steps. If you pass `key`, searches include only actors
-    /// whose key starts with it.
+    /// Returns a kind's search index for use in steps. Pass `key` to search only keys with that prefix.
     public func index<R: Registry, Other: DurableActor>(
         of kind: KeyPath<R, Other>, under key: any ActorKeyConvertible...
     ) -> KindIndex {
@@ -73,8 +72,7 @@ extension Workflow {
 }
 
 extension ActionContext {
-    /// Returns the search index of a kind. If you pass `key`, searches include only actors whose key starts
-    /// with it.
+    /// Returns a kind's search index. Pass `key` to search only keys with that prefix.
     public func index<R: Registry, Other: DurableActor>(
         of kind: KeyPath<R, Other>, under key: any ActorKeyConvertible...
     ) -> KindIndex {

@@ -43,8 +43,7 @@ extension Workflow {
         return try taken.first.map { try value($0, 0, node, sources, recordReader(for: name)) }
     }
 
-    /// Takes up to `limit` messages from several queues. Returns an empty array if none arrives within
-    /// `timeout`.
+    /// Takes up to `limit` messages from several queues. Returns an empty array on timeout.
     public mutating func batch<Value: Sendable>(
         _ name: String, from sources: MessageSource<Definition, Value>..., upTo limit: Int,
         within timeout: Duration? = nil

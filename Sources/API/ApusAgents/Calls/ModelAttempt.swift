@@ -143,8 +143,7 @@ extension Workflow {
         try await reserve(options.limit, forStep: Self.modelStepName, after: turn)
     }
 
-    /// Runs the step that sends an admitted request. One turn then records its usage and, on success, calls
-    /// `commit`.
+    /// Sends the request in a step. The step's turn records the usage and, on success, calls `commit`.
     mutating func send<Value>(
         _ attempt: ModelAttempt, id: Int, to model: any ChatModel, _ options: ModelOptions,
         after retries: RetryState,

@@ -43,8 +43,7 @@ extension Workflow {
         let schema = TypedSchema(output)
         try await checkSchema(schema.problem, unlessRecorded: "\(name)-budget")
         let loop = ToolLoop(model: model, tools: tools, budget: budget, options: options) {
-            // Pass `.stop` so that decoding a recorded response cannot fail on its finish reason. `ToolLoop`
-            // checks the real reason.
+            // `ToolLoop` checks the finish reason. Ignore it here, so that it cannot fail a replay.
             try ModelResponse(message: $0.message, finishReason: .stop).output(schema)
         }
         let request = ModelRequest(system: system, messages: messages, outputSchema: schema.json)

@@ -172,8 +172,7 @@ extension Workflow {
         _ name: String, _ site: ToolCallContext<Definition>,
         _ body: @escaping @Sendable (inout Workflow<Definition>) async throws -> Output
     ) async throws -> ToolOutput {
-        // Run the body in a single-branch join, which turns any error into a recorded failure that triggers
-        // compensation.
+        // Use a single-branch join, which records any error as a failure that triggers compensation.
         let branch = Branch<Definition, ToolOutput>(name) { scope in
             try await UsageLedger.$toolScope.withValue(site.usageScope) {
                 do {
