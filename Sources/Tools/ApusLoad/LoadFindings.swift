@@ -1,6 +1,6 @@
 /// The violations that a load test found.
 package struct LoadFindings: Hashable, Sendable {
-    /// The number of findings whose text is kept. All findings are counted.
+    /// The maximum number of messages in `findings`. Further violations are only counted.
     package static let findingsMax = 10
 
     /// The number of acknowledged operations whose effect is missing.

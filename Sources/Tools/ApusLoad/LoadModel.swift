@@ -57,7 +57,8 @@ package struct LoadModel: Sendable {
 
     package func address(_ kind: String, _ number: Int) -> String { "\(kind)/\(keyPrefix)/\(number)" }
 
-    /// Records the start of an operation, and returns the lower bound to pass to `record`.
+    /// Records the start of an operation. For a counter, it returns the highest total acknowledged so far,
+    /// which the caller passes to `record` as `lowerBound`. For other operations, it returns 0.
     package mutating func begin(_ operation: LoadOperation) -> Int {
         switch operation {
         case .increment(let counter, _), .request(let counter, _), .keyed(let counter, _, _):
@@ -107,14 +108,14 @@ package struct LoadModel: Sendable {
                 counter, address("counter", counter), by: amount, total: total, lowerBound: lowerBound,
                 &violations)
         case .unknown: counters.recordUnknown(counter, by: amount)
-        // A rejected change must have no effect.
+        // Record nothing, so that the final check fails if a rejected change took effect.
         case .refused, .overdrawn, .halted: break
         }
     }
 
     // MARK: Verification
 
-    /// Checks the final values of counters. A counter without an entry in `totals` does not exist.
+    /// Checks the final values of the given counters. `totals` omits the counters whose actor does not exist.
     package mutating func judge(counters numbers: Range<Int>, _ totals: [Int: Int]) {
         for number in numbers {
             counters.judge(number, address("counter", number), final: totals[number], &violations)

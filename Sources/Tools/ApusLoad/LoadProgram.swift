@@ -53,10 +53,9 @@ package enum LoadOperation: Hashable, Sendable {
 /// The workload mix and duration of a load test.
 package struct LoadSettings: Sendable {
     package var seed: UInt64 = 1
-    /// The number of counters.
     package var counterCount = 100
-    /// The number of accounts per bank. A new bank opens after 50 transfers per account, which bounds the
-    /// size of each ledger.
+    /// The number of accounts per bank, which is a group of accounts that transfer money among themselves.
+    /// The test moves to a new bank after 50 transfers per account, which bounds the size of each ledger.
     package var accountsPerBank = 50
     /// The percentage of operations that increment a counter by sending a message and awaiting its reply. If
     /// the four percentages total less than 100, the remaining operations call the `increment` action.
@@ -87,8 +86,8 @@ package struct LoadSettings: Sendable {
 /// Each counter's sequence depends only on the seed and the counter's number. Counters are first visited in
 /// order, so that all are used, and then chosen at random.
 package struct LoadProgram: Sendable {
-    /// The maximum number of orders, which bounds the model's memory use. Beyond this limit or
-    /// `transfersMax`, other operations are generated instead.
+    /// The maximum numbers of orders and transfers, which bound the model's memory use. After a limit is
+    /// reached, counter increments are generated instead.
     static let ordersMax = 1_000_000
     static let transfersMax = 1_000_000
 

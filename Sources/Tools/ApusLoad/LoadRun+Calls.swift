@@ -38,7 +38,8 @@ extension LoadRun {
                 return .acknowledged(total: 0)
             }
         } catch let error as ClientError {
-            // After `sessionExpired`, the outcome of the first attempt is unknown.
+            // Treat transport errors and `sessionExpired` as unknown outcomes, because an earlier attempt may
+            // have succeeded.
             guard case .actor(let refusal) = error, refusal != .sessionExpired else {
                 return .unknown(error.description)
             }
@@ -94,7 +95,7 @@ extension LoadRun {
                     return .halted
                 }
                 if Self.isPermanentFailure(status: reply.status) { return .refused(last) }
-                // The node no longer stores the result, so retrying cannot reveal it.
+                // Status 410 means that the stored result has expired, so a retry cannot reveal the outcome.
                 if reply.status == 410 { return .unknown(last) }
             } catch { last = error.description }
             place += 1
@@ -108,7 +109,8 @@ extension LoadRun {
         do { return try payload.integerValue("output") } catch { throw .brokenOff("\(error)") }
     }
 
-    /// Whether the status is a permanent rejection. Overload, shutdown and failover are retried.
+    /// Whether the HTTP status is a permanent rejection, as opposed to a retryable one such as overload or
+    /// failover.
     private static func isPermanentFailure(status: Int) -> Bool {
         [400, 404, 405, 413, 422].contains(status)
     }

@@ -80,7 +80,7 @@ extension LoadRun {
                     }
                     break
                 }
-                // Some transfers are still in flight.
+                // Some transfers are still in flight. Wait, and then read the accounts again.
                 try await Task.sleep(for: .milliseconds(100))
             }
         }

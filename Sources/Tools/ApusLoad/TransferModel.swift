@@ -87,7 +87,8 @@ package struct TransferModel: Sendable {
         bank * accountsPerBank..<(bank + 1) * accountsPerBank
     }
 
-    /// Records the start of a transfer. Transfers can start slightly out of order.
+    /// Records the start of a transfer. Transfers can start out of order, so any gap before its number is
+    /// filled with placeholders.
     package mutating func begin(_ transfer: LoadTransfer) {
         while records.count <= transfer.number {
             records.append(Record(from: -1, to: -1, amount: 0, outcome: .refused))

@@ -1,6 +1,7 @@
 import Apus
 
-/// A short run whose input selects its outcome. `make soak` creates these runs, and retention deletes them.
+/// A short workflow that completes, fails or waits forever, depending on its input. `make soak` creates many
+/// of them to exercise retention.
 public struct SoakRun: DurableActor {
     public struct Input: Codable, Sendable {
         public enum Outcome: String, Codable, Sendable { case completed, failed, waiting }

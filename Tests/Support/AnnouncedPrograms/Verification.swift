@@ -31,7 +31,7 @@ public struct VerifyAccount: DurableActor {
     }
     public struct Transfer: Codable, Sendable {
         public var transfer: Int
-        /// The number of the destination account.
+        /// The destination account's number, which is the second part of its key.
         public var to: Int
         public var amount: Int
     }

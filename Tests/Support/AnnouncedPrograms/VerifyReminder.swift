@@ -3,7 +3,7 @@ import Apus
 /// Uses schedules and a child run, and records their effects for `make test-upgrade`.
 public struct VerifyReminder: DurableActor {
     public struct State: DurableState {
-        /// The number of each reminder that has fired.
+        /// The arguments of the reminders that have fired, in firing order.
         public var fired: [Int] = []
         public var hasChildEnded = false
         public init() {}

@@ -5,7 +5,7 @@ package struct ChaosReport: Sendable {
     /// The header rows of the report, such as the seed, duration and environment.
     package let headerRows: [(name: String, value: String)]
     package let loads: [LoadResults]
-    /// The names of the loads that exited without results.
+    /// The names of the `apus-load` processes that exited without results.
     package let loadsWithoutResults: [String]
     package let faults: [FaultLine]
     package let outages: [Outages]
@@ -136,8 +136,8 @@ package struct ChaosReport: Sendable {
         ]
     }
 
-    /// The report rows for timers. Percentiles of separate loads cannot be merged, so each row shows the
-    /// worst load.
+    /// The report rows for timers. Percentiles from separate load tests cannot be merged, so the lateness
+    /// rows show the worst value.
     private var timerResults: [(String, String)] {
         let all = loads.compactMap(\.timers)
         guard !all.isEmpty else { return [] }

@@ -3,20 +3,21 @@ import ApusCLI
 import ApusProtocol
 import NIOHTTP1
 
-/// Triggers a trap in a busy actor by overflowing one of the counters of a verifying load.
+/// Makes a busy actor trap, by overflowing one of the counters that `apus-load` is using.
 package struct CodeTrap: Sendable {
     private let node: NodeConnection
 
     package init(_ node: NodeLocation) { self.node = NodeConnection(node) }
 
-    /// The retry limit. Three traps quarantine an actor; the other attempts allow for a node that is not
-    /// ready.
+    /// The maximum number of attempts. Three traps are enough to quarantine an actor, but requests also fail
+    /// while the node is not ready.
     private static let requestsMax = 100
 
     /// Overflows a counter until it is quarantined, and returns its address.
     package func trigger() async throws -> ActorAddress {
         var found = try await findTargetCounter()
-        // The list comes from the state store, which lags behind commits.
+        // Retry until a counter appears. The actor list is read from the state store, which lags behind
+        // commits.
         for _ in 0..<Self.requestsMax where found == nil {
             try await Task.sleep(for: .milliseconds(100))
             found = try await findTargetCounter()
@@ -42,14 +43,14 @@ package struct CodeTrap: Sendable {
         throw OperatorFailure.ended("\(actor) is not quarantined after \(Self.requestsMax) requests")
     }
 
-    /// Returns the load's counter with the highest positive value, if any. Only a positive value overflows
-    /// when `Int.max` is added.
+    /// Returns the `apus-load` counter with the highest value, or nil if none is positive. Only a positive
+    /// value overflows when `Int.max` is added.
     private func findTargetCounter() async throws -> ActorAddress? {
         let list: ListDocument
         do throws(OperatorFailure) {
             list = try node.decode(from: await node.get("/actors?kind=counter&limit=1000"))
         } catch {
-            // The node's partitions may still be moving.
+            // Let the caller retry after a node error, because partitions may still be moving.
             guard case .refused(let refusal) = error, refusal.group == "node" else { throw error }
             return nil
         }

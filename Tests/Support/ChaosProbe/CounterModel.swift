@@ -23,7 +23,7 @@ enum CounterModel: SequentialModel {
             if let total = call.total {
                 outcome = .returned(total, at: UInt64(max(call.began, call.ended)))
             } else if call.delta == nil {
-                // A read without a response has no effect.
+                // Omit a read that got no response, because it neither changes nor reveals the state.
                 return nil
             } else {
                 outcome = .unknown

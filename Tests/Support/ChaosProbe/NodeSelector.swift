@@ -1,10 +1,10 @@
 /// Chooses the node for each attempt of the probe.
 ///
-/// First attempts rotate over all nodes. A retry goes to the other node that succeeded most recently, as a
-/// load balancer's passive health check would send it. If retries shared the rotation, some calls would hit
-/// a silent node several times in a row, and would measure the probe's own timeout instead of the failover.
+/// First attempts rotate over all nodes. A retry goes to whichever other node succeeded most recently, like a
+/// load balancer with passive health checks. If retries also rotated, a call could hit an unresponsive node
+/// several times in a row, and would measure the probe's timeout instead of the failover time.
 struct NodeSelector {
-    /// The sequence number of each node's last success.
+    /// For each node, the value of `successCount` at its last success. A higher value is more recent.
     private var lastSuccess: [Int]
     private var successCount = 0
     private var cursor = -1

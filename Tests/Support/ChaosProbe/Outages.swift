@@ -1,7 +1,7 @@
 /// Statistics on actor unavailability after one kind of fault.
 package struct Outages: Hashable, Sendable {
-    /// The shortest wait that counts as an interruption. A shorter wait means that the actor was on another
-    /// node, or that the probe was between calls.
+    /// The shortest recovery time that counts as an interruption. Shorter times come from unaffected actors,
+    /// and reflect only the probe's pause between calls.
     package static let interruptionMicrosMin: Int64 = 300_000
 
     package let fault: String
@@ -17,7 +17,7 @@ package struct Outages: Hashable, Sendable {
 
     package init(fault: String) { self.fault = fault }
 
-    /// Returns a percentile of the waits, or nil if no actor was interrupted.
+    /// Returns a percentile of the recovery times in microseconds, or nil if no actor was interrupted.
     package func recoveryTime(percentile percent: Int) -> Int64? {
         recoveryMicros.isEmpty ? nil : recoveryMicros[max(1, (recoveryMicros.count * percent + 99) / 100) - 1]
     }
@@ -30,7 +30,8 @@ package struct Outages: Hashable, Sendable {
         var healedAt: Int64
     }
 
-    /// Extracts the occurrences. A fault starts at its `struck` line if it has one, or else at `inject`.
+    /// Pairs the start and `heal` lines of each fault. A fault starts at its `struck` line if it has one, and
+    /// otherwise at its `inject` line.
     static func occurrences(_ lines: [FaultLine]) -> [FaultOccurrence] {
         var occurrences: [FaultOccurrence] = []
         var open: [String: Int] = [:]

@@ -52,7 +52,7 @@ package final class ProbeRun: Sendable {
         name = "probe-\(settings.seed)-\(startMicros)"
     }
 
-    /// Stops starting calls. Calls in flight run to completion.
+    /// Stops the probe after the calls in flight have completed.
     package func stop() { isStopping.store(true, ordering: .relaxed) }
 
     /// Runs until `limit` elapses or `stop` is called. Invokes `record` serially, once for each call.

@@ -2,13 +2,13 @@ import NIOCore
 import NIOPosix
 import Synchronization
 
-/// A loopback TCP proxy that can drop a node's replies and close all connections. It replaces `"spoilt"` in
-/// the traffic with invalid JSON.
+/// A loopback TCP proxy that can drop a node's replies and close all connections. To let tests corrupt a
+/// message, it replaces the JSON string `"spoilt"` with `NaN` in both directions.
 package final class CuttingProxy: Sendable {
     private struct State {
         var channels: [any Channel] = []
-        /// Each connection belongs to the generation in which it was opened. `closeConnections` starts a new
-        /// generation.
+        /// Incremented by `closeConnections`. Each connection records the value when it opens, so that
+        /// `dropReplies` does not affect later reconnections.
         var generation = 0
         var mutedGeneration = -1
     }

@@ -196,7 +196,8 @@ package final class FakeActorService: ActorService {
             guard queue == "requests" else {
                 return .failure(.queueUnknown(queue, kind: address.kind, known: ["requests"]))
             }
-            // The body "now" completes immediately. The test completes all other requests.
+            // Complete a request with the body "now" immediately. Other requests wait for `completePending`,
+            // unless their timeout is 0.
             if body.text == "\"now\"" { return .success(.completed(body)) }
             return timeoutMillis == 0 ? .success(.timedOut) : nil
         }

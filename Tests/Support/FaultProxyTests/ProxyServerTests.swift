@@ -6,7 +6,7 @@ import Testing
 
 @testable import FaultProxy
 
-/// The control port of a second proxy serves as the target, because it responds to each line.
+/// These tests need a target that responds to each line, so they use the control port of a second proxy.
 @Suite("The proxy on loopback", .timeLimit(.minutes(1)))
 struct ProxyServerTests {
     private static let anyLoopbackPort = MeshAddress(host: "127.0.0.1", port: 0)
@@ -93,7 +93,7 @@ struct ProxyServerTests {
         await fixture.target.close()
         try await fixture.wait(for: "connections outside > t: 1, held 0 bytes there, 24 back")
         #expect(!isAnswered.withLock { $0 })
-        // Data that the target sent before closing is delivered first.
+        // After healing, the client still receives the response that the target sent before it closed.
         try await fixture.proxy.execute("heal")
         #expect(try await answer.value == ["node x from anywhere"])
         await fixture.close()

@@ -188,7 +188,7 @@ struct RelayCoreTests {
         #expect(harness.core.heldBytes(.forward) == 0)
         harness.handle(.faults(forward: .none, back: .none))
         #expect(harness.effects == [.close(resets: [.forward, .back])] && harness.core.isClosed)
-        // No data was sent during the fault, so the stream has no gap.
+        // If the fault discarded no data, healing leaves the connection open.
         var quiet = RelayHarness.open(try Self.fault("swallow"))
         quiet.handle(.faults(forward: .none, back: .none))
         #expect(quiet.effects == [] && !quiet.core.isClosed)

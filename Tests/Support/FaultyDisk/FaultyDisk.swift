@@ -36,7 +36,7 @@ package final class FaultyDisk {
     package init(in parent: String? = nil) {
         Self.install
         let base = parent ?? (access("/dev/shm", W_OK) == 0 ? "/dev/shm" : NSTemporaryDirectory())
-        // SQLite resolves symbolic links before it opens a file.
+        // Resolve symbolic links, as SQLite does, so that the paths that it opens start with `root`.
         let real = URL(fileURLWithPath: base).resolvingSymlinksInPath().path
         root = real + "/apus-disk-\(getpid())-\(UUID().uuidString.prefix(8))"
         mkdir(root, 0o755)
@@ -58,10 +58,11 @@ package final class FaultyDisk {
             unlink: { apus_file_unlink($0) })
     }()
 
-    /// Simulates a power failure, which keeps or reverts each unsynced 512-byte sector. Abandon every store
-    /// on the disk first.
+    /// Simulates a power failure, which randomly keeps or reverts each unsynced 512-byte sector. All files on
+    /// the disk must be closed first.
     package func crash(seed: UInt64) {
-        // An open file could still cache reverted data.
+        // Require closed files, because their owners could otherwise keep using cached data that the crash
+        // reverts.
         precondition(openFiles == 0, "\(openFiles) files are open")
         apus_disk_crash(handle, seed)
     }

@@ -1,4 +1,4 @@
-/// The set of operations that the search has linearized.
+/// A fixed-size set of small integers. The search uses it to track the operations that it has linearized.
 struct BitSet: Hashable {
     private var words: [UInt64]
 

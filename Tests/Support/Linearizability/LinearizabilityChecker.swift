@@ -56,7 +56,8 @@ private struct LinearizationSearch<Model: SequentialModel> {
         var place = timeline.index(after: Timeline.head)
         // Operations with unknown outcomes need not be linearized: they may never have happened.
         while remainingCount > 0 {
-            // The list contains every missing return, so the scan reaches one before the end.
+            // The scan cannot run off the end, because each remaining operation still has its return event in
+            // the list.
             let event = timeline.events[place]
             if event.isReturn {
                 recordBlockingReturn(at: place)

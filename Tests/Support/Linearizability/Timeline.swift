@@ -32,7 +32,7 @@ struct Timeline {
         for (place, event) in events.enumerated().dropFirst() {
             if event.isReturn { returns[event.operation] = place } else { calls[event.operation] = place }
         }
-        // The list is circular.
+        // Link the events into a circular list that includes the sentinel.
         let count = all.count + 1
         next = (0..<count).map { ($0 + 1) % count }
         previous = (0..<count).map { ($0 + count - 1) % count }

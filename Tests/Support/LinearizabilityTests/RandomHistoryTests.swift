@@ -5,9 +5,9 @@ import Testing
 /// A model that generates inputs and outputs for random histories.
 protocol RandomizableModel: SequentialModel, SendableMetatype where Input: Sendable, Output: Sendable {
     static func input(using random: inout SplitMix64) -> Input
-    /// Returns an output that is valid in some history.
+    /// Returns a random output that the model could produce for `input` in some state.
     static func plausibleOutput(for input: Input, using random: inout SplitMix64) -> Output
-    /// Returns an output that is invalid in every history, or nil if there is none.
+    /// Returns an output that the model never produces for `input` in these tests, or nil if there is none.
     static func impossibleOutput(for input: Input) -> Output?
 }
 
@@ -120,7 +120,7 @@ struct RandomHistoryTests {
         #expect(LinearizabilityChecker.check(wrong).explanation != nil, "seed \(seed)")
     }
 
-    /// Uses the size of a cluster test: 500 overlapping operations on one actor.
+    /// Each history has 500 overlapping operations on one actor, as in a cluster test.
     @Test("Long histories are decided")
     func longHistoriesAreDecided() {
         var random = SplitMix64(seed: 5)

@@ -216,7 +216,8 @@ struct InvalidHistoryTests {
 
     @Test("The search stops at its step limit")
     func theBudgetEndsTheSearch() {
-        // The enqueues have many possible orders, and the final output matches none of them.
+        // Force an exhaustive search: the enqueues have many possible orders, and none explains the dequeued
+        // value.
         var history: [Operation<FirstInFirstOut>] = (0..<14).map { op(.enqueue($0), .enqueued, 1...50) }
         history.append(op(.dequeue, .dequeued(99), 60...61))
         if case .undecided = LinearizabilityChecker.check(history, stepsMax: 5000) {

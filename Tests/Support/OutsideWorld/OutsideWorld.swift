@@ -38,14 +38,16 @@ struct OutsideWorld: AsyncParsableCommand {
         try await server.stop()
     }
 
-    /// Yields on SIGTERM and SIGINT. Disables the default action first, so that no signal is lost.
+    /// Returns a stream of SIGTERM and SIGINT signals, which no longer terminate the process. The caller must
+    /// retain the returned sources.
     private static func terminationSignals() -> (AsyncStream<Int32>, [any DispatchSourceSignal]) {
         let (stream, continuation) = AsyncStream.makeStream(of: Int32.self)
         let sources = [SIGTERM, SIGINT].map { number in
             signal(number, SIG_IGN)
             let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
             source.setEventHandler { continuation.yield(number) }
-            // Dispatch installs its handler on another thread, and a signal before that would be ignored.
+            // Wait until Dispatch has installed its handler on another thread. A signal that arrived earlier
+            // would be ignored.
             let registered = DispatchSemaphore(value: 0)
             source.setRegistrationHandler { registered.signal() }
             source.resume()

@@ -12,7 +12,7 @@ struct FingerprintSet {
     /// Returns whether the fingerprint was new.
     mutating func insert(_ fingerprint: UInt64) -> Bool {
         if count * 2 > slots.count { grow() }
-        // Zero marks a free slot.
+        // Map a fingerprint of 0 to 1, because 0 marks a free slot.
         let fingerprint = max(fingerprint, 1)
         var place = Int(truncatingIfNeeded: fingerprint) & mask
         while slots[place] != 0 {

@@ -13,7 +13,8 @@ struct Message: Equatable {
     var entry = Entry(bits: 0)
     /// For an acknowledgement, the sender's store.
     var store: UInt8 = 0
-    /// For an append, the owner's commit index. Set only if R7 is disabled.
+    /// For an append, the owner's commit index. It is set only if the rule `truncateByMatch` (R7) is
+    /// disabled.
     var commit: UInt8 = 0
 
     init() {}

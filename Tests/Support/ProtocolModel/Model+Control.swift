@@ -13,8 +13,8 @@ extension Model {
         world.control.change(isr: world.control.isr.inserting(request.node))
     }
 
-    /// R4: only an ISR member has every acknowledged entry. The control plane cannot know whether the
-    /// member's disk still exists.
+    /// Returns whether the node may become the owner. It must be an ISR member, because only members have
+    /// every acknowledged entry (R4). The control plane cannot know whether the member's disk still exists.
     func mayPromote(_ node: NodeIndex, in world: World) -> Bool {
         guard rules.contains(.promoteFromISR) else { return world.hasRegisteredStore(node) }
         return world.control.isr.contains(node) && !world.control.replacedMembers.contains(node)
@@ -72,9 +72,9 @@ extension Model {
     private func register(_ node: NodeIndex, _ disk: inout Disk, in world: inout World) {
         let isOwner = world.control.owner == node
         if disk.store == world.control.stores[node] {
-            // R5: the grant belonged to the previous incarnation.
+            // R5: revoke ownership, which was granted to the node's previous incarnation.
             if isOwner, rules.contains(.oneIncarnationPerEpoch) { world.control.revokeGrant() }
-            // R12: a rolled-back disk has lost its promised epoch.
+            // R12: adopt the current epoch, because a rolled-back disk may store an older one.
             if scope.restoresSameIncarnation, rules.contains(.membersNameStore) {
                 disk.epoch = max(disk.epoch, world.control.epoch)
             }
@@ -88,12 +88,13 @@ extension Model {
                     world.control.change(isr: others)
                 }
             }
-            // R11: the grant belonged to the replaced disk.
+            // R11: revoke ownership, which was granted to the disk that has been replaced.
             if isOwner, rules.contains(.grantsNameStore) { world.control.revokeGrant() }
             // R12: adopt the epoch, so that the node rejects messages from earlier owners.
             if rules.contains(.membersNameStore) { disk.epoch = max(disk.epoch, world.control.epoch) }
         }
-        // Incarnations matter only with disk images. Counting them otherwise would multiply the states.
+        // Count incarnations only if disk images can be restored. Otherwise they just enlarge the state
+        // space.
         if scope.imagesMax > 0 { world.control.incarnations[node] += 1 }
         disk.incarnation = world.control.incarnations[node]
     }

@@ -8,7 +8,7 @@ extension Model {
         }
     }
 
-    /// R18: the epoch is on disk before the node acts in it.
+    /// Moves the replica to `epoch`, and persists the epoch before the node acts in it (R18).
     func adopt(_ epoch: UInt8, _ replica: inout Replica) {
         replica.epoch = epoch
         if rules.contains(.epochIsDurable) { replica.disk.epoch = epoch }
@@ -34,7 +34,7 @@ extension Model {
     /// Appends the entry. Returns whether the log now contains it at the owner's index.
     private func append(_ message: Message, _ replica: inout Replica) -> Bool {
         let previous = message.index - 1
-        // A missing entry has epoch 0, as does the position before the first entry.
+        // Require the preceding entry to match. For the first entry of the log, both epochs are 0.
         guard replica.log[previous].epoch == message.previousEpoch else { return false }
         if replica.log[message.index].epoch == message.entry.epoch {
             if rules.contains(.flushBeforeDuplicateAck) { replica.flush() }
@@ -51,7 +51,8 @@ extension Model {
         guard replica.role == .owner, replica.epoch == message.epoch else { return }
         var (store, acknowledged) = replica.progress[message.sender]
         if message.store != store, rules.contains(.identitiesInChanges) {
-            // R12: membership belongs to the disk, not the node. A learner may restart with another disk.
+            // R12: the sender has a new disk. Ignore the message if its old disk is a current or pending ISR
+            // member. Otherwise it is a learner, so reset its progress.
             let counts = replica.isr.union(replica.pendingAdditions).contains(message.sender)
             if counts, rules.contains(.membersNameStore) { return }
             (store, acknowledged) = (message.store, 0)

@@ -12,7 +12,8 @@ extension Model {
         replica.revision = world.control.revision
         replica.epochStart = replica.log.count
         for peer in nodes {
-            // No store has ID 0, so no acknowledgement counts for a replaced disk (R12).
+            // Give a member whose disk was replaced the invalid store ID 0, so that none of its
+            // acknowledgements count (R12).
             let isGone = world.control.replacedMembers.contains(peer) && rules.contains(.membersNameStore)
             replica.progress[peer] = (isGone ? 0 : world.control.stores[peer], 0)
         }
@@ -69,8 +70,8 @@ extension Model {
         }
     }
 
-    /// R9: a member must have all entries that an earlier epoch may have committed. The owner's commit index
-    /// may not cover them yet.
+    /// Returns whether the node has enough of the owner's log to join the ISR. It needs every entry from
+    /// earlier epochs, because those may be committed even if the owner's commit index is lower (R9).
     func isCaughtUp(_ node: NodeIndex, with owner: Replica) -> Bool {
         let start = rules.contains(.caughtUpPastEpochStart) ? owner.epochStart : 0
         return owner.progress[node].acknowledged >= max(owner.commit, start)

@@ -1,4 +1,5 @@
-/// Rollback of a disk to an image from the same incarnation, and the defense against it (R20).
+/// Models a disk that is rolled back to an image from the same incarnation, and the log check that detects
+/// this (R20).
 extension Model {
     func mayRestore(_ node: NodeIndex, in world: World) -> Bool {
         guard world.imageNode == node else { return false }
@@ -51,8 +52,9 @@ extension Model {
         world.control.isr.contains(node) && !world.control.replacedMembers.contains(node)
     }
 
-    /// Discards acknowledgements from the node's previous incarnation, which prove nothing about its current
-    /// disk: messages in flight, a pending addition (R8), and the progress recorded by owners.
+    /// Discards everything that the node acknowledged before its restart, because its disk may have been
+    /// rolled back. This covers messages in flight, a pending addition (R8), and the progress that owners
+    /// have recorded.
     func endConnections(of node: NodeIndex, in world: inout World) {
         for slot in (0..<UInt8(world.messages.count)).reversed()
         where world.messages[slot].sender == node || world.messages[slot].receiver == node {

@@ -95,8 +95,8 @@ extension Model {
             return
         }
         steps.append(.start(node))
-        // Lose a disk only while another member has an intact one. No protocol survives the loss of all
-        // replicas, whether or not the first loss was detected.
+        // Allow a disk fault only while another member has an intact disk, because no protocol survives the
+        // loss of all replicas.
         guard nodes.contains(where: { $0 != node && world.hasMember($0) }) else { return }
         if world.usage.wipes < scope.wipesMax { steps.append(.wipe(node)) }
         if mayRestore(node, in: world) { steps.append(.restoreImage(node)) }

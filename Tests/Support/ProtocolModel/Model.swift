@@ -1,5 +1,5 @@
 /// The replication protocol of one partition (`invariants.md`) as a transition system for model checking. A
-/// `World` is a state, `steps(in:into:)` lists its enabled steps, and `apply` computes a successor.
+/// `World` is a state, `collectSteps` lists its enabled steps, and `apply` computes a successor.
 package struct Model: Sendable {
     package let rules: Rules
     package let scope: Scope

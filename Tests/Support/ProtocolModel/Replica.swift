@@ -1,13 +1,14 @@
 /// A node's durable state.
 struct Disk {
     var log = Log()
-    /// The highest epoch that the node promised to obey.
+    /// The highest epoch that the node has adopted. It rejects appends from earlier epochs.
     var epoch: UInt8 = 0
     /// The disk's identity. A replacement disk has a higher number.
     var store: UInt8 = 0
     /// Incremented at each start, if the scope includes disk images.
     var incarnation: UInt8 = 0
-    /// The known commit index. Stored only if R7 is disabled.
+    /// The highest commit index that the node knows. It is stored only if the rule `truncateByMatch` (R7) is
+    /// disabled.
     var commit: UInt8 = 0
 }
 
@@ -30,7 +31,8 @@ struct Replica {
     var commit: UInt8 = 0
     /// The length of the owner's log at the start of its epoch.
     var epochStart: UInt8 = 0
-    /// Whether the process recovered its log from disk. Used for R20.
+    /// Whether the node has restarted and reloaded its log from disk. If so, it must pass the log check to
+    /// become the owner (R20).
     var isRecoveredFromDisk = false
 
     var isUp: Bool { role != .down }

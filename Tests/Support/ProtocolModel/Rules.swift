@@ -21,13 +21,14 @@ package struct Rules: OptionSet, Hashable, Sendable {
     package static let acknowledgeAfterSync = Rules(number: 6)
     /// R7: a log is truncated at the first (epoch, index) mismatch, never at a commit index.
     package static let truncateByMatch = Rules(number: 7)
-    /// R8: acknowledgements and additions identify their store.
+    /// R8: acknowledgements and ISR addition requests include the ID of the replica's store.
     package static let identitiesInChanges = Rules(number: 8)
     /// R9: a learner may be added only after it has caught up to the start of the owner's epoch.
     package static let caughtUpPastEpochStart = Rules(number: 9)
     /// R10: a replica that already has an entry acknowledges it only once it is durable.
     package static let flushBeforeDuplicateAck = Rules(number: 10)
-    /// R11: another store does not inherit a grant of ownership.
+    /// R11: ownership is granted to a specific store, and is revoked if the node restarts with a different
+    /// one.
     package static let grantsNameStore = Rules(number: 11)
     /// R12: the owner identifies members by (node, store). A new store learns the epoch before it responds.
     package static let membersNameStore = Rules(number: 12)
@@ -41,7 +42,8 @@ package struct Rules: OptionSet, Hashable, Sendable {
     package static let outputGate = Rules(number: 17)
     /// R18: an epoch is durable before any message is sent in it.
     package static let epochIsDurable = Rules(number: 18)
-    /// R19: only the epoch's owner can remove a member, and only while its own log is intact.
+    /// R19: only the current owner can remove a member from the ISR, and only while the owner's log is
+    /// intact.
     package static let onlyOwnerShrinksISR = Rules(number: 19)
 
     /// R20: an owner that cannot prove its log complete starts only if no other member has a newer log.

@@ -22,9 +22,9 @@ package struct Scope: Hashable, Sendable {
     package var wipesMax: UInt8 = 0
     /// The number of disk images that may be taken and restored.
     package var imagesMax: UInt8 = 0
-    /// Whether an image from the latest incarnation may be restored. The incarnation check (R15) cannot
-    /// detect this; only the other members can. R20 is modeled only in this case, because all other cases
-    /// must be safe without it.
+    /// Whether a disk may be rolled back to an image from its latest incarnation. The incarnation check (R15)
+    /// cannot detect this, but the log check (R20) can. The model applies R20 only if this is true, to show
+    /// that all other scopes are safe without it.
     package var restoresSameIncarnation = false
     /// The number of times a disk may silently lose the tail of its log.
     package var lostTailsMax: UInt8 = 0

@@ -12,7 +12,8 @@ package enum Step: Hashable, Sendable {
 
     // The control plane
     case decideAddition
-    /// Removes a member at the owner's request. Without R19, a suspected failure also suffices.
+    /// Removes a member from the ISR at the owner's request. If R19 is disabled, the control plane can also
+    /// remove a member by itself.
     case drop(NodeIndex)
     case promote(NodeIndex, isr: NodeSet)
 
@@ -31,7 +32,7 @@ package enum Step: Hashable, Sendable {
     case restoreImage(NodeIndex)
     case loseTail(NodeIndex)
 
-    // Steps that require a disabled rule
+    // Steps that are enabled only when a rule is disabled
     case dropUnilaterally(owner: NodeIndex, NodeIndex)
     case surviveJournalError(NodeIndex)
 }

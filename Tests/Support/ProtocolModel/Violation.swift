@@ -4,7 +4,8 @@ package enum Violation: Hashable, Sendable {
     case lost(index: UInt8, member: NodeIndex)
     case twoValues(index: UInt8)
     case twoOwners(epoch: UInt8)
-    /// No ISR member has an intact disk, although each disk fault left at least one.
+    /// No ISR member has an intact disk. Disk faults always spare one member, so the protocol must have
+    /// removed that member.
     case noCopy
 }
 

@@ -19,7 +19,7 @@ struct World {
     var image = Disk()
     var messages = MessageBag()
 
-    /// The usage counted against the bounds in `Scope`.
+    /// Counts the writes, additions and faults so far, to enforce the limits in `Scope`.
     struct ScopeUsage {
         var values: UInt8 = 0
         var additions: UInt8 = 0

@@ -11,7 +11,7 @@ struct RuleCase: CustomTestStringConvertible, Sendable {
     init(_ rule: Rules, depth: Int, _ change: (inout Scope) -> Void) {
         self.rule = rule
         self.depth = depth
-        // One write, two nodes, no faults.
+        // Start from a minimal scope, with one write, two nodes and no faults.
         scope = Scope().with {
             ($0.nodeCount, $0.epochsMax, $0.logLength, $0.valuesMax, $0.crashesMax) = (2, 1, 1, 1, 0)
             change(&$0)
@@ -80,7 +80,8 @@ struct RuleTests {
         print("\(example.rule.names): all \(report.stateCount) states of its scope, depth \(report.depth)")
     }
 
-    /// R12, the hardest violation to find: an empty disk acknowledges on behalf of the disk that it replaced.
+    /// Uses the counterexample for R12, in which a new, empty disk acknowledges an entry on behalf of the
+    /// disk that it replaced.
     @Test("A trace lists every message")
     func traceListsEveryMessage() throws {
         let example = try #require(RuleCase.all.first { $0.rule == .membersNameStore })

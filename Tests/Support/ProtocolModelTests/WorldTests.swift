@@ -12,7 +12,7 @@ struct WorldTests {
         world.acknowledgedLog.append(Entry(epoch: 1, value: 1))
         #expect(model.violation(in: world) == .lost(index: 1, member: 0))
         for node: NodeIndex in [0, 1] { world[node].disk.log.append(Entry(epoch: 1, value: 1)) }
-        // Node 2 is not a member.
+        // Node 2 still lacks the entry, which is allowed because it is not in the ISR.
         #expect(model.violation(in: world) == nil)
         world[1].disk.log.truncate(to: 0)
         world[1].disk.log.append(Entry(epoch: 2, value: 2))

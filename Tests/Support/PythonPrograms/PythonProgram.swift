@@ -2,7 +2,7 @@ import Foundation
 
 /// A running program from `Tests/Interop`, in the environment that `Scripts/python-env` creates.
 package final class PythonProgram: Sendable {
-    /// A program that exited with an error. Its standard error is in the test's output.
+    /// Thrown when the program fails. The program's standard error appears in the test output.
     package struct Failure: Error, CustomStringConvertible {
         package let description: String
     }

@@ -71,7 +71,8 @@ struct Comparison {
     }
 
     private func checkCounts() throws {
-        // A cancelled run may skip operations, and each rewind may repeat all of them.
+        // Checks a count against `once`, its range for an uninterrupted run. Cancellation lowers the minimum
+        // to 0, and each rewind can repeat everything.
         func check(_ count: Int, _ once: Expectation.Count, more: Int = 0, _ what: String) throws {
             let most = once.upperBound * (1 + rewinds.count) + (once.upperBound > 0 ? more : 0)
             let right = (cancel == nil ? once.lowerBound : 0)...most
@@ -124,8 +125,8 @@ struct Comparison {
         }
     }
 
-    /// Checks that steps before the earliest rewind target are not repeated, and that steps from the last
-    /// rewind's target onward are.
+    /// Checks that steps before the earliest rewind target were not repeated, and that steps at or after the
+    /// last rewind's target ran again.
     private func check(rewind: RandomNode.AppliedCommand) throws {
         func position(_ place: String) -> Int {
             expected.entries.firstIndex { ($0.path + "/").hasPrefix(place + "/") } ?? 0

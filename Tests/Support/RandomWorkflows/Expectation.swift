@@ -5,7 +5,7 @@
 package struct Expectation {
     package typealias Count = ClosedRange<Int>
 
-    /// The result of `run`, or nil if it fails.
+    /// The workflow's return value, or nil if the workflow fails.
     package private(set) var result: Int?
     /// The number of successful effects, by operation path.
     package private(set) var effects: [String: Count] = [:]
@@ -43,8 +43,8 @@ package struct Expectation {
         if result == nil { compensate(under: "/") }
     }
 
-    /// Evaluates a scope, and returns nil if it fails. `isCertain` means that the scope cannot be
-    /// interrupted. `branch` is the index in `pendingCompensations` of the current branch's first step.
+    /// Evaluates a scope, and returns nil if it fails. `isCertain` is false if a race or join may interrupt
+    /// the scope. `branch` is the index in `pendingCompensations` of the current branch's first step.
     private mutating func perform(
         _ operations: [Operation], at place: String, isCertain: Bool, from branch: Int
     ) -> Int? {
@@ -143,7 +143,7 @@ package struct Expectation {
         }
     }
 
-    /// The result of a failed `attempt`.
+    /// The arbitrary value that an `attempt` returns when its body fails.
     static let failedAttemptResult = 13
 
     private static func fails(_ operations: [Operation]) -> Bool { Expectation(operations).result == nil }

@@ -3,7 +3,8 @@ import ApusBase
 /// An operation of a random workflow. Its result depends only on its path in the program, so all executions
 /// must agree.
 package indirect enum Operation: Hashable, Sendable {
-    /// A step that fails `failures` times before it succeeds, or always if nil.
+    /// A step that fails `failures` times before it succeeds, or always fails if `failures` is nil.
+    /// `isUndone` adds a compensation, and `commits` adds a state change.
     case step(failures: Int?, isUndone: Bool, commits: Bool)
     case turn(throws: Bool)
     case sleep(seconds: Int)
@@ -15,7 +16,7 @@ package indirect enum Operation: Hashable, Sendable {
     case call, send
     /// Starts a child run and waits for its result.
     case child
-    /// Checks the code version. Only one version exists.
+    /// Performs a workflow version check, which always returns the same version.
     case version
     case checkpoint
     case loop(times: Int, [Operation])

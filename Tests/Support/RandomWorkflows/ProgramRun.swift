@@ -8,7 +8,8 @@ package struct ProgramRun: Hashable, Sendable {
         /// Pauses and then resumes the run.
         case pause
         case cancel(rollback: Bool)
-        /// Rewinds the run to one of the expected operations, or to that operation's outermost scope.
+        /// Rewinds the run to the expected history entry at index `pick`, modulo the entry count. If
+        /// `toScope` is true, it rewinds to that entry's outermost scope.
         case rewind(pick: Int, toScope: Bool)
         case stop
     }

@@ -36,8 +36,8 @@ struct RandomNode {
         var command: ProgramRun.Command
         /// The target of a rewind. Empty for a cancellation.
         var targetPath = ""
-        /// The successful effects by path when the command was sent. `effectsAfter` contains the counts when
-        /// the response arrived.
+        /// The number of successful effects for each operation path when the command was sent. `effectsAfter`
+        /// has the counts when its response arrived.
         var effectsBefore: [String: Int]
         var effectsAfter: [String: Int] = [:]
         var compensationCountAfter = 0

@@ -84,7 +84,8 @@ struct Scripted: DurableActor {
             return try await workflow.awaitRun(name, \RandomPrograms.child, place)
         case .version:
             let version = try await workflow.version(name, latest: 3)
-            // The version must be 3, also on replay. Any other value changes the result.
+            // Mix the version into the result, so that the test fails if a replay returns a version other
+            // than 3.
             return value(at: place) + version - 3
         case .checkpoint: try await workflow.rollbackCheckpoint(name)
         case .loop(let times, let body):

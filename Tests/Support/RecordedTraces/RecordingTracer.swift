@@ -5,7 +5,7 @@ import Synchronization
 ///
 /// The library's `InMemoryTracer` uses its own headers, which Apus does not store.
 package final class RecordingTracer: Tracer {
-    /// A span as a backend receives it.
+    /// The recorded data of one span.
     package struct Record: Sendable {
         package var name: String
         package var traceID: String
@@ -19,7 +19,7 @@ package final class RecordingTracer: Tracer {
         /// The number of times the span was ended. More than once is a bug.
         package var endCount = 0
 
-        /// An attribute as text.
+        /// Returns the attribute with the given name as a string, or nil if it is not set.
         package subscript(name: String) -> String? {
             switch attributes[name]?.toSpanAttribute() {
             case .string(let text)?: text
@@ -82,7 +82,7 @@ package final class RecordingTracer: Tracer {
 
     package init() {}
 
-    /// All spans in the order of their start.
+    /// All spans, in the order in which they started.
     package var spans: [Record] { startedSpans.withLock { $0 }.map { $0.record.withLock { $0 } } }
     package var openSpans: [Record] { spans.filter { $0.endCount == 0 } }
 

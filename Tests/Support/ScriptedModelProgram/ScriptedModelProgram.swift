@@ -39,7 +39,7 @@ struct ScriptedModelProgram: AsyncParsableCommand {
         // Unbuffered, because a parent process waits for this line.
         try FileHandle.standardOutput.write(
             contentsOf: Data("scripted-model listening on \(server.url)\n".utf8))
-        // The server has nothing to save, so it needs no signal handler.
+        // Run until the process is killed. The server has no state to save, so it needs no signal handler.
         while true { try await Task.sleep(for: .seconds(3_600)) }
     }
 }

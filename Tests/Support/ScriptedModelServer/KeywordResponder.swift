@@ -2,7 +2,8 @@ import ApusModels
 
 /// The default responder. Its reply depends only on the conversation, so a retry receives the same content.
 package enum KeywordResponder {
-    /// The reply to a prompt that contains the word "story". It is long enough to interrupt.
+    /// The reply to a prompt that contains the word "story". It is long enough for a test to interrupt the
+    /// stream.
     package static let story = """
         A swift left its nest in August and did not land for ten months. It ate in the air, drank from \
         lakes without stopping, and slept in short glides high above the clouds. It crossed the sea, the \
@@ -11,7 +12,8 @@ package enum KeywordResponder {
         returned to the same roof, found the same gap under the same tile, and folded its wings. The end.
         """
 
-    /// Calls each tool that the prompt mentions, reports the results of calls, or repeats the prompt.
+    /// Calls the tools that the prompt mentions. If the conversation already has tool results, it reports
+    /// them instead. If no tool is mentioned, it echoes the prompt.
     ///
     /// A prompt mentions `getWeather` if it contains "weather", and `add_note` if it contains "note".
     @Sendable package static func reply(to conversation: Conversation) -> ScriptedReply {

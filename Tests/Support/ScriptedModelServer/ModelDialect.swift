@@ -21,7 +21,8 @@ struct StreamEvent {
     var data: String
     /// Whether the event carries a piece of text, reasoning or arguments.
     var isContent = false
-    /// Whether the event states the finish reason. A fault occurs before this event at the latest.
+    /// Whether the event carries the finish reason. A scripted fault that has not occurred yet is injected
+    /// just before this event.
     var isFinish = false
 
     var bytes: [UInt8] { Array(((name.map { "event: \($0)\n" } ?? "") + "data: \(data)\n\n").utf8) }
@@ -43,7 +44,8 @@ struct Generation {
         ([text, reply.reasoning ?? ""] + calls.map(\.arguments)).map { Self.chunks($0).count }.reduce(0, +)
     }
 
-    /// Splits text after each space, and after at most 12 Unicode scalars.
+    /// Splits text into streaming chunks. A chunk ends after a space or after 12 Unicode scalars, whichever
+    /// comes first.
     static func chunks(_ text: String) -> [RawJSON] {
         var pieces: [RawJSON] = []
         var piece = String.UnicodeScalarView()

@@ -15,15 +15,15 @@ package final class ScriptedModelServer: Sendable {
         package var contextTokensMax = Int.max
         /// Whether signatures must be returned byte for byte instead of as equal JSON strings.
         package var comparesSignatureBytes = true
-        /// Supplies the content of replies. It may also return a fault.
+        /// Generates the reply to a conversation, unless a queued reply provides the content.
         package var responder: @Sendable (Conversation) -> ScriptedReply = KeywordResponder.reply
 
         package init() {}
     }
 
-    /// A request to a model route.
+    /// A recorded request to one of the model endpoints.
     package struct Request: Codable, Sendable {
-        /// `openai`, `responses` or `anthropic`.
+        /// The API that was called: `openai`, `responses` or `anthropic`.
         package var api: String
         package var headers: [String: String]
         package var body: String

@@ -53,7 +53,7 @@ package struct ScriptedReply: Codable, Sendable {
     }
 }
 
-/// A valid request, independent of its protocol.
+/// The parsed content of a request, in a form that is the same for all three APIs.
 package struct Conversation: Sendable {
     package var system = ""
     /// The text of each user message.

@@ -11,14 +11,14 @@ package struct BrokenRule: Hashable, Sendable {
     var consensus: Mutations = []
     /// The enabled host rules. Used only in whole-node simulations.
     var host = HostRules.all
-    /// Whether the disks of whole nodes report syncs that they did not perform.
+    /// Whether disks report syncs as successful without performing them. Used only in whole-node simulations.
     var disksSkipSyncs = false
     /// Whether replicas start without waiting for their process to appear in the partition map. Waiting would
     /// hide the effect of disabling some replication rules.
     var startsEarly = false
     /// Whether handshakes skip the checks of the cluster ID and constants.
     var mixesClusters = false
-    /// Whether nodes send, and clients follow, redirects to older epochs.
+    /// Whether nodes send redirects to the owners of older epochs, and clients follow them.
     var followsStaleRedirects = false
     /// Whether machines disagree on the mapping from actors to partitions.
     var hasOwnConstants = false

@@ -6,7 +6,7 @@ import ApusReplicationCore
 /// and records the first violation.
 struct Checker {
     private(set) var failure: String?
-    /// The newest map that consensus has decided.
+    /// The newest partition map that Raft has committed.
     var decidedMap: ClusterMap?
     /// The last record of each partition that was acknowledged to a client.
     private(set) var lastAcknowledged: [PartitionID: (position: LogPosition, hash: UInt64)] = [:]
@@ -21,7 +21,8 @@ struct Checker {
 
     mutating func fail(_ reason: String) { if failure == nil { failure = reason } }
 
-    /// Records a decided map if it is the newest so far (I9), and checks that it is valid (I4, I10).
+    /// Records a committed partition map if it is the newest so far (I9), and checks that it is valid (I4,
+    /// I10).
     mutating func decide(_ map: ClusterMap) {
         guard map.version > decidedMap?.version ?? MapVersion(rawValue: 0) else { return }
         if let breach = map.firstViolation() { fail("the map breaks a rule: \(breach)") }
@@ -70,7 +71,8 @@ struct Checker {
         requestedIncrements[call.partition, default: 0] += 1
     }
 
-    /// Counts an increment of a real actor's counter, which is identified by a partition ID.
+    /// Counts a requested increment in a whole-node simulation, where `counter` identifies a counter actor
+    /// rather than a partition.
     mutating func recordIncrementRequest(_ counter: PartitionID) {
         requestedIncrements[counter, default: 0] += 1
     }
@@ -115,8 +117,8 @@ struct Removals {
         replicas.append(replica)
     }
 
-    /// Returns the replicas that may still be removed. At most one will be, because any decision changes the
-    /// revision.
+    /// Returns the replicas with a pending removal request for the partition's current revision. At most one
+    /// request can succeed, because each change increments the revision.
     func candidates(at state: PartitionState) -> [ReplicaID?] {
         state.revision.rawValue == revision ? replicas : []
     }

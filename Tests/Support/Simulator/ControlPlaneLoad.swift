@@ -11,7 +11,7 @@ package struct ControlPlaneLoad {
     }
 
     package let voters: Int
-    /// The fewest and the most partitions that a node owns.
+    /// The range of the number of partitions owned per node.
     package let owned: ClosedRange<Int>
     /// The size of the partition map, as stored in a Raft snapshot.
     package let mapBytes: Int
@@ -98,7 +98,8 @@ extension Simulation {
         _ = try advance { _ in now >= end }
     }
 
-    /// Checks the condition once per tick. Unlike `run`, it does not inspect partitions after each event.
+    /// Processes events until `isDone` returns true, checking it once per tick. Unlike `run`, it skips the
+    /// partition checks after each event.
     fileprivate func advance(until isDone: (ClusterMap) -> Bool) throws -> ClusterMap {
         var nextCheck = now
         while now < settings.faultyMicros, let (time, event) = events.next() {

@@ -16,15 +16,15 @@ struct EventQueue {
         case start(machine: Int)
         case fault(FaultKind, number: Int)
         case scripted(ScriptedEvent.Kind)
-        /// A machine that has no process refuses a connection.
+        /// A connection attempt by machine `asker` is refused, because the peer's process is not running.
         case refused(asker: Int, ControlPeer)
         case heal
         case `operator`
         case snapshotEnded(machine: Int, process: Int, PartitionID, ReplicaID)
         case clientTurn(Int)
         case clientTimeout(Int, attempt: UInt64)
-        /// Events of a whole-node client: its connection reaches a machine, the connection opens or closes,
-        /// and its timer fires.
+        /// Client events in a whole-node simulation: a connection attempt reaches a machine, a connection
+        /// opens or closes, or the client's timer fires.
         case clientConnects(Int, ClientLinkID, machine: Int)
         case clientLinked(Int, ClientLinkID, isOpen: Bool)
         case clientTick(Int)

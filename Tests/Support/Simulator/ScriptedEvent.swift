@@ -16,7 +16,7 @@ package struct ScriptedEvent: Hashable, Sendable {
         /// Requests a cluster bootstrap on these machines simultaneously, once for each time a machine is
         /// listed.
         case initialize([Int])
-        /// The machine asks to join the other machine's cluster.
+        /// The given machine joins a cluster through the member machine `at`.
         case join(Int, at: Int)
         /// Stops the process and erases its disk.
         case clear(Int)

@@ -104,7 +104,7 @@ struct SimulatedPartition {
     }
 }
 
-/// The state of a partition at a mark of its log.
+/// A snapshot of a partition's state as of the log record at `mark`.
 struct PartitionSnapshot {
     var mark: LogMark
     var epochs: [EpochStart]

@@ -31,8 +31,8 @@ struct SimulatedEnvironment: ReplicaEnvironment {
             .logRead(for: replica, after: position, records: records), of: partition, now: simulation.now)
     }
 
-    /// Reports commit positions to a whole node's store. Simulated counters apply records in `committed`
-    /// instead.
+    /// Passes the commit positions to the store in a whole-node simulation. Simulated counters apply their
+    /// records in `didCommit` instead.
     func apply(_ committed: [(partition: PartitionID, position: LogPosition)]) {
         process.node?.store.commit(
             committed.map { DurableMark(partition: $0.partition, position: $0.position) })
@@ -55,7 +55,7 @@ struct SimulatedEnvironment: ReplicaEnvironment {
         of partition: PartitionID, to replica: ReplicaID, in epoch: Epoch, epochs: [EpochStart]
     ) { simulation.sendSnapshot(replica, partition, epoch, epochs, index, process) }
 
-    // The simulation checks `wantsSnapshot` itself and installs snapshots atomically.
+    // These are empty because `Simulation.install` decides on and installs each snapshot in a single step.
     func installSnapshot(of partition: PartitionID) {}
     func discardSnapshot(of partition: PartitionID) {}
 

@@ -17,7 +17,7 @@ enum Packet {
     case answer(SimulatedReply)
     /// A batch of actor messages or its response, encoded as by `MeshCarrier`.
     case mail(id: UInt64, [UInt8], isAnswer: Bool)
-    /// Frames from a whole-node client to a node, and from the node to the client.
+    /// A frame from a client to a node in a whole-node simulation. `serverFrame` is the opposite direction.
     case clientFrame(ClientLinkID, ClientFrame)
     case serverFrame(ClientLinkID, ServerFrame)
     /// A request forwarded between nodes, its cancellation, and its response.

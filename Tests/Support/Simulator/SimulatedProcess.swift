@@ -52,7 +52,7 @@ final class SimulatedMachine {
     let index: Int
     var disk: SimulatedDisk
     var process: SimulatedProcess?
-    /// The real files that back the disk, if the plan uses them.
+    /// The real files that back the disk, or nil if the disk exists only in memory.
     var files: MachineFiles?
     /// The multiplier for sync latency.
     var latencyFactor: UInt64 = 1

@@ -63,8 +63,9 @@ extension Simulation {
         process.replication?.receive(frame, from: sender, now: now)
     }
 
-    /// Like the mesh handshake, rejects a peer whose disk is older than its node's last confirmed
-    /// incarnation. Control requests are exempt, so that the peer learns the reason.
+    /// Returns whether machine `other` rejects machine `index` because its disk predates its last confirmed
+    /// incarnation, as the mesh handshake does. Control requests skip this check, so that the peer learns the
+    /// reason.
     private func isRejectedAsStale(_ index: Int, by other: Int) -> Bool {
         guard settings.disabledRule?.placement.contains(.rejectRolledBackDisks) != true,
             let node = machines[other].process?.client.map?[node(index, seenBy: other)]
@@ -79,7 +80,8 @@ extension Simulation {
         events.schedule(.refused(asker: line.from, peer(line.to, seenBy: line.from)), at: now + 200)
     }
 
-    /// Handles a packet for a machine without a process, by refusing the connection if the plan allows.
+    /// Handles a packet whose destination process is not running. The sender sees a refused connection if
+    /// `refusesConnections` is set.
     private func handleUndeliverable(_ packet: Packet, _ line: SimulatedNetwork.DirectedLink) {
         if case .ask(let name, _) = packet { return forwardEnded(name, .notSent, by: line.to, at: line.from) }
         guard settings.extremes.refusesConnections, !network.isCut(line.to, line.from) else { return }

@@ -67,8 +67,10 @@ extension Simulation {
         return true
     }
 
-    /// Restores a disk image from the same incarnation, which looks like an ordinary crash (R20). The disk
-    /// counts as lost until it catches up, so its loss must be survivable. The owner's log check timeout
+    /// Rolls the disk back to an image from the same incarnation, which looks like an ordinary crash (R20).
+    /// If no such image exists, it takes one instead.
+    ///
+    /// The disk counts as lost until it catches up, so `canLoseDisk` must hold. The owner's log check timeout
     /// outlasts the fault phase, so the other replicas always respond in time.
     private func restoreLiveImage(_ machine: SimulatedMachine) -> Bool {
         guard machine.files == nil else { return false }
@@ -131,8 +133,8 @@ extension Simulation {
                 guard isLeft(partition.inSync.filter { $0 != former }) else { return false }
             }
         }
-        // A majority must remain in every configuration that a voter uses or is about to use, including those
-        // in which a learner is promoted.
+        // Require an intact Raft majority in every current or pending configuration, even if a learner is
+        // then promoted to voter.
         for configuration in machines.flatMap(configurations(of:)) {
             for promoted in configuration.learners.map({ [$0] }) + [[]] {
                 let voters = configuration.voters + promoted

@@ -2,7 +2,7 @@ import ApusBase
 import ApusClusterCore
 import ApusReplicationCore
 
-/// An operator command that awaits a decision.
+/// An operator command that was proposed to the control plane and has no outcome yet.
 struct OperatorRequest {
     enum Kind {
         case initialize
@@ -49,7 +49,8 @@ extension Simulation {
         machine(NodeID(rawValue: peer.rawValue), seenBy: index)
     }
 
-    /// Returns all machines' addresses. Those of the other cluster are deliberately tried first.
+    /// Returns the control addresses of all machines. In bootstrap scenarios the order is reversed, so that a
+    /// node contacts the other cluster's machines first.
     func peers(of founder: Int) -> [ControlPeer] {
         let all = machines.indices.map { ControlPeer(rawValue: node($0, of: founder).rawValue) }.sorted()
         return settings.isBootstrapped ? all : all.reversed()
@@ -224,7 +225,7 @@ extension Simulation {
         _ from: Int, _ one: SimulatedProcess, _ to: Int, _ other: SimulatedProcess
     ) -> HandshakeRejection? {
         guard let mine = identity(from, one), let theirs = identity(to, other) else { return nil }
-        // As with a seed node, only the peer's address is known.
+        // Dial without an expected identity, as a node does when it contacts a seed.
         var dialler = Handshake(mine, as: .dialler(.control, expected: nil), certificate: nil)
         var acceptor = Handshake(theirs, as: .acceptor, certificate: nil)
         let compares = !(settings.disabledRule?.mixesClusters ?? false)
@@ -257,8 +258,8 @@ extension Simulation {
             store: disk.store, constants: MapConstants(ring), process: UInt64(process.number))
     }
 
-    /// Returns the peers known to the handshake. `isRejectedAsStale` rejects rolled-back disks separately,
-    /// with the current map.
+    /// Returns the peer records that the handshake checks. They are empty except in bootstrap scenarios,
+    /// because `isRejectedAsStale` checks for rolled-back disks.
     private func directory(_ process: SimulatedProcess) -> PeerDirectory {
         var directory = PeerDirectory()
         guard !settings.isBootstrapped else { return directory }

@@ -4,7 +4,8 @@ import ApusReplicationCore
 
 /// The counter host, which executes turns ahead of their commit and holds responses in the output gate.
 extension Simulation {
-    /// Proposes commands to the control plane. `requests` contains any membership requests that they encode.
+    /// Proposes commands to the control plane. `requests` lists the in-sync set changes, if any, from which
+    /// the commands were built.
     func propose(
         _ commands: [Command], for requests: [MembershipRequest], _ index: Int, _ process: SimulatedProcess
     ) {
@@ -25,7 +26,7 @@ extension Simulation {
     func startHosting(
         _ epoch: Epoch, _ end: LogMark, _ partition: PartitionID, _ index: Int, _ process: SimulatedProcess
     ) {
-        // Everything up to the log's end is on disk by now, and becomes the new owner's state.
+        // Build the new owner's state by applying the whole log, which must be on disk by now.
         var stored = machines[index].disk.partitions[Int(partition.rawValue)]
         stored.apply(through: end.position)
         guard stored.end == end, stored.appliedPosition == end.position else {

@@ -5,7 +5,8 @@ import ApusReplicationCore
 /// The invariants checked after each event that a process handles.
 extension Simulation {
     func checkInvariants(_ index: Int) {
-        // Indices beyond the machines belong to clients.
+        // Skip clients, whose indices follow those of the machines, and processes that have not registered
+        // yet.
         guard index < machines.count, let process = machines[index].process, let instance = process.instance
         else {
             return

@@ -9,7 +9,8 @@ extension Simulation {
         if process.swim == nil {
             process.swim = Swim(instance.node, instance.incarnation, seed: draw(0 ... .max), now: elapsed)
         }
-        // An issued incarnation counts only after the node has persisted it.
+        // List each node with its persisted incarnation, not a newer one that the control plane has only
+        // issued.
         let listed = map.nodes.map { Swim.ListedNode($0.id, $0.disk.persistedIncarnation, isUp: $0.isUp) }
         guard listed != process.listedNodes else { return }
         process.listedNodes = listed

@@ -48,7 +48,8 @@ extension Simulation {
         var commands: [Command] = []
         for node in map.nodes where node.isUp {
             let machine = machines[Self.machine(node.id)]
-            // A process that has just been confirmed may not know it yet.
+            // Do not treat a process without an `instance` as gone. It may not have learned of its
+            // registration yet.
             let isGone =
                 !appearsHealthy(machine) || machine.process?.instance.map { $0 != node.instance } ?? false
             if isGone, randomBool(40) { commands.append(.nodeDown(node.id, node.incarnation, .operator)) }
@@ -127,7 +128,7 @@ extension Simulation {
     }
 
     /// Advances a graceful shutdown: the process hands over its partitions and then asks to be declared down.
-    /// It is stopped at its deadline in any case.
+    /// At its deadline, the process is stopped even if it has not finished.
     func advanceShutdown(_ index: Int, _ process: SimulatedProcess) {
         guard let deadline = process.leavesAt else { return }
         guard now < deadline else {

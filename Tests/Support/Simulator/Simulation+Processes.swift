@@ -59,7 +59,8 @@ extension Simulation {
         var server = try ControlServer(
             id: id, state: machine.disk.raft, settings: raftSettings, seed: seed)
         if let broken = settings.disabledRule { server.disable(broken.placement, broken.consensus) }
-        // The sender check also rejects nodes of other clusters.
+        // When `mixesClusters` is set, disable the sender check too, because it would still reject the other
+        // cluster's nodes.
         server.checksSenders = settings.disabledRule?.mixesClusters != true
         // A process trusts the clock at startup, so revert any clock jump.
         wholeRun?.clocks[index].offsetMicros = 0
@@ -233,7 +234,8 @@ extension Simulation {
         replication.windowBytesMax = settings.extremes.windowBytesMax
         replication.appendBytesMax = settings.extremes.appendBytesMax
         replication.expandAfterMicros = settings.extremes.expandAfterMicros
-        // The timeout outlasts the fault phase, so no owner gives up on an unresponsive member (R20).
+        // Make the log check timeout outlast the fault phase, so that an owner always waits for every member
+        // to respond (R20).
         replication.logCheckTimeoutMicros = settings.faultyMicros + 5_000_000
         return replication
     }
@@ -271,7 +273,8 @@ extension Simulation {
     /// Performs the replicas' effects until none remain.
     func finishRound(_ index: Int) {
         while let process = machines[index].process, let round = process.replication?.nextRound(now: now) {
-            // An idle journal starts syncing its queued batches before anything is sent.
+            // If this round adds no writes, start syncing any queued batches now, before the round sends its
+            // messages.
             if round.writes.isEmpty { syncJournal(index, process) }
             round.perform(in: SimulatedEnvironment(simulation: self, index: index, process: process))
         }

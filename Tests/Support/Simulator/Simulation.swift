@@ -22,7 +22,8 @@ package final class Simulation {
     /// The checkers of any additional clusters, keyed by the machine that bootstrapped each cluster.
     var otherCheckers: [Int: Checker] = [:]
     var members: [Int: Set<StoreID>] = [:]
-    /// The removals that owners requested. Each may take effect until the partition's revision changes.
+    /// The in-sync set removals that owners have requested. Each can still take effect until the partition's
+    /// revision changes.
     var requestedRemovals: [PartitionID: Removals] = [:]
     var report: SimulationReport
     var injectsFaults = true

@@ -8,7 +8,8 @@ extension SimulationSettings {
     /// Disables the named rule. An unknown name leaves all rules enabled.
     package mutating func disable(rule name: String) { disabledRule = BrokenRule.named(name) }
 
-    /// Derives a counter plan or a whole-node plan from a seed.
+    /// Derives the settings from a seed. If `whole` is true, the simulation runs real hosts and actors
+    /// instead of simple counters.
     package static func plan(
         whole: Bool, seed: UInt64, machines: Int? = nil, copies: Int? = nil
     ) -> Self {

@@ -15,14 +15,15 @@ package struct SimulationSettings: Hashable, Sendable {
     /// How long convergence may take.
     package var healMicros: UInt64 = 60_000_000
     package var faults = FaultRates()
-    /// Events at fixed times within `faultyMicros`.
+    /// Scripted events. Their times must be within the fault phase.
     package var script: [ScriptedEvent] = []
     package var extremes = Extremes()
     /// Whether a simulated operator also declares nodes down, quickly and sometimes wrongly.
     package var hasOperator = true
     /// The plan for real hosts and actors, or nil to simulate only counters.
     package var whole: WholePlan?
-    /// The numbers of the faults to inject, or nil to inject all faults. Used for shrinking.
+    /// The sequence numbers of the faults to inject, or nil to inject all faults. Shrinking uses this to skip
+    /// faults.
     package var keptFaults: Set<Int>?
     /// Whether to record an event log.
     package var isTracing = false
@@ -77,7 +78,8 @@ package struct Extremes: Hashable, Sendable {
     package var repeatedPercent: UInt64 = 0
     /// Whether a machine without a process refuses connections instead of ignoring them.
     package var refusesConnections = true
-    /// How long the controller waits for an absent node. A returning node is trusted after `stableTicks`.
+    /// The number of ticks that the controller waits for a down node before it moves the node's replicas. A
+    /// node that returns counts as stable after `stableTicks`.
     package var awaitTicks: UInt64 = 40
     package var stableTicks: UInt64 = 40
     /// The number of ticks after which a node that sends no heartbeats and is unreachable is declared down.
@@ -96,7 +98,7 @@ package struct Violation: Error, CustomStringConvertible, Sendable {
     package var description: String
     /// The preceding events, if tracing is enabled.
     package var trace: [String] = []
-    /// The numbers of the faults that happened.
+    /// The sequence numbers of the injected faults, as used in `keptFaults`.
     package var faults: [Int] = []
 
     package init(_ description: String) { self.description = description }
@@ -131,7 +133,7 @@ package struct SimulationReport: Hashable, Sendable {
     /// The number of redirects that whole-node clients followed.
     package var redirects = 0
     package var timeoutCount = 0
-    /// The longest that a node took to respond to a request that does not wait for a workflow.
+    /// The longest response time, excluding requests that wait for a workflow.
     package var responseMicrosMax: UInt64 = 0
     /// The number of writes that failed because the partition's owner could not commit them.
     package var failedCommitCount = 0

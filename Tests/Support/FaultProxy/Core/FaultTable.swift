@@ -7,7 +7,8 @@ package struct FaultTable: Sendable {
     /// A node behind the proxy.
     package struct Node: Hashable, Sendable {
         package var name: String
-        /// The source host that identifies the node's outgoing connections. If nil, they count as `outside`.
+        /// The source host of the node's outgoing connections. If nil, its connections are attributed to
+        /// `FaultTable.outside`.
         package var source: String?
 
         package init(name: String, source: String?) {
@@ -31,7 +32,7 @@ package struct FaultTable: Sendable {
     }
 
     package enum Effect: Hashable, Sendable {
-        /// Connections must reload their faults.
+        /// The table changed, so the server must apply the new faults to all open connections.
         case faultsChanged
         /// Resets the connections that carry data in these directions.
         case reset(Set<Direction>)

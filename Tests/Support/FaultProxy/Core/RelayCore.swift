@@ -45,7 +45,8 @@ package enum RelayEffect: Hashable, Sendable {
 /// Opens, closes and resets are queued in order with the data. A cut therefore hides them from the peer,
 /// which produces a half-open connection.
 package struct RelayCore {
-    /// The buffer limit per direction. It caps throughput at 1 MiB per delay period.
+    /// The buffer limit per direction. On a link with a delay, it limits throughput to 1 MiB divided by that
+    /// delay.
     package static let heldBytesMax = 1 << 20
     /// The idle time after which the connection is reset, similar to TCP's own timeout.
     package static let idleTimeout: Duration = .seconds(900)
@@ -70,7 +71,7 @@ package struct RelayCore {
         var isWriting = false
         /// Whether the `swallow` fault has discarded anything.
         var hasGap = false
-        /// Whether the sender has disconnected, and so can no longer read either.
+        /// Whether this stream's sender has disconnected. If so, data in the opposite direction is discarded.
         var isBroken = false
         /// Whether the input has ended or failed.
         var hasInputEnded = false
@@ -92,7 +93,8 @@ package struct RelayCore {
     private var lastActivity: Duration
     package private(set) var isClosed = false
 
-    /// Creates the state for an accepted connection. The target is dialed when the forward fault permits.
+    /// Creates the state for an accepted connection. The connection to the target is opened later, subject to
+    /// the `forward` fault.
     package init(forward: LinkFault, back: LinkFault, now: Duration) {
         lastActivity = now
         streams[0].fault = forward
@@ -144,7 +146,7 @@ package struct RelayCore {
         case .ended(let way): endInput(way, .end, now: now, random: &random)
         case .broken(let way):
             markBroken(way, now: now, random: &random)
-            // Both sides are gone, so there is no reset to deliver, even after a cut heals.
+            // If both peers have disconnected, close now, because neither can receive the queued reset.
             if streams[way.opposite.rawValue].isBroken { return close(resets: []) }
         case .connected:
             guard !streams[RelayDirection.back.rawValue].isBroken else { break }
@@ -198,7 +200,8 @@ package struct RelayCore {
         streams[way.rawValue].heldBytes += bytes
     }
 
-    /// Applies new faults. Returns the effects that reset the relay if a healed stream has a gap.
+    /// Applies new faults. If this ends a `swallow` fault that discarded data, it returns the effects that
+    /// reset the connection. Otherwise it returns nil.
     private mutating func applyFaults(_ faults: [LinkFault]) -> [RelayEffect]? {
         for index in streams.indices {
             streams[index].fault = faults[index]

@@ -12,7 +12,7 @@ final class Relay {
     private let target: MeshAddress
     private var core: RelayCore
     private var random: SplitMix64
-    /// The client's and the target's socket, indexed by the `RelayDirection` that reads from each.
+    /// The client's socket at index `forward`, and the target's socket at index `back`.
     private var sockets: [TCPSocket?] = [nil, nil]
     private var openHandles = 0
     private var timer: LoopTimer?
@@ -89,7 +89,7 @@ final class Relay {
                     destination(of: way)?.close()
                 }
             }
-            // Failed sockets are already closed and will not call back.
+            // If both sockets have already closed, no further callback will arrive, so notify the server now.
             if openHandles == 0 { server.assumeIsolated { [id] in $0.relayClosed(id) } }
         }
     }
@@ -130,7 +130,8 @@ final class Relay {
     }
 }
 
-/// One of a relay's two sockets. It reads the data for `way` and writes the data of the opposite direction.
+/// One of a relay's two sockets. It reads the data that flows in `direction`, and writes the data that flows
+/// the opposite way.
 final class RelaySide: TCPSocketOwner {
     let direction: RelayDirection
     private(set) var socket: TCPSocket?

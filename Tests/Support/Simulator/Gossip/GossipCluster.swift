@@ -163,7 +163,8 @@ struct GossipCluster {
         schedule(.resume(index), at: nowMicros + UInt64(duration.wholeMicroseconds))
     }
 
-    /// Resumes a process, which handles its overdue timer and its buffered messages in either order.
+    /// Resumes a paused process. It handles its overdue tick either before or after its buffered messages, at
+    /// random.
     private mutating func resume(_ index: Int) {
         guard processes[index].isPaused else { return }
         processes[index].isPaused = false

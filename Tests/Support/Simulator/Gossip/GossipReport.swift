@@ -9,9 +9,9 @@ package struct GossipReport: Hashable, Sendable {
     package internal(set) var fullDetectionTimes: [Double] = []
     /// The number of distinct suspicions of healthy nodes.
     package internal(set) var suspicions = 0
-    /// The number of distinct verdicts that a healthy node is unreachable.
+    /// The number of times that a healthy node was declared unreachable. Observers that agree count once.
     package internal(set) var falsePositives = 0
-    /// The number of distinct verdicts that a paused node is unreachable.
+    /// The number of times that a paused node was declared unreachable. Observers that agree count once.
     package internal(set) var pausedNodeVerdicts = 0
     package internal(set) var virtualSeconds = 0.0
     /// The mean send rate per node.
@@ -27,7 +27,8 @@ package struct GossipReport: Hashable, Sendable {
     package internal(set) var otherIsolatedCount = 0
     package internal(set) var isHealed = false
 
-    /// Counts suspicions and verdicts. `healthy` is the range of healthy nodes.
+    /// Adds the suspicions and unreachable verdicts in `changes` to the totals. `healthy` contains the
+    /// indices of the nodes without a fault.
     mutating func count(_ changes: [GossipCluster.Change], healthy: Range<Int>) {
         struct Claim: Hashable {
             var node: Int

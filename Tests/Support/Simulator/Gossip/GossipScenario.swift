@@ -133,7 +133,8 @@ package struct GossipScenario: Hashable, Sendable {
         report.didDetectIsolation = cluster.isolatedNodes.contains(0)
         report.otherIsolatedCount = cluster.isolatedNodes.subtracting([0]).count
         (cluster.sendBlockedNodes, cluster.receiveBlockedNodes) = ([], [])
-        // A suspect is probed before its suspicion timeout, which is longer in large clusters.
+        // Wait for the views to converge. Allow more time in large clusters, where the suspicion timeout is
+        // longer.
         cluster.run(for: .seconds(nodeCount > 500 ? 120 : 60))
         report.isHealed = cluster.processes.indices.allSatisfy { index in
             cluster.processes[index].swim?.members.values.allSatisfy { $0.state == .alive } == true

@@ -6,7 +6,8 @@ package enum GossipTable {
     package static func scenarios(nodes: Int, seed: UInt64, period: Duration? = nil) -> [GossipScenario] {
         var settings = SwimSettings()
         if let period {
-            // Other timeouts are measured in periods. Scale the direct timeout to match.
+            // Scale the direct probe timeout with the period. The other timeouts are already multiples of the
+            // period.
             settings.directTimeout = period * 0.3
             settings.probePeriod = period
         }

@@ -73,7 +73,8 @@ struct CommittedState {
             guard case .put(.deduplication, let id, let value) = operation, id.first == 1,
                 Self.outcomeTag(value) == 0
             else { continue }
-            // A recreated actor inherits the stored replies of its predecessor.
+            // Keep the first record for each reply. A recreated actor writes its predecessor's stored replies
+            // again.
             guard replies[id] == nil else { continue }
             replies[id] = (partition, record.mark.position, record.mark.hash)
         }
@@ -121,10 +122,11 @@ struct CommittedState {
         }
     }
 
-    /// I15: a message is enqueued once. Only the record that releases it may requeue it.
+    /// I15: checks that a message is enqueued only once. The exception is a requeue by the record that ends
+    /// the message's current delivery.
     private mutating func checkArrival(_ number: UInt64, _ turn: DecodedTurn, _ index: Int) {
         let actor = turn.subject
-        // A message that is still queued may be rewritten to add its requester.
+        // Allow a write to a message that is still queued, because the host may update its requester.
         let waiting = partitions[index].rows.items(of: actor, .message)
         guard waiting[TurnOperation.itemID(number)] == nil else { return }
         if number > partitions[index].lastMessageNumbers[actor] ?? 0 {
@@ -136,7 +138,7 @@ struct CommittedState {
         }
     }
 
-    /// I12: a request has one effect, and one reply.
+    /// I12: checks that a request takes effect and stores its reply only once.
     private mutating func checkReply(_ id: [UInt8], _ value: [UInt8], _ turn: DecodedTurn, _ index: Int) {
         guard !turn.createsActor else { return }
         let old = partitions[index].rows.items(of: turn.subject, .deduplication)[id]

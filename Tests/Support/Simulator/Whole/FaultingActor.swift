@@ -1,7 +1,8 @@
 import ApusBase
 import ApusWorkflowCore
 
-/// Checks that the actor that traps terminates only a limited number of processes and threads (I21).
+/// Checks that the `Poison` actor is quarantined before its traps terminate too many processes or threads
+/// (I21). A strike is the stored record of one trap.
 struct FaultingActor {
     /// The maximum number of processes or threads that the actor may terminate.
     static let strikesMax = 3
@@ -13,8 +14,9 @@ struct FaultingActor {
     /// limit.
     private(set) var earlyExitCount = 0
 
-    /// Checks a trap and returns any violation. `strikes` is the number of earlier committed strikes, which
-    /// only the current owner is sure to know.
+    /// Returns a violation message if another actor trapped, or if this actor ran after it should have been
+    /// quarantined. `strikes` counts the earlier committed strikes. The limit applies only to the current
+    /// owner, because a deposed owner may not know them.
     func checkTrap(_ place: String, strikes: Int, isOwner: Bool) -> String? {
         guard place.hasSuffix(" of \(address)") else { return "I21: \(place) has trapped" }
         guard isOwner, strikes >= Self.strikesMax else { return nil }

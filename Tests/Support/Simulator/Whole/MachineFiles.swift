@@ -16,7 +16,8 @@ final class MachineFiles {
     let disk = FaultyDisk()
     var store: PartitionStore?
     var progress = StoreProgress()
-    /// The previous process's unconfirmed writes, one record each. Reopening the store shows which survived.
+    /// The writes that were not yet confirmed durable when the previous process stopped, split into single
+    /// records. Reopening the store shows which ones survived.
     var unconfirmedWrites: [(partition: PartitionID, write: LogWrite)] = []
     /// Each partition's applied position when the store was opened.
     var appliedPositions: [LogPosition] = []

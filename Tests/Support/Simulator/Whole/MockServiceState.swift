@@ -31,11 +31,11 @@ final class MockServicePort: @unchecked Sendable {
         self.process = process
     }
 
-    /// Performs the running step's effect.
+    /// Calls the mock service from the current step, and suspends until the simulation delivers the response.
     func call(for errand: ActorKey) async throws -> Int {
         guard let attempt = StepAttempt.current, !isClosed else { throw MockServiceError.gone }
         return try await withUnsafeThrowingContinuation { continuation in
-            // The process may have stopped in the meantime.
+            // Check `isClosed` again, because the process may have stopped since the first check.
             guard !isClosed else { return continuation.resume(throwing: MockServiceError.gone) }
             calls.append(
                 Call(
@@ -74,7 +74,7 @@ struct MockServiceState {
         var process: Int
     }
 
-    /// The pending calls.
+    /// The calls that await a response, by call number.
     var pendingCalls: [Int: PendingCall] = [:]
     private(set) var nextCall = 1
     /// The result that the workflow observed for each step of each job.

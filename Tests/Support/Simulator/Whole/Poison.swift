@@ -1,6 +1,7 @@
 import Apus
 
-/// A counter that traps with an overflow on `gulp` or a `TrapTrigger`. A plan has at most one.
+/// A counter whose code traps with an integer overflow when it receives the `gulp` action or a `TrapTrigger`
+/// message. A simulation has at most one such actor.
 struct Poison: DurableActor {
     struct State: DurableState { var count = 0 }
     struct TrapTrigger: Codable, Sendable {
@@ -16,7 +17,7 @@ struct Poison: DurableActor {
             return turn.state.count
         }
         let gulp = Action<Int, Int> { turn, amount in
-            // The trap must discard this change.
+            // Change the state before the overflow, to verify that the trap discards the change.
             turn.state.count += 1
             turn.state.count += amount
             return turn.state.count
